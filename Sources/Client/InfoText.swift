@@ -26,6 +26,33 @@ public struct InfoText: Sendable, Equatable {
         }
     }
 
+    /// The fields of all sections by name. Several times faster than `init`, for those who poll many nodes.
+    public static func fields(in bytes: [UInt8], sanitizing sanitize: (String) -> String) -> [String: String] {
+        var fields = [String: String](minimumCapacity: 256)
+        bytes.withUnsafeBufferPointer { buffer in
+            guard let text = buffer.baseAddress else { return }
+            func string(_ start: Int, _ end: Int) -> String {
+                String(decoding: UnsafeBufferPointer(start: text + start, count: end - start), as: UTF8.self)
+            }
+            let count = buffer.count
+            var start = 0
+            while start < count {
+                var (end, colon, isPrintable) = (start, -1, true)
+                while end < count, text[end] != 0x0A, text[end] != 0x0D {
+                    if colon < 0, text[end] == 0x3A { colon = end }
+                    if text[end] < 0x20 || text[end] > 0x7E { isPrintable = false }
+                    end += 1
+                }
+                if colon >= 0, text[start] != 0x23 {
+                    let value = string(colon + 1, end)
+                    fields[string(start, colon)] = isPrintable ? value : sanitize(value)
+                }
+                start = end + 1
+            }
+        }
+        return fields
+    }
+
     /// The value of a field, whichever section it is in.
     public subscript(field: String) -> String? {
         for section in sections {

@@ -85,6 +85,14 @@ extension ReplyValue {
     public subscript(key: String) -> ReplyValue? {
         entries?.first { $0.key.text == key }?.value
     }
+
+    /// All values of a map by their keys; empty for anything else.
+    public var fields: [String: ReplyValue] {
+        let entries = entries ?? []
+        var fields = [String: ReplyValue](minimumCapacity: entries.count)
+        for entry in entries.reversed() { fields[entry.key.text ?? ""] = entry.value }
+        return fields
+    }
 }
 
 public func doubleText(_ number: Double) -> [UInt8] {

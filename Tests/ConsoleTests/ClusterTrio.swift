@@ -10,19 +10,32 @@ import Testing
 
 /// Three nodes on the loopback that know each other.
 final class ClusterTrio {
-    let nodes: [ServerProcess]
+    private(set) var nodes: [ServerProcess] = []
+    /// They apply from the next start of a node. A node without a directory is ephemeral.
+    var peerPorts: [Int]
+    var directories: [String?]
 
-    init() throws {
-        let ports = try (0..<3).map { _ in try ServerProcess.freePort() }
-        nodes = try (0..<3).map { index in
-            let settings = [
-                (name: "node-id", value: "\(index + 1)"), (name: "peer-port", value: "\(ports[index])"),
-                (name: "region", value: ["eu", "us", "ap"][index]), (name: "enable-debug-command", value: "local"),
-                (name: "repair-interval", value: "3600"),
-                (name: "peer", value: "127.0.0.1:\(ports[index == 0 ? 1 : 0])"),
-            ]
-            return try ServerProcess.start(.a2, .init(settings: settings, threads: 1))
-        }
+    init(directories: [String?] = [nil, nil, nil]) throws {
+        self.directories = directories
+        peerPorts = try (0..<3).map { _ in try ServerProcess.freePort() }
+        for index in 0..<3 { try start(index) }
+        try waitUntilLinked()
+    }
+
+    /// Starts a node, or starts it again. Its client port is a new one each time.
+    func start(_ index: Int) throws {
+        var settings = [
+            (name: "node-id", value: "\(index + 1)"), (name: "peer-port", value: "\(peerPorts[index])"),
+            (name: "region", value: ["eu", "us", "ap"][index]), (name: "enable-debug-command", value: "local"),
+            (name: "repair-interval", value: "3600"),
+            (name: "peer", value: "127.0.0.1:\(peerPorts[index == 0 ? 1 : 0])"),
+        ]
+        if let path = directories[index] { settings += [("data-dir", path), ("log-segment-bytes", "1mb")] }
+        let node = try ServerProcess.start(.a2, .init(settings: settings, threads: 1))
+        if index < nodes.count { nodes[index] = node } else { nodes.append(node) }
+    }
+
+    func waitUntilLinked() throws {
         for (index, node) in nodes.enumerated() {
             let client = try node.connect()
             let isReady = try poll(forSeconds: 40) {
@@ -39,15 +52,31 @@ final class ClusterTrio {
     }
 
     /// Runs a command of the console against node 1 and returns what it printed.
-    func console(_ line: String, isJSON: Bool = true) throws -> (status: Int32, text: String) {
+    func console(_ line: String, isJSON: Bool = true, isStopped: @escaping () -> Bool = { false }) throws -> (
+        status: Int32, text: String
+    ) {
         let words = line.split(separator: " ").map(String.init)
         let printed = Mutex("")
         var context = ViewContext(endpoints: [Endpoint(host: "127.0.0.1", port: UInt16(nodes[0].port))])
-        context.isJSON = isJSON
+        (context.isJSON, context.isStopped) = (isJSON, isStopped)
         context.print = { text in printed.withLock { $0 += text } }
         let command = try #require(ViewCommand.named(words[0]))
         let status = try command.run(words.dropFirst().map { Array($0.utf8) }, context)
         return (status, printed.withLock { $0 })
+    }
+
+    /// Every view, with the operands that `addSampleKeys` provides and enough patience for a busy machine.
+    static let views = ViewCommand.all.map { view in
+        let operands = [
+            "diff": "cart:1", "meta": "cart:1 --all", "groups": "jobs", "quota": "stock", "probe": "--limit 60s",
+        ]
+        return "\(view.name) \(operands[view.name] ?? "") --timeout 60s"
+    }
+
+    func addSampleKeys() throws {
+        for index in 0..<6 { _ = try call(index % 3, "HSET", "cart:\(index)", "apples", "\(index)") }
+        _ = try call(0, "XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")
+        _ = try call(0, "QUOTASET", "stock", "100", "0")
     }
 
     /// The same as a document.

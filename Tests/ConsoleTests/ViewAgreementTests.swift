@@ -138,8 +138,8 @@ import Testing
             "a2_version": "0.1.0", "a2_node_id": "2", "maxmemory": "1000", "used_memory": "2048",
             "maxmemory_policy": "noeviction",
         ])
-        #expect(text(full, nil) == "node-2 takes no writes, lag 212ms")
-        #expect(full.nodes[1].remark?.cells[0].text == "node-2 takes no writes: its memory is full, 2.0 KB of 1000 B")
+        #expect(text(full, nil) == "node-2 rejects writes, lag 212ms")
+        #expect(full.nodes[1].remark?.cells[0].text == "node-2 rejects writes: its memory is full, 2.0 KB of 1000 B")
         #expect(ViewNodes(reading: full).isNegative && !ViewNodes(reading: ViewFixtures.well).isNegative)
         var evicting = ViewFixtures.well
         evicting.nodes[1].take(information: [

@@ -181,7 +181,15 @@ extension ViewFixtures {
         top.reading.nodes[0].information["a2_undo_reach_seconds"] = "7200"
         top.digest = ViewTop.Digest(
             inFlight: 3, diverged: 1, byNode: [(0, 0), (0, 0), (3, 1), nil], ageMilliseconds: 2100)
-        top.repairs = [nil, ViewTop.Repair(keys: 2, ageMilliseconds: 4200)]
+        top.repairUnixMilliseconds = [nil, 1_764_000_000_000 - 4200]
+        top.reading.nodes[0].information.merge([
+            "maxmemory": "4194304", "a2_disk_free_bytes": "\(30 << 30)", "a2_disk_total_bytes": "\(100 << 30)",
+        ]) { $1 }
+        top.loads = [
+            NodeLoad(
+                commandsPerSecond: 340, errorsPerSecond: 0.4, peerWritesPerSecond: 170,
+                latency: LatencyHistogram("2000=980,64000=20"), errorCodes: ["WRONGTYPE"])
+        ]
         top.reading.nodes[1].keysRepaired = 12
         top.unixMilliseconds = 1_764_000_000_000
         return top

@@ -428,9 +428,9 @@ import Testing
             1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  r repair  q quit  ↵ open  / filter  ? help
 
             """#)
-        let style = ViewStyle(width: 120, usesColour: true)
+        let style = ViewStyle(width: 160, usesColour: true)
         let red = top.nodeTable(style).lines(style).flatMap(\.cells).filter { $0.tone == .bad }.map(\.text)
-        #expect(red.map { $0.filter { $0 != " " } }.filter { !$0.isEmpty } == ["CUTOFF", "12.3s", "1≠3~"])
+        #expect(red.map { $0.filter { $0 != " " } }.filter { !$0.isEmpty } == ["CUTOFF", "12.3s", "DIVERGED"])
     }
 
     @Test("Of two nodes that have lost each other neither is blamed, and the reason is the one that explains it")

@@ -153,7 +153,11 @@ final class ClusterComparison {
 
     /// Parses each node's reply to `partitionsRequest`.
     static func partitionLooks(_ replies: [ClusterReply]) -> PartitionLooks {
-        PartitionLooks(looks: (0..<Slots.partitionCount).map { look(part($0, of: replies)) })
+        let parts = replies.map { $0.elements ?? [] }
+        return PartitionLooks(
+            looks: (0..<Slots.partitionCount).map { index in
+                look(parts.map { index < $0.count ? $0[index] : ClusterReply(.null) })
+            })
     }
 
     /// The digest at `index` in each reply; null if missing.
@@ -171,9 +175,15 @@ final class ClusterComparison {
     }
 
     private static func look(_ replies: [ClusterReply]) -> AgreementLook {
-        AgreementLook(
-            fingerprints: replies.map { $0.text("digest") },
-            versions: replies.map { $0["versions"]?.members?.first?.value.versions ?? VersionVector() })
+        // Most nodes report the same vector, and comparing two costs much less than parsing one.
+        var parsed: [(reply: ReplyValue?, versions: VersionVector)] = []
+        let versions = replies.map { reply in
+            let entry = reply["versions"]
+            if let known = parsed.first(where: { $0.reply == entry?.value }) { return known.versions }
+            parsed.append((entry?.value, entry?.members?.first?.value.versions ?? VersionVector()))
+            return parsed[parsed.count - 1].versions
+        }
+        return AgreementLook(fingerprints: replies.map { $0.text("digest") }, versions: versions)
     }
 
     /// The buckets to examine, and the partitions that have more.

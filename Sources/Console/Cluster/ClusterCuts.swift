@@ -13,6 +13,11 @@ extension ClusterReading {
     /// The nodes that the console could reach.
     private var reached: [Int] { nodes.indices.filter { nodes[$0].id != nil && !nodes[$0].condition.isSilent } }
 
+    /// Some node reports a link that is not up. Much cheaper than looking at every direction.
+    var hasImpairedLinks: Bool {
+        nodes.contains { $0.peers.contains { $0.outgoing != "up" || $0.incoming != "up" } }
+    }
+
     /// In one direction at least.
     private func isCut(_ node: Int, _ other: Int) -> Bool {
         link(reader: node, writer: other).isCut || link(reader: other, writer: node).isCut
@@ -29,6 +34,7 @@ extension ClusterReading {
 
     /// With only two nodes, neither can be blamed.
     mutating func markCutOff() {
+        guard hasImpairedLinks else { return }
         let reached = reached
         for node in reached {
             let others = reached.filter { $0 != node }
@@ -38,6 +44,7 @@ extension ClusterReading {
 
     /// Each unlinked pair once, attributed to the cut-off node if there is one.
     var cuts: [ClusterCut] {
+        guard hasImpairedLinks else { return [] }
         var cuts: [ClusterCut] = []
         var seen: Set<[Int]> = []
         let reached = reached
@@ -57,15 +64,17 @@ extension ClusterReading {
         let reasons = [(node, other), (other, node)].compactMap { near, far in
             nodes[near].peers.first { $0.id == nodes[far].id }?.reason
         }
-        return reasons.first { !$0.hasPrefix("a peer refused") } ?? reasons.first
+        // The log line ends with advice, and the views give their own.
+        return (reasons.first { !$0.hasPrefix("a peer refused") } ?? reasons.first).map { reason in
+            String(reason[..<(reason.firstRange(of: ". Check ")?.lowerBound ?? reason.endIndex)])
+        }
     }
 }
 
 extension ClusterCut {
     /// "node-3 is cut off from node-1 and node-2 for 43.0 s: no route to host".
     func line(_ reading: ClusterReading) -> ViewLine {
-        let names = others.map { reading.nodes[$0].label }
-        let list = names.count > 1 ? names.dropLast().joined(separator: ", ") + " and " + (names.last ?? "") : names[0]
+        let list = ViewNumber.list(others.map { reading.nodes[$0].label })
         let isCutOff = reading.nodes[node].isCutOff
         var text = reading.nodes[node].label + (isCutOff ? " is cut off from " : " has no link with ") + list
         if let silentMilliseconds { text += " for " + ViewNumber.duration(milliseconds: silentMilliseconds) }

@@ -1,35 +1,15 @@
 /// Discovers and queries the nodes of a cluster, starting from the named ones.
 ///
 /// All nodes are queried concurrently, with timeouts; a node that does not answer gets a reading with the reason. A
-/// discovered node keeps its row while it is down, until it is no longer a member.
+/// discovered node keeps its row while it is down, until it is no longer a member. A node that has peer links but
+/// does not answer at its client address is asked through one of its peers.
 import Base
 import Client
 import OS
 import RESP
 
 final class ClusterGatherer {
-    /// A node named by the user or reported by a peer.
-    private final class Member {
-        let link: ClusterLink
-        var reading: NodeReading
-        /// The commands that list its peers, set once its type is known, because a server counts unknown commands as
-        /// errors.
-        var peerRequests: [String] = []
-        /// The user named this address, so it stays whatever the peers report.
-        var isNamed = false
-
-        var hasPeers: Bool { !peerRequests.isEmpty }
-
-        /// For a shard, the address it reports for itself.
-        var ownAddress: String? { reading.shardAddresses.first.flatMap(link.endpoint.sibling)?.description }
-
-        init(_ endpoint: Endpoint, label: String? = nil) {
-            link = ClusterLink(endpoint)
-            reading = NodeReading(label: label ?? endpoint.description, address: endpoint.description)
-        }
-    }
-
-    private var members: [Member] = []
+    private var members: [ClusterMember] = []
     private var unaddressed: [PeerReading] = []
     private let firstAddress: String
     private let memory: ClusterMemory
@@ -37,6 +17,8 @@ final class ClusterGatherer {
     let discovers: Bool
     /// If false, only shards are discovered, not a2 peers.
     var discoversPeers = true
+    /// If false, no node is asked through a peer.
+    var relays = true
     var limits: ClusterLimits
     /// Polled while waiting, for Ctrl-C.
     var isStopped: () -> Bool = { false }
@@ -44,22 +26,30 @@ final class ClusterGatherer {
     /// A cluster has at most 255 nodes; further reports are bogus.
     private static let membersMax = 255
 
-    init(
-        _ seeds: [Endpoint], discovers: Bool = true, limits: ClusterLimits = ClusterLimits(),
-        memory: ClusterMemory = ClusterMemory()
+    convenience init(
+        _ seeds: [Endpoint], limits: ClusterLimits = ClusterLimits(), memory: ClusterMemory = ClusterMemory()
     ) {
+        self.init(routes: seeds.map { NodeRoute(endpoint: $0) }, discovers: true, limits: limits, memory: memory)
+    }
+
+    init(routes: [NodeRoute], discovers: Bool, limits: ClusterLimits, memory: ClusterMemory = ClusterMemory()) {
         self.discovers = discovers
         self.limits = limits
         self.memory = memory
-        firstAddress = seeds.first?.description ?? ""
-        for seed in seeds where !members.contains(where: { $0.link.endpoint.description == seed.description }) {
-            members.append(Member(seed))
+        firstAddress = routes.first?.endpoint.description ?? ""
+        for route in routes where member(at: route.endpoint) == nil {
+            members.append(ClusterMember(route))
             members.last?.isNamed = true
         }
     }
 
+    private func member(at endpoint: Endpoint) -> ClusterMember? {
+        let address = endpoint.description
+        return members.first { $0.link.address == address }
+    }
+
     /// The index in readings of the first named node.
-    var placeNamedFirst: Int { members.firstIndex { $0.link.endpoint.description == firstAddress } ?? 0 }
+    var placeNamedFirst: Int { members.firstIndex { $0.link.address == firstAddress } ?? 0 }
 
     // MARK: Queries
 
@@ -76,7 +66,7 @@ final class ClusterGatherer {
         }
         ClusterPoll.wait(for: asked.map { members[$0].link }, isStopped: isStopped)
         var outcomes: [Int: ClusterLink.Outcome] = [:]
-        for place in asked { outcomes[place] = members[place].link.outcome ?? .failure("given up") }
+        for place in asked { outcomes[place] = members[place].link.outcome ?? .failure(ClusterLink.cancelled) }
         return outcomes
     }
 
@@ -108,6 +98,10 @@ final class ClusterGatherer {
         fileprivate var asked: [Int]
         /// A node gets at most one new address in a reading, so that peers which disagree cannot prolong it.
         fileprivate var moved: Set<Int> = []
+        /// The same for a change between the direct route and a relay.
+        fileprivate var rerouted: Set<Int> = []
+        /// A peer has tried to reach these nodes, and has failed.
+        fileprivate var unlinked: Set<Int> = []
         fileprivate(set) var links: [ClusterLink]
 
         fileprivate init(_ asked: [Int], _ links: [ClusterLink]) {
@@ -119,6 +113,7 @@ final class ClusterGatherer {
     /// Asks without waiting for the answers.
     func beginReading() -> Refresh {
         let places = Array(members.indices)
+        for member in members where discovers { member.probeDirectRoute() }
         askForReading(places)
         return Refresh(places, members.map(\.link))
     }
@@ -136,17 +131,23 @@ final class ClusterGatherer {
     func finish(_ refresh: Refresh) -> ClusterReading? {
         guard !refresh.links.contains(where: \.isBusy) else { return nil }
         let withPeers = refresh.asked.filter { members[$0].hasPeers }
-        for place in refresh.asked { take(members[place].link.outcome ?? .failure("given up"), place) }
+        for place in refresh.asked where members[place].isNamed { members[place].takeOutcome(clusterID: nil) }
+        let ids = Set(members.filter { $0.isNamed && $0.reading.isAnswering }.map(\.reading.clusterID))
+        let clusterID = ids.count == 1 && ids != [""] ? ids.first : nil
+        for place in refresh.asked where !members[place].isNamed { members[place].takeOutcome(clusterID: clusterID) }
         let known = members.count
+        var again: Set<Int> = []
         if discovers, !isStopped() {
             if members.allSatisfy(\.reading.condition.isSilent) { remember() }
             discover()
+            let moved = followMoves(except: refresh.moved)
+            refresh.moved.formUnion(moved)
+            refresh.rerouted.subtract(moved)
+            identifySilent()
+            again = Set(moved + (0..<known).filter { relays && !moved.contains($0) && reroute($0, refresh) })
         }
-        let moved = discovers && !isStopped() ? followMoves(except: refresh.moved) : []
-        refresh.moved.formUnion(moved)
-        let next =
-            refresh.asked.filter { members[$0].hasPeers && !withPeers.contains($0) && !moved.contains($0) }
-            + moved + (known..<members.count)
+        again.formUnion(refresh.asked.filter { members[$0].hasPeers && !withPeers.contains($0) && !isStopped() })
+        let next = again.sorted() + (known..<members.count)
         if !next.isEmpty {
             refresh.asked = next
             refresh.links = refresh.asked.map { members[$0].link }
@@ -154,6 +155,7 @@ final class ClusterGatherer {
             return nil
         }
         identifySilent()
+        markOutOfReach(except: refresh.unlinked)
         members = members.filter { !hasLeft($0) }
         sortOnce()
         var reading = ClusterReading(nodes: members.map(\.reading), unaddressed: unaddressed)
@@ -168,73 +170,105 @@ final class ClusterGatherer {
         guard !hasRemembered else { return }
         hasRemembered = true
         for node in memory.nodes {
-            if let known = members.first(where: { $0.link.endpoint.description == node.endpoint.description }) {
-                known.reading.id = known.reading.id ?? node.reading.id
-                known.reading.region = node.reading.region
-                known.reading.label = node.reading.label
+            let (label, id, region) = (node.reading.label, node.reading.id, node.reading.region)
+            guard let known = member(at: node.endpoint) else {
+                members.append(ClusterMember(node.endpoint, label: label, id: id, region: region))
                 continue
             }
-            let member = Member(node.endpoint, label: node.reading.label)
-            member.reading.id = node.reading.id
-            member.reading.region = node.reading.region
-            members.append(member)
+            (known.reading.label, known.reading.id, known.reading.region) = (label, known.reading.id ?? id, region)
         }
     }
 
-    private func take(_ outcome: ClusterLink.Outcome, _ place: Int) {
+    // MARK: Routes
+
+    /// Gives a node that has not answered the other route. Returns whether it is to be asked again.
+    private func reroute(_ place: Int, _ refresh: Refresh) -> Bool {
         let member = members[place]
-        switch outcome {
-        case .failure(let reason):
-            member.reading.condition = .silent(reason)
-            member.reading.peers = []
-        case .replies(let replies):
-            member.reading.take(information: replies[0], peers: replies.count > 1 ? replies[1] : nil)
-            if replies.count > 2 { member.reading.information.merge(replies[2].informationFields) { $1 } }
-            member.peerRequests =
-                member.reading.isAnswering
-                ? ["A2.PEERS"] : member.reading.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
-            let (sent, received) = (member.link.sentNanoseconds, member.link.firstReplyNanoseconds)
-            let wall = SystemClock.wallMicroseconds
-            let since = (SystemClock.monotonicNanoseconds - (sent + received) / 2) / 1000
-            member.reading.takeClock(
-                information: replies[0], roundTripMicroseconds: (received - sent) / 1000,
-                middleUnixMicroseconds: wall - since)
+        guard case .silent(let failure) = member.reading.condition else { return false }
+        let gateway = members.first { $0.canRelay(to: member.reading.id) }
+        guard let relay = member.reading.relay else {
+            guard !member.reading.isRefusing, let gateway, refresh.rerouted.insert(place).inserted else { return false }
+            member.relay(through: gateway, reason: failure)
+            return true
+        }
+        let isDenied = member.reading.isRefusing
+        if !isDenied { refresh.unlinked.insert(place) }
+        let isFirst = refresh.rerouted.insert(place).inserted
+        member.fail(relay.reason + (isDenied ? ", and this user may not ask it through a peer (A2.RELAY)" : ""))
+        guard member.hasClientAddress else {
+            guard isFirst, let gateway else { return false }
+            member.relay(through: gateway, reason: relay.reason)
+            return true
+        }
+        member.connectDirectly()
+        return isFirst
+    }
+
+    /// Marks the silent nodes that may well be running: they have links, or the console cannot reach their network.
+    private func markOutOfReach(except unlinked: Set<Int>) {
+        let isBehindGateway = members.contains { $0.isRelayed && $0.reading.isAnswering && $0.isBehindGateway }
+        for (place, member) in members.enumerated() {
+            member.reading.isOutOfReach =
+                member.reading.condition.isSilent && !member.isNamed
+                && (isBehindGateway || member.isBehindGateway
+                    || !unlinked.contains(place) && members.contains { $0.reading.isLinked(with: member.reading.id) })
         }
     }
+
+    // MARK: Discovery
 
     /// Adds the peers that the nodes name and the list lacks.
     private func discover() {
         unaddressed = []
+        var ids = Set(members.compactMap(\.reading.id))
         for teller in members {
             for endpoint in teller.reading.shardAddresses.compactMap(teller.link.endpoint.sibling)
             where members.count < Self.membersMax {
                 // The user may have given a different address than the peers use.
-                let isKnown = members.contains {
-                    [$0.link.endpoint.description, $0.ownAddress].contains(endpoint.description)
-                }
+                let isKnown = members.contains { [$0.link.address, $0.ownAddress].contains(endpoint.description) }
                 if isKnown { continue }
-                members.append(Member(endpoint))
+                members.append(ClusterMember(NodeRoute(endpoint: endpoint)))
                 members.last?.reading.isShard = true
             }
-            for peer in teller.reading.peers where peer.isPresent && discoversPeers {
-                guard !members.contains(where: { $0.reading.id == peer.id }) else { continue }
-                guard let endpoint = teller.link.endpoint.sibling(peer.clientAddress) else {
-                    if !unaddressed.contains(where: { $0.id == peer.id }) { unaddressed.append(peer) }
-                    continue
-                }
-                if members.contains(where: { $0.link.endpoint.description == endpoint.description }) { continue }
-                guard members.count < Self.membersMax else { return }
-                let member = Member(endpoint, label: peer.name.isEmpty ? nil : peer.name)
-                member.reading.id = peer.id
-                member.reading.region = peer.region
+            for peer in teller.reading.peers where discoversPeers && !ids.contains(peer.id) && peer.isPresent {
+                guard members.count < Self.membersMax, let member = member(for: peer, toldBy: teller) else { continue }
+                ids.insert(peer.id)
                 members.append(member)
             }
         }
     }
 
-    /// The entries that the answering nodes have for a discovered node that does not answer.
-    private func reports(ofSilent member: Member) -> [(teller: Member, peer: PeerReading)] {
-        guard !member.isNamed, member.reading.condition.isSilent else { return [] }
+    /// Nil if the peer cannot be asked, or if a named node that has not answered yet has its address.
+    private func member(for peer: PeerReading, toldBy teller: ClusterMember) -> ClusterMember? {
+        let gateway = relays ? members.first { $0.canRelay(to: peer.id) } : nil
+        let endpoint = teller.link.endpoint.sibling(peer.clientAddress)
+        let holder = endpoint.flatMap(member(at:))
+        if let endpoint, holder == nil {
+            let member = ClusterMember(endpoint, label: peer.name, id: peer.id, region: peer.region)
+            // Each view would otherwise wait for the same timeout.
+            if let gateway,
+                let relay = memory.nodes.first(where: { $0.endpoint == member.link.endpoint })?.reading.relay
+            {
+                member.relay(through: gateway, reason: relay.reason)
+            }
+            return member
+        }
+        if let holder, holder.reading.id == nil { return nil }
+        guard let gateway, let identity = teller.link.endpoint.sibling(peer.address), member(at: identity) == nil else {
+            if !unaddressed.contains(where: { $0.id == peer.id }) { unaddressed.append(peer) }
+            return nil
+        }
+        let member = ClusterMember(identity, label: peer.name, id: peer.id, region: peer.region)
+        member.hasClientAddress = false
+        let reason =
+            holder.map { "its client address leads to \($0.reading.label)" } ?? "it announces no client address"
+        member.relay(through: gateway, reason: reason)
+        return member
+    }
+
+    /// The entries that the answering nodes have for a discovered node that does not answer at its address.
+    private func reports(ofSilent member: ClusterMember) -> [(teller: ClusterMember, peer: PeerReading)] {
+        guard !member.isNamed, member.reading.condition.isSilent || member.isRelayed else { return [] }
         return members.flatMap { teller in
             teller.reading.peers.filter { $0.id == member.reading.id }.map { (teller, $0) }
         }
@@ -247,16 +281,16 @@ final class ClusterGatherer {
             let linked = reports(ofSilent: old).first { $0.peer.isPresent && $0.peer.incoming != "down" }
             guard !done.contains(place), let linked,
                 let endpoint = linked.teller.link.endpoint.sibling(linked.peer.clientAddress),
-                !members.contains(where: { $0.link.endpoint.description == endpoint.description })
+                member(at: endpoint) == nil
             else { return false }
-            members[place] = Member(endpoint, label: old.reading.label)
-            (members[place].reading.id, members[place].reading.region) = (old.reading.id, old.reading.region)
+            members[place] = ClusterMember(
+                endpoint, label: old.reading.label, id: old.reading.id, region: old.reading.region)
             return true
         }
     }
 
     /// It does not answer, and no node that answers counts it as a member.
-    private func hasLeft(_ member: Member) -> Bool {
+    private func hasLeft(_ member: ClusterMember) -> Bool {
         guard !member.isNamed, member.reading.condition.isSilent, member.reading.id != nil else { return false }
         return members.contains(where: \.reading.isAnswering)
             && !reports(ofSilent: member).contains(where: \.peer.isPresent)
@@ -266,7 +300,7 @@ final class ClusterGatherer {
     private func identifySilent() {
         for member in members where member.reading.condition.isSilent && member.reading.id == nil {
             let told = members.lazy.flatMap(\.reading.peers).first {
-                $0.isPresent && $0.clientAddress == member.link.endpoint.description
+                $0.isPresent && $0.clientAddress == member.link.address
             }
             guard let told, !members.contains(where: { $0.reading.id == told.id }) else { continue }
             member.reading.id = told.id
@@ -293,12 +327,14 @@ final class ClusterGatherer {
     /// The connection to a node, for requests that do not fit `ask`.
     func link(_ place: Int) -> ClusterLink { members[place].link }
 
-    /// The nodes of one of this gatherer's readings, with their endpoints.
+    /// The nodes of one of this gatherer's readings, if they have a client address.
     func nodes(of reading: ClusterReading) -> [ClusterNode] {
-        zip(reading.nodes, members).map { ClusterNode(reading: $0, endpoint: $1.link.endpoint) }
+        zip(reading.nodes, members).filter(\.1.hasClientAddress).map {
+            ClusterNode(reading: $0, endpoint: $1.link.endpoint)
+        }
     }
 
-    func close() { for member in members { member.link.close() } }
+    func close() { for member in members { member.close() } }
 }
 
 extension ClusterReading {
@@ -331,9 +367,9 @@ extension NodeReading {
     }
 
     /// Assumes that the node read its clock halfway between request and reply.
-    mutating func takeClock(information: ClusterReply, roundTripMicroseconds: Int64, middleUnixMicroseconds: Int64) {
+    mutating func takeClock(roundTripMicroseconds: Int64, middleUnixMicroseconds: Int64) {
         roundTripMilliseconds = Double(roundTripMicroseconds) / 1000
-        guard let theirs = information.informationFields["server_time_usec"].flatMap({ Int64($0) }) else { return }
+        guard let theirs = information["server_time_usec"].flatMap({ Int64($0) }) else { return }
         clockOffsetMilliseconds = Double(theirs &- middleUnixMicroseconds) / 1000
     }
 }

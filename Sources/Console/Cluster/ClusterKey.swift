@@ -56,7 +56,7 @@ enum ClusterKey {
         return SideCell(ViewText.cut(text, to: shownBytesMax), .list(parts.map { .text($0) }))
     }
 
-    private static func flat(_ reply: ClusterReply) -> String {
+    static func flat(_ reply: ClusterReply) -> String {
         if let bytes = reply.bytes { return ViewText.key(bytes) }
         return "[" + (reply.elements ?? []).map(flat).joined(separator: " ") + "]"
     }

@@ -2,9 +2,23 @@
 ///
 /// It connects on the first request, and again on the first request after a failure. Each batch of requests is pipelined.
 /// A timeout closes the connection, so that a late reply cannot be mistaken for the reply to a later request.
+import Base
 import Client
 import OS
 import RESP
+
+/// How the console reaches a node.
+struct NodeRoute: Equatable, Sendable {
+    struct Relay: Equatable, Sendable {
+        let gateway: Endpoint
+        let nodeID: Int
+    }
+
+    /// The node's own address, which also identifies it.
+    let endpoint: Endpoint
+    /// Set if the requests go to a peer, which passes them on with A2.RELAY.
+    var relay: Relay?
+}
 
 final class ClusterLink {
     enum Outcome {
@@ -22,10 +36,29 @@ final class ClusterLink {
     }
 
     static let clientName = "a2-console-views"
+    /// The failure of a request that the user has interrupted.
+    static let cancelled = "given up"
 
-    let endpoint: Endpoint
+    /// The views' connections of this process by address, so that they do not count themselves as clients.
+    private static let openCounts = Guarded<[String: Int]>([:])
+
+    /// Requests in one A2.RELAY. Fewer than it allows, to stay below its limit on the reply.
+    private static let relayedTogetherMax = 32
+
+    let route: NodeRoute
+    /// The node's own address, as text.
+    let address: String
+    /// The address that the connection goes to.
+    private let dialled: Endpoint
     private var transport: Transport?
-    private var phase = Phase.connecting
+    private var phase = Phase.connecting {
+        didSet {
+            let change = (phase == .ready ? 1 : 0) - (oldValue == .ready ? 1 : 0)
+            if change != 0 { Self.openCounts.withLock { $0[dialled.description, default: 0] += change } }
+        }
+    }
+    /// For each command that awaits its reply, the number of requests in it; nil if it is not an A2.RELAY.
+    private var relayedCounts: ArraySlice<Int?> = []
     private var requests: [[[UInt8]]] = []
     private var replies: [ClusterReply] = []
     private(set) var outcome: Outcome? = .failure("not asked yet")
@@ -39,15 +72,22 @@ final class ClusterLink {
     private(set) var commandsSent: Int64 = 0
 
     /// Views label nodes and select databases themselves, and treat empty credentials as none.
-    init(_ given: Endpoint) {
-        var endpoint = given
+    init(_ given: NodeRoute) {
+        var endpoint = given.endpoint
         (endpoint.name, endpoint.database) = (nil, 0)
         if endpoint.user == "" { endpoint.user = nil }
         if endpoint.password == "" { endpoint.password = nil }
-        self.endpoint = endpoint
+        route = NodeRoute(endpoint: endpoint, relay: given.relay)
+        (address, dialled) = (endpoint.description, given.relay?.gateway ?? endpoint)
     }
 
-    var isBusy: Bool { outcome == nil }
+    deinit { close() }
+
+    static func openCount(to address: String) -> Int { openCounts.withLock { $0[address] ?? 0 } }
+
+    var endpoint: Endpoint { route.endpoint }
+
+    var isBusy: Bool { if case .none = outcome { true } else { false } }
 
     /// Nil while no reply is awaited.
     var interest: Readiness? { isBusy ? transport?.interest : nil }
@@ -64,11 +104,11 @@ final class ClusterLink {
         do {
             if phase == .ready { return try sendRequests(now) }
             deadline = now + connectMilliseconds
-            transport = try Transport(endpoint)
+            transport = try Transport(dialled)
         } catch { fail(reason(for: error)) }
     }
 
-    func cancel() { if isBusy { fail("given up") } }
+    func cancel() { if isBusy { fail(Self.cancelled) } }
 
     func close() {
         transport.take()?.close()
@@ -93,7 +133,7 @@ final class ClusterLink {
         if phase == .connecting {
             guard try transport.finishConnecting() else { return }
             phase = .greeting
-            append(endpoint.helloCommand(clientName: Self.clientName).map { Array($0.utf8) })
+            append(dialled.helloCommand(clientName: Self.clientName).map { Array($0.utf8) })
         }
         try transport.flush()
         while isBusy, try transport.fill() {
@@ -110,19 +150,35 @@ final class ClusterLink {
         // Servers from before HELLO, and proxies that do not know it, are asked in RESP2.
         let isUnknown = error.hasPrefix("ERR unknown command") || error.hasPrefix("NOPROTO")
         guard isUnknown, phase == .greeting else { return fail(error) }
-        guard let command = endpoint.authCommand else { return try sendRequests(now) }
+        guard let command = dialled.authCommand else { return try sendRequests(now) }
         phase = .authenticating
         append(command.map { Array($0.utf8) })
     }
 
     private func sendRequests(_ now: Int64) throws(Transport.Failure) {
         phase = .ready
-        for request in requests { append(request) }
+        if let relay = route.relay {
+            appendRelayed(to: relay.nodeID)
+        } else {
+            for request in requests { append(request) }
+        }
         deadline = now + silenceMilliseconds
         sentNanoseconds = SystemClock.monotonicNanoseconds
         firstReplyNanoseconds = 0
         if requests.isEmpty { outcome = .replies([]) }
         try transport?.flush()
+    }
+
+    /// A2.RELAY reads in the database of the connection, so SELECT stays with the gateway.
+    private func appendRelayed(to nodeID: Int) {
+        let selects = requests.prefix { $0.first == Array("SELECT".utf8) }
+        for select in selects { append(select) }
+        relayedCounts = selects.map { _ in nil }[...]
+        for start in stride(from: selects.count, to: requests.count, by: Self.relayedTogetherMax) {
+            let part = requests[start...].prefix(Self.relayedTogetherMax)
+            append(request("A2.RELAY \(nodeID)") + part.flatMap { request("\($0.count)") + $0 })
+            relayedCounts.append(part.count)
+        }
     }
 
     private func append(_ request: [[UInt8]]) {
@@ -132,7 +188,14 @@ final class ClusterLink {
 
     private func take(_ reply: ClusterReply) {
         if replies.isEmpty { firstReplyNanoseconds = SystemClock.monotonicNanoseconds }
-        replies.append(reply)
+        if case let count?? = relayedCounts.popFirst() {
+            guard let parts = reply.elements, parts.count == count else {
+                return fail(reply.error ?? "unexpected reply to A2.RELAY")
+            }
+            replies += parts
+        } else {
+            replies.append(reply)
+        }
         if replies.count == requests.count { outcome = .replies(replies) }
     }
 

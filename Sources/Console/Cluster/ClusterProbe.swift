@@ -17,7 +17,8 @@ struct ClusterProbe {
         var cluster = gatherer.read()
         let nodes = cluster.answering
         var runs: [ProbeReading.Run] = []
-        for place in nodes where writer == nil || writer == place {
+        // A peer relays no writes.
+        for place in nodes where writer == place || writer == nil && cluster.nodes[place].relay == nil {
             if gatherer.isStopped() { break }
             runs.append(probe(from: place, nodes, &cluster))
         }
@@ -55,8 +56,12 @@ struct ClusterProbe {
         /// When to poll each node that lacks the marker.
         var due = [Int: Int64](uniqueKeysWithValues: nodes.map { ($0, 0) })
         while !due.isEmpty {
+            if gatherer.isStopped() {
+                for node in asked { gatherer.link(node).cancel() }
+                return
+            }
             let now = SystemClock.monotonicNanoseconds
-            let isOver = now - written > limitMilliseconds * 1_000_000 || gatherer.isStopped()
+            let isOver = now - written > limitMilliseconds * 1_000_000
             for (node, time) in due.sorted(by: { $0.key < $1.key }) {
                 let link = gatherer.link(node)
                 if asked.contains(node) {

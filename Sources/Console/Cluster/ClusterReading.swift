@@ -48,6 +48,13 @@ struct PeerReading: Equatable {
 }
 
 struct NodeReading: Equatable {
+    struct Relay: Equatable {
+        /// The label of the peer through which the node is asked.
+        let gateway: String
+        /// Why it is not asked directly.
+        let reason: String
+    }
+
     /// Its name, or else its address.
     var label: String
     /// Where the console reached it, or tried to.
@@ -55,6 +62,9 @@ struct NodeReading: Equatable {
     var condition = NodeCondition.answering
     /// It answers the console, and most of the other nodes have no link with it.
     var isCutOff = false
+    /// It does not answer the console, but may be running.
+    var isOutOfReach = false
+    var relay: Relay?
     var id: Int?
     var replica = ""
     var region = ""
@@ -95,7 +105,7 @@ struct NodeReading: Equatable {
         self.address = address
     }
 
-    var isAnswering: Bool { condition == .answering }
+    var isAnswering: Bool { if case .answering = condition { true } else { false } }
 
     /// The Redis version that it reports.
     var majorVersion: Int? { information["redis_version"].flatMap { Int($0.prefix { $0 != "." }) } }
@@ -105,10 +115,23 @@ struct NodeReading: Equatable {
         information["a2_undo_reach_seconds"].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 }
     }
 
+    /// Nil for a node without a data directory, and for other servers.
+    var disk: (freeBytes: Int64, totalBytes: Int64, isLow: Bool)? {
+        let total = number("a2_disk_total_bytes")
+        return total > 0 ? (min(max(number("a2_disk_free_bytes"), 0), total), total, number("a2_disk_low") == 1) : nil
+    }
+
     var isReplica: Bool { information["role"] == "slave" }
 
     /// A field of INFO; 0 where it is missing.
     func number(_ name: String) -> Int64 { information[name].flatMap { Int64($0) } ?? 0 }
+
+    /// The position of a peer in `peers`.
+    func place(ofPeer id: Int) -> Int? {
+        var place = 0
+        while place < peers.count, peers[place].id != id { place += 1 }
+        return place < peers.count ? place : nil
+    }
 
     /// Whether `name` is this node's label, address or id.
     func isCalled(_ name: String) -> Bool {
@@ -138,7 +161,7 @@ struct LinkReading: Equatable {
     static let unknown = LinkReading(state: .unknown)
 
     /// Nothing arrives.
-    var isCut: Bool { state == .impaired("down") || state == .impaired("connecting") }
+    var isCut: Bool { if case .impaired(let word) = state { word != "syncing" } else { false } }
 }
 
 struct ClusterReading: Equatable {
@@ -148,13 +171,14 @@ struct ClusterReading: Equatable {
 
     /// The link from `writer` to `reader`.
     func link(reader: Int, writer: Int) -> LinkReading {
-        let (near, far) = (nodes[reader], nodes[writer])
-        guard reader != writer, let nearID = near.id, let farID = far.id else { return .unknown }
-        let seen = near.isAnswering ? near.peers.first { $0.id == farID } : nil
-        let told = far.isAnswering ? far.peers.first { $0.id == nearID } : nil
-        guard seen != nil || told != nil else { return .unknown }
-        let states = [seen?.incoming, told?.outgoing].compactMap { $0 }
-        let worst = ["down", "connecting", "syncing"].first { states.contains($0) }
+        guard reader != writer, let nearID = nodes[reader].id, let farID = nodes[writer].id else { return .unknown }
+        let seen = nodes[reader].isAnswering ? nodes[reader].place(ofPeer: farID).map { nodes[reader].peers[$0] } : nil
+        let told = nodes[writer].isAnswering ? nodes[writer].place(ofPeer: nearID).map { nodes[writer].peers[$0] } : nil
+        if case (.none, .none) = (seen, told) { return .unknown }
+        let (incoming, outgoing) = (seen?.incoming ?? "up", told?.outgoing ?? "up")
+        let worst =
+            incoming == "up" && outgoing == "up"
+            ? nil : ["down", "connecting", "syncing"].first { $0 == incoming || $0 == outgoing }
         var link = LinkReading(
             state: worst.map { .impaired($0) } ?? .up, lagMilliseconds: worst == nil ? seen?.lagMilliseconds : nil,
             pendingFrames: told?.pendingFrames, pendingBytes: told?.pendingBytes)
@@ -193,7 +217,8 @@ extension PeerReading {
         return Dictionary(peers.map { ($0.id, $0) }) { rank($0) < rank($1) ? $1 : $0 }.values.sorted { $0.id < $1.id }
     }
 
-    init?(_ reply: ClusterReply) {
+    init?(_ entry: ClusterReply) {
+        let reply = ClusterFields(entry)
         guard let id = reply.number("id"), 1...255 ~= id else { return nil }
         self.id = Int(id)
         generation = Int(reply.number("generation") ?? 0)
@@ -257,7 +282,7 @@ extension NodeReading {
         keysDiverged = number("a2_keys_diverged")
         comparisons = number("a2_digest_rounds")
         keys = (0..<16).reduce(0) { sum, database in
-            let parts = (fields["db\(database)"] ?? "").split(separator: ",")
+            guard let parts = fields["db\(database)"]?.split(separator: ",") else { return sum }
             return sum + (parts.first.flatMap { Int64($0.dropFirst("keys=".count)) } ?? 0)
         }
     }

@@ -48,7 +48,7 @@ struct ClusterReply {
         value.entries?.map { (ClusterReply($0.key), ClusterReply($0.value)) }
     }
 
-    subscript(name: String) -> ClusterReply? { members?.first { $0.name.text == name }?.value }
+    subscript(name: String) -> ClusterReply? { value[name].map { ClusterReply($0) } }
 
     func text(_ name: String) -> String { self[name]?.text ?? "" }
 
@@ -60,16 +60,7 @@ struct ClusterReply {
     func amount(_ name: String) -> Int64 { self[name]?.amount ?? 0 }
 
     /// INFO's "field:value" lines.
-    var informationFields: [String: String] {
-        guard let bytes else { return [:] }
-        var fields: [String: String] = [:]
-        for line in bytes.split(whereSeparator: { $0 == 10 || $0 == 13 }) {
-            guard line.first != UInt8(ascii: "#"), let colon = line.firstIndex(of: UInt8(ascii: ":")) else { continue }
-            let name = String(decoding: line[..<colon], as: UTF8.self)
-            fields[name] = ViewText.plain(String(decoding: line[(colon + 1)...], as: UTF8.self))
-        }
-        return fields
-    }
+    var informationFields: [String: String] { InfoText.fields(in: bytes ?? [], sanitizing: ViewText.plain) }
 
     /// A map from replica to stamp, as A2.VERSIONS and A2.DIGEST have it.
     var versions: VersionVector? {
@@ -81,6 +72,19 @@ struct ClusterReply {
         }
         return versions
     }
+}
+
+/// A map of which many fields are read.
+struct ClusterFields {
+    private let fields: [String: ReplyValue]
+
+    init(_ reply: ClusterReply) { fields = reply.value.fields }
+
+    subscript(name: String) -> ClusterReply? { fields[name].map { ClusterReply($0) } }
+
+    func text(_ name: String) -> String { self[name]?.text ?? "" }
+
+    func number(_ name: String) -> Int64? { self[name]?.number }
 }
 
 extension Stamp {

@@ -2,11 +2,13 @@
 ///
 /// Refreshed from the prompt's poll loop at most once a second, without blocking. A server other than a2 is queried
 /// only once.
+import Base
 import Client
 import OS
 
 final class ClusterStatus {
     private let watch: ClusterWatch
+    private var latest: [String] = []
 
     init(_ endpoints: [Endpoint], memory: ClusterMemory = ClusterMemory()) {
         let limits = ClusterLimits(connectMilliseconds: 1500, silenceMilliseconds: 1500, digestMilliseconds: 10_000)
@@ -31,18 +33,15 @@ final class ClusterStatus {
             isOver = watch.reading.map { $0.nodes.allSatisfy { $0.condition.isForeign || $0.isShard } } ?? false
             if isOver { watch.close() }
         }
-        let before = cells
-        watch.turn(SystemClock.monotonicMilliseconds)
-        return cells != before
+        guard watch.turn(SystemClock.monotonicMilliseconds), let reading = watch.reading else { return false }
+        let before = exchange(&latest, with: Self.cells(reading, watch.digests))
+        return latest != before
     }
 
     func close() { watch.close() }
 
     /// Empty until something is known, and where there is no cluster.
-    var cells: [String] {
-        guard !isOver, let reading = watch.reading else { return [] }
-        return Self.cells(reading, watch.digests)
-    }
+    var cells: [String] { isOver ? [] : latest }
 
     /// Problems come first, because a narrow terminal shows only the beginning.
     static func cells(_ reading: ClusterReading, _ digests: ClusterWatch.Digests?) -> [String] {
@@ -51,7 +50,9 @@ final class ClusterStatus {
         let count = reading.answering.count + down.count + refusing.count
         guard count > 1 else { return [] }
         var cells: [String] = []
-        if !down.isEmpty { cells.append(away(down, "down", reading)) }
+        if !down.isEmpty {
+            cells.append(away(down, down.contains(where: \.isOutOfReach) ? "unreachable" : "down", reading))
+        }
         if !refusing.isEmpty {
             cells.append("no access to " + (refusing.count == 1 ? refusing[0].label : "\(refusing.count) nodes"))
         }
@@ -63,12 +64,16 @@ final class ClusterStatus {
         }
         let gated = reading.nodes.filter { $0.isAnswering && !$0.writeGate.isEmpty }
         if !gated.isEmpty {
-            cells.append((gated.count == 1 ? gated[0].label + " takes" : "\(gated.count) nodes take") + " no writes")
+            cells.append((gated.count == 1 ? gated[0].label + " rejects" : "\(gated.count) nodes reject") + " writes")
         }
         let evicting = reading.nodes.filter { $0.isAnswering && !$0.evictionWarning.isEmpty }
         if !evicting.isEmpty {
             cells.append(
                 evicting.count == 1 ? "\(evicting[0].label) evicts keys" : "\(evicting.count) nodes evict keys")
+        }
+        let filling = reading.nodes.filter { $0.isAnswering && $0.disk?.isLow == true }
+        if !filling.isEmpty {
+            cells.append("disk low on " + (filling.count == 1 ? filling[0].label : "\(filling.count) nodes"))
         }
         let diverged = digests?.count(.diverged) ?? 0
         if diverged > 0 { cells.append("\(diverged) diverged") }

@@ -2,7 +2,8 @@
 ///
 /// Each node has separate connections for health and digests, because a digest can be slow. To bound the cost, the
 /// pause between comparisons is at least 50 times the duration of the last one, or 5 times if `Events` have changed
-/// since.
+/// since. Under load the digests always differ, and parsing those of all partitions is the console's largest cost, so
+/// that lengthens the pause further.
 import Base
 import Client
 import OS
@@ -18,14 +19,13 @@ final class ClusterWatch {
 
         func count(_ agreement: Agreement) -> Int { agreements.count { $0 == agreement } }
 
-        /// The number of partitions in which a node differs from the majority; nil if it was not compared.
-        func differing(_ place: Int) -> (inFlight: Int, diverged: Int)? {
-            guard let index = places.firstIndex(of: place) else { return nil }
-            guard let looks else { return (0, 0) }
-            var counts = (inFlight: 0, diverged: 0)
-            for (agreement, look) in zip(agreements, looks.looks) where agreement != .equal {
-                guard look.outliers.contains(index) else { continue }
-                if agreement == .diverged { counts.diverged += 1 } else { counts.inFlight += 1 }
+        /// By compared node: the number of partitions in which it differs from the majority.
+        var differing: [Int: (inFlight: Int, diverged: Int)] {
+            var counts = Dictionary(uniqueKeysWithValues: places.map { ($0, (inFlight: 0, diverged: 0)) })
+            for (agreement, look) in zip(agreements, looks?.looks ?? []) where agreement != .equal {
+                for place in look.outliers.map({ places[$0] }) {
+                    if agreement == .diverged { counts[place]?.diverged += 1 } else { counts[place]?.inFlight += 1 }
+                }
             }
             return counts
         }
@@ -58,6 +58,8 @@ final class ClusterWatch {
     private var looksAgainSoon = false
     private static let digestShare: Int64 = 50
     private static let digestShareAfterEvents: Int64 = 5
+    private static let parsingShare: Int64 = 300
+    private static let parsingPauseMillisecondsMax: Int64 = 30_000
     private var digestEnded: Int64 = 0
     private var digestTook: Int64 = 0
     /// As it was when the last comparison ended.
@@ -72,7 +74,7 @@ final class ClusterWatch {
         init(_ reading: ClusterReading) {
             keysRepaired = reading.nodes.map(\.keysRepaired)
             answering = reading.answering
-            areAllLinksUp = reading.areAllLinksUp
+            areAllLinksUp = !reading.nodes.contains { $0.peers.contains { $0.isPresent && $0.incoming != "up" } }
         }
     }
 
@@ -82,7 +84,9 @@ final class ClusterWatch {
     }
 
     /// The links to poll.
-    var links: [ClusterLink] { (refresh?.links ?? []) + digestLinks.keys.sorted().compactMap { digestLinks[$0] } }
+    var links: [ClusterLink] { (refresh?.links ?? []) + (isComparing ? Array(digestLinks.values) : []) }
+
+    private var isComparing: Bool { if case .idle = phase { false } else { true } }
 
     /// The next timer, in monotonic milliseconds.
     var dueMilliseconds: Int64 {
@@ -94,14 +98,14 @@ final class ClusterWatch {
     /// The number of commands that this watch has sent to a node.
     func commandsSent(_ place: Int) -> Int64 {
         let link = gatherer.link(place)
-        return link.commandsSent + (digestLinks[link.endpoint.description]?.commandsSent ?? 0)
+        return link.commandsSent + (digestLinks[link.address]?.commandsSent ?? 0)
     }
 
     /// There is a reading, and any digest differences were sampled twice.
     var isComplete: Bool {
         guard let reading else { return false }
         guard reading.answering.count > 1 else { return true }
-        if case .idle = phase {} else { return false }
+        if isComparing { return false }
         return digestRounds > 1 || digestRounds == 1 && (digests?.agreements.allSatisfy { $0 == .equal } ?? true)
     }
 
@@ -147,7 +151,7 @@ final class ClusterWatch {
 
     private func turnDigests(_ now: Int64) -> Bool {
         if case .idle = phase {
-            guard let reading, now >= nextDigest else { return false }
+            guard now >= nextDigest, let reading else { return false }
             let places = reading.answering
             guard places.count > 1 else {
                 nextDigest = now + refreshMilliseconds
@@ -170,10 +174,10 @@ final class ClusterWatch {
     }
 
     private func link(_ place: Int) -> ClusterLink {
-        let endpoint = gatherer.link(place).endpoint
-        if let link = digestLinks[endpoint.description] { return link }
-        let link = ClusterLink(endpoint)
-        digestLinks[endpoint.description] = link
+        let own = gatherer.link(place)
+        if let link = digestLinks[own.address], link.route == own.route { return link }
+        let link = ClusterLink(own.route)
+        digestLinks[own.address] = link
         return link
     }
 
@@ -226,6 +230,10 @@ final class ClusterWatch {
             agreement == .inFlight && look.versions.allSatisfy { $0 == look.versions.first }
         }
         looksAgainSoon = isSuspect && !looksAgainSoon
+        if !isHurried {
+            let parsing = SystemClock.monotonicMilliseconds - now
+            nextDigest = max(nextDigest, now + min(parsing * Self.parsingShare, Self.parsingPauseMillisecondsMax))
+        }
         if looksAgainSoon { nextDigest = min(nextDigest, now + refreshMilliseconds) }
         return true
     }

@@ -8,7 +8,10 @@ struct Completion: Equatable {
         /// The keywords in a command's syntax.
         case option(of: String)
         case key
-        case setting
+        /// A field of this hash.
+        case field(ofKey: [UInt8])
+        /// A setting of the console, and one of the server.
+        case setting, serverSetting
         /// A flag of a console command.
         case flag(of: String)
 
@@ -16,7 +19,7 @@ struct Completion: Equatable {
         var isWordOfServer: Bool {
             switch self {
             case .command, .subcommand, .option, .helpTopic: true
-            case .colonCommand, .node, .key, .setting, .flag: false
+            case .colonCommand, .node, .key, .field, .setting, .serverSetting, .flag: false
             }
         }
     }
@@ -34,7 +37,8 @@ struct Completion: Equatable {
         // A quoted word is longer on the line than its value.
         guard endsWithSpace || before.hasSuffix(word) else { return nil }
         self.word = word
-        while let first = texts.first, first.hasPrefix("@") || Int(first) != nil { texts.removeFirst() }
+        let skipped = texts.prefix { $0.hasPrefix("@") || Int($0) != nil }.count
+        texts.removeFirst(skipped)
         guard let first = texts.first else {
             subjects = word.hasPrefix(":") ? [.colonCommand] : word.hasPrefix("@") ? [.node] : [.command]
             return
@@ -64,6 +68,10 @@ struct Completion: Equatable {
         if let (entry, _) = catalog.find(texts) {
             if entry.isKey(at: texts.count) {
                 found.append(.key)
+            } else if entry.name == "CONFIG GET" || entry.name == "CONFIG SET" && texts.count.isMultiple(of: 2) {
+                found.append(.serverSetting)
+            } else if Self.isField(after: texts, in: entry) {
+                found.append(.field(ofKey: words[skipped + 1]))
             } else if found.isEmpty {
                 found.append(.option(of: entry.name))
             }
@@ -71,7 +79,31 @@ struct Completion: Equatable {
         subjects = found
     }
 
-    /// The words that match the one under the cursor; the caller completes keys and nodes.
+    /// Whether the word after `texts` names a field of the hash that is the first argument.
+    private static func isField(after texts: [String], in entry: Catalog.Entry) -> Bool {
+        guard entry.group == "hash", entry.syntax.contains(" field"), texts.count > 1 else { return false }
+        var first = 2
+        if tokens(entry.syntax).contains("FIELDS") {
+            // The number of fields follows the keyword.
+            guard let keyword = texts[2...].firstIndex(where: { $0.uppercased() == "FIELDS" }) else { return false }
+            first = keyword + 2
+        }
+        let step = entry.syntax.hasSuffix("value ...]") ? 2 : 1
+        let repeats = entry.syntax.hasSuffix("...]")
+        return texts.count == first || repeats && texts.count > first && (texts.count - first).isMultiple(of: step)
+    }
+
+    /// The option of a command that the line ends with, and its explanation.
+    static func explanation(_ line: String, catalog: Catalog) -> (option: String, text: String)? {
+        let all = (Quoting.words(of: line) ?? []).map { String(decoding: $0, as: UTF8.self) }
+        let texts = Array(all.drop { $0.hasPrefix("@") || Int($0) != nil })
+        guard let (entry, nameWords) = catalog.find(texts), let last = texts.dropFirst(nameWords).last?.uppercased(),
+            !entry.isKey(at: texts.count - 1)
+        else { return nil }
+        return OptionNotes.all(of: entry).first { $0.option == last }
+    }
+
+    /// The words that match the one under the cursor; the caller asks the server for keys, fields and its settings.
     func candidates(_ catalog: Catalog, colonCommands: [String], nodes: [String], settings: [String]) -> [String] {
         var found: [String] = []
         for subject in subjects {
@@ -92,7 +124,7 @@ struct Completion: Equatable {
                 found += Self.arguments(ofColonCommand: name).split { " []".contains($0) }.map(String.init).filter {
                     $0.hasPrefix(word)
                 }
-            case .key: break
+            case .key, .field, .serverSetting: break
             }
         }
         return found.sorted()

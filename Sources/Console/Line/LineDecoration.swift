@@ -108,6 +108,8 @@ extension Completion {
         case .colonCommand: return HelpOverview.brief(of: name)
         case .command, .helpTopic: entry = catalog.entries[name]
         case .subcommand(let parent): entry = catalog.entries[parent + " " + name]
+        case .option(let command):
+            return catalog.entries[command].flatMap { OptionNotes.all(of: $0).first { $0.option == name }?.text }
         default: return nil
         }
         return entry.map { $0.syntax.isEmpty ? $0.summary : $0.syntax }

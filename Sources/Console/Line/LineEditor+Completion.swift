@@ -63,19 +63,26 @@ extension LineEditor {
             session.catalog, colonCommands: ColonCommand.names, nodes: nodes,
             settings: ConsoleSettings.names)
         words = words.map { spelled($0, for: completion) }
-        if completion.subjects.contains(.key) {
-            words += session.keys(beginning: Array(completion.word.utf8)).map { Quoting.word($0) }
+        let found = session.names(for: completion, budgetMilliseconds: searchedLine == before ? 2000 : 100)
+        words += found.names.map { Quoting.word($0) }
+        searchedLine = found.end == .outOfTime ? before : nil
+        let noun = completion.subjects.contains(.key) ? "keys" : "fields"
+        // A common prefix of some matches need not be one of all.
+        switch found.end {
+        case .tooMany: return list(words, note: "more \(noun) match: type more of the name")
+        case .outOfTime: return list(words, note: "more \(noun) may match: press Tab again to search longer")
+        case .complete: break
         }
         let common = Completion.commonPrefix(words)
         if words.count == 1 || displayWidth(common) > displayWidth(completion.word) {
             a2_editor_delete(editor, Int32(completion.word.unicodeScalars.count))
             _ = a2_editor_insert(editor, common + (words.count == 1 ? " " : ""))
         } else if words.count > 1 {
-            list(words)
+            list(words, note: nil)
         }
     }
 
-    private func list(_ words: [String]) {
+    private func list(_ words: [String], note: String?) {
         let shown = words.prefix(200)
         let width = (shown.map(displayWidth).max() ?? 0) + 2
         let columns = max(session.style.width / max(width, 1), 1)
@@ -84,7 +91,11 @@ extension LineEditor {
             let isLast = (index + 1) % columns == 0 || index + 1 == shown.count
             text += word + (isLast ? "\n" : String(repeating: " ", count: width - displayWidth(word)))
         }
-        if words.count > shown.count { text += "and \(words.count - shown.count) more\n" }
+        if let note {
+            text += note + "\n"
+        } else if words.count > shown.count {
+            text += "and \(words.count - shown.count) more\n"
+        }
         // Under the line as it was, which stays readable.
         Terminal.print("\n" + text)
         if let editor { a2_editor_redraw(editor) }

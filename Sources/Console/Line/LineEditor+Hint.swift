@@ -57,6 +57,9 @@ extension LineEditor {
         let hint = session.settings.showsHints ? ViewText.plain(Completion.hint(line, catalog: session.catalog)) : ""
         let suggestion = menuWalk.row == nil ? suggestion : nil
         var menu = menu.map { $0.completion.menu(of: $0.words, chosen: menuWalk.row, session.catalog) } ?? []
+        if session.settings.showsMenu, menu.isEmpty, let note = Completion.explanation(line, catalog: session.catalog) {
+            menu = [ViewLine(" \(note.option): \(note.text)", .dim)]
+        }
         // The history suggestion displaces the hint.
         if session.settings.showsMenu, menu.isEmpty, suggestion != nil, !hint.isEmpty {
             menu = [ViewLine(" " + hint, .dim)]

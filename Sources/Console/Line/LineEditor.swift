@@ -37,6 +37,8 @@ final class LineEditor {
     /// The rest of a key whose first byte libedit has got.
     private var heldBytes: ArraySlice<UInt8> = []
     var menuWalk = MenuWalk.idle
+    /// The line for which Tab has run out of time. Another Tab searches longer.
+    var searchedLine: String?
     /// Since this line began.
     var hasWalkedHistory = false
     private(set) var isFinishing = false

@@ -133,7 +133,17 @@ struct ConsolePlan {
         return words[0]
     }
 
+    /// `a2 top` is the view `:top` without a prompt.
+    private mutating func readTop(_ arguments: Arguments, _ operands: [String]) throws {
+        if let node = operands.first { throw arguments.usage("'\(node)' is neither an address nor the name of a node") }
+        let flags = try ["interval", "timeout"].compactMap { flag in
+            try arguments.duration(flag).map { " --\(flag) \($0.milliseconds)ms" }
+        }
+        way = .commands([":top" + flags.joined()])
+    }
+
     private mutating func readWay(_ arguments: Arguments, _ operands: [String]) throws {
+        if arguments.subcommand.name == "top" { return try readTop(arguments, operands) }
         let modes = ConsoleMode.allCases.filter { arguments.has($0.rawValue) }
         let lines = arguments.values("command")
         if modes.count > 1 {

@@ -16,8 +16,8 @@ enum HelpOverview {
         "Cluster": [
             ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",
             ":probe": "time a write's way",
-            ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its stamps and parts",
-            ":versions": "the vector clocks",
+            ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its CRDT metadata",
+            ":versions": "the version vectors",
         ],
         "Console": [
             ":node NODE": "go to another node", ":connect URI": "go to another server",

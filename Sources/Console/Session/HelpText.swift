@@ -46,6 +46,13 @@ enum HelpText {
         }
         line("summary", entry.summary)
         if isShort { return text }
+        let notes = OptionNotes.all(of: entry)
+        let column = (notes.map(\.option.count).max() ?? 0) + 6
+        for note in notes {
+            text +=
+                "    " + ViewText.padded(note.option, to: column - 4)
+                + wrapped(note.text, indent: column, width: width).dropFirst(column)
+        }
         line("since", entry.since)
         line("group", entry.group)
         line("complexity", entry.complexity)

@@ -26,24 +26,62 @@ extension Session {
         }
     }
 
-    /// The keys with `prefix` that are found within the budget; none if the connection cannot be used.
-    func keys(beginning prefix: [UInt8], budgetMilliseconds: Int64 = 50, limit: Int = 200) -> [[UInt8]] {
-        guard settings.completesKeys, let connection, prompt.isPlain, !connection.needsAuthentication
-        else { return [] }
-        let options = request("COUNT 1000 MATCH", Self.globEscaped(prefix) + [UInt8(ascii: "*")])
-        var walks = ([connection] + reachableShards(beside: connection)).map { (holder: $0, cursor: [UInt8(0x30)]) }
+    /// The keys, hash fields or settings that complete a word; none if the connection cannot be used.
+    func names(for completion: Completion, budgetMilliseconds: Int64) -> FoundNames {
+        guard let connection, prompt.isPlain, !connection.needsAuthentication else { return FoundNames() }
+        let pattern = Self.globEscaped(Array(completion.word.utf8)) + [UInt8(ascii: "*")]
+        switch completion.subjects.last {
+        case .key where settings.completesKeys:
+            return scan(
+                request("SCAN"), pattern, on: [connection] + reachableShards(beside: connection), budgetMilliseconds)
+        case .field(let key) where settings.completesKeys:
+            // On a Redis Cluster, all shards but the key's own reply with an error.
+            let holders = [connection] + reachableShards(beside: connection)
+            return scan(request("HSCAN", key), pattern, on: holders, budgetMilliseconds, step: 2)
+        case .serverSetting:
+            guard (try? connection.send(request("CONFIG GET", pattern))) != nil else { return FoundNames() }
+            let entries = reply(of: connection, before: SystemClock.monotonicMilliseconds + 2000)?.entries ?? []
+            return FoundNames(names: entries.compactMap(\.key.bytes).sorted { $0.lexicographicallyPrecedes($1) })
+        default: return FoundNames()
+        }
+    }
+
+    /// `step` is 2 where each name is followed by its value.
+    private func scan(
+        _ command: [[UInt8]], _ pattern: [UInt8], on holders: [Connection], _ budgetMilliseconds: Int64, step: Int = 1
+    ) -> FoundNames {
+        let options = request("COUNT 1000 MATCH", pattern)
+        var walks = holders.map { (holder: $0, cursor: [UInt8(0x30)]) }
         let deadline = SystemClock.monotonicMilliseconds + budgetMilliseconds
-        var found: Set<[UInt8]> = []
+        var (found, isLate) = (Set<[UInt8]>(), false)
         repeat {
             // The shards search at the same time.
-            let asked = walks.filter { (try? $0.holder.send(request("SCAN", $0.cursor) + options)) != nil }
+            let asked = walks.filter { (try? $0.holder.send(command + [$0.cursor] + options)) != nil }
             walks = []
             for (holder, _) in asked {
-                guard let parts = reply(of: holder, before: deadline)?.elements, parts.count == 2 else { continue }
-                found.formUnion((parts[1].elements ?? []).compactMap(\.bytes))
+                // A node in another region needs longer than the budget for its first reply.
+                let answer = reply(of: holder, before: deadline + 500)
+                if answer == nil { isLate = true }
+                guard let parts = answer?.elements, parts.count == 2, let names = parts[1].elements else { continue }
+                found.formUnion(stride(from: 0, to: names.count, by: step).compactMap { names[$0].bytes })
                 if let next = parts[0].bytes, next != [0x30] { walks.append((holder, next)) }
             }
-        } while !walks.isEmpty && found.count < limit && SystemClock.monotonicMilliseconds < deadline
-        return found.sorted { $0.lexicographicallyPrecedes($1) }
+        } while !walks.isEmpty && found.count <= FoundNames.countMax && SystemClock.monotonicMilliseconds < deadline
+        let end: FoundNames.End =
+            walks.isEmpty && !isLate ? .complete : found.count > FoundNames.countMax ? .tooMany : .outOfTime
+        return FoundNames(names: found.sorted { $0.lexicographicallyPrecedes($1) }, end: end)
     }
+}
+
+struct FoundNames {
+    /// Why the search has ended.
+    enum End {
+        case complete, tooMany, outOfTime
+    }
+
+    var names: [[UInt8]] = []
+    var end = End.complete
+
+    /// The search stops beyond this number.
+    static let countMax = 200
 }

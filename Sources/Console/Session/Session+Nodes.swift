@@ -55,7 +55,7 @@ extension Session {
             gatherer.limits.connectMilliseconds = limitMilliseconds
             gatherer.limits.silenceMilliseconds = limitMilliseconds
         }
-        gatherer.isStopped = Self.isSignalled
+        (gatherer.isStopped, gatherer.relays) = (Self.isSignalled, false)
         let reading = gatherer.read()
         return (gatherer.nodes(of: reading), reading.unaddressed)
     }

@@ -71,44 +71,44 @@ final class SlowSurvey: Survey {
     }
 }
 
-final class EventSurvey: Survey {
-    private struct Event {
-        let unixMilliseconds: Int64
-        let level: String
-        let text: String
-        /// With peers named as in the views.
-        var shortText: String?
-    }
-
-    private let slow: SlowSurvey
-    /// Oldest first. They stay when their node goes down or starts again.
-    private var found: [String: [Event]] = [:]
+/// The recent log lines of all nodes. They stay when their node goes down or starts again.
+final class NodeLogs {
+    private let sinceMilliseconds: Int64
+    /// By address, oldest first.
+    private(set) var found: [String: [NodeEvent]] = [:]
+    /// Changes whenever `found` does.
+    private(set) var revision = 0
 
     private static let eventsMax = 1000
 
-    init(sinceMilliseconds: Int64 = 0) { slow = SlowSurvey(sinceMilliseconds: sinceMilliseconds) }
-
-    private func since(_ node: NodeReading) -> Int64 {
-        found[node.address]?.last?.unixMilliseconds ?? slow.sinceMilliseconds
-    }
+    init(sinceMilliseconds: Int64 = 0) { self.sinceMilliseconds = sinceMilliseconds }
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
-        slow.requests(to: node) + (node.isAnswering ? [request("A2.EVENTS \(since(node))")] : [])
+        node.isAnswering
+            ? [request("A2.EVENTS \(found[node.address]?.last?.unixMilliseconds ?? sinceMilliseconds)")] : []
     }
 
-    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
-        _ = try slow.take(replies, from: node)
-        guard replies.count > 1 else { return nil }
-        let new = (try replies[1].checked().elements ?? []).map {
-            Event(
+    func take(_ reply: ClusterReply, from node: NodeReading) throws(SurveyFailure) {
+        let (entries, known) = (try reply.checked().elements ?? [], found[node.address] ?? [])
+        // The events of the last millisecond come again.
+        let first = entries.map { $0.amount("unix-ms") }.min() ?? .max
+        let repeated = known.reversed().prefix { $0.unixMilliseconds >= first }.count
+        guard entries.count != repeated else { return }
+        let new = entries.map {
+            NodeEvent(
                 unixMilliseconds: $0.amount("unix-ms"), level: $0.text("level"), text: $0.text("text"),
                 shortText: Self.shortened($0.text("text"), node.peers))
         }
-        // The events of the last millisecond come again.
-        let first = new.map(\.unixMilliseconds).min() ?? .max
-        found[node.address] = ((found[node.address] ?? []).filter { $0.unixMilliseconds < first } + new).suffix(
-            Self.eventsMax)
-        return nil
+        found[node.address] = Array((known.dropLast(repeated) + new).suffix(Self.eventsMax))
+        revision += 1
+    }
+
+    /// In time order.
+    func merged(_ reading: ClusterReading) -> [(node: NodeReading, event: NodeEvent)] {
+        let all = reading.nodes.indices.flatMap { place in
+            (found[reading.nodes[place].address] ?? []).map { (place, $0) }
+        }
+        return all.sorted { $0.1.unixMilliseconds < $1.1.unixMilliseconds }.map { (reading.nodes[$0], $1) }
     }
 
     /// "node 2 (node-2 in us, 10.0.0.2:7379)" would fill half of a row.
@@ -120,16 +120,35 @@ final class EventSurvey: Survey {
             return text[..<name.lowerBound] + peer.name + text[end...].dropFirst()
         }
     }
+}
+
+final class EventSurvey: Survey {
+    private let slow: SlowSurvey
+    private let logs: NodeLogs
+
+    init(sinceMilliseconds: Int64 = 0) {
+        (slow, logs) = (
+            SlowSurvey(sinceMilliseconds: sinceMilliseconds), NodeLogs(sinceMilliseconds: sinceMilliseconds)
+        )
+    }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] { slow.requests(to: node) + logs.requests(to: node) }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        _ = try slow.take(replies, from: node)
+        if replies.count > 1 { try logs.take(replies[1], from: node) }
+        return nil
+    }
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
         let all = reading.nodes.flatMap { node in
             let slow = (slow.found[node.address] ?? []).reversed().filter { !$0.isOfConsole }.map {
                 let words = ViewText.cut($0.words, to: 60, isUnicode: style.isUnicode)
-                return Event(
+                return NodeEvent(
                     unixMilliseconds: $0.unixMilliseconds, level: "slow",
                     text: "slow: \(words), \($0.took), \($0.client)")
             }
-            return ((found[node.address] ?? []) + slow).map { (node: node.label, event: $0) }
+            return ((logs.found[node.address] ?? []) + slow).map { (node: node.label, event: $0) }
         }
         let now = SystemClock.wallMilliseconds
         let rows = all.sorted { $0.event.unixMilliseconds < $1.event.unixMilliseconds }.reversed().map { node, event in
@@ -152,7 +171,7 @@ final class EventSurvey: Survey {
                 ViewColumn(title: "UTC", isWhole: true), ViewColumn(title: "NODE", isWhole: true),
                 ViewColumn(title: "EVENT"),
             ],
-            rows: rows, notes: reading.foreignVersion.map { ["\($0) tells of slow commands alone"] } ?? [], isLog: true)
+            rows: rows, notes: reading.foreignVersion.map { ["\($0) reports only slow commands"] } ?? [], isLog: true)
     }
 }
 

@@ -107,7 +107,7 @@ final class HotSurvey: Survey {
                 json: [
                     "key": .bytes(key.name), "database": .integer(key.database), "uses_per_second": .number(sum.uses),
                     "writes_per_second": .number(sum.writes), "nodes": .list(sum.nodes.map { .text($0) }),
-                ])
+                ], opens: .value(NamedKey(name: key.name, database: Int(key.database))))
         }
         let unheard = reading.nodes.first { $0.condition.isForeign && found[$0.address] == nil }
         let advice = unheard.map {

@@ -14,17 +14,17 @@ final class MemorySurvey: Survey {
         var isOver: Bool { cursor == nil && keys.isEmpty }
     }
 
-    /// Every a2 node has all keys, so only the named one is queried.
     private let address: String
+    private let database: Int
     private var walks: [String: Walk] = [:]
     private let tree = PrefixTree()
     private var refusedCount = 0
 
-    init(address: String) { self.address = address }
+    init(address: String, database: Int = 0) { (self.address, self.database) = (address, database) }
 
     var hasGuess: Bool { tree.tally.keys > 0 }
 
-    private func concerns(_ node: NodeReading) -> Bool { node.isShard ? !node.isReplica : node.address == address }
+    private func concerns(_ node: NodeReading) -> Bool { node.holdsKeys(forConsoleAt: address) }
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         guard concerns(node) else { return [] }
@@ -85,7 +85,10 @@ final class MemorySurvey: Survey {
                 json: [
                     "prefix": .bytes(pattern), "keys": .integer(tally.keys), "bytes": .integer(tally.bytes),
                     "largest_key": .bytes(tally.largest.key), "largest_bytes": .integer(tally.largest.bytes),
-                ])
+                ],
+                opens: tally.keys == 1
+                    ? .value(NamedKey(name: pattern, database: database))
+                    : .keys(pattern: pattern, largest: tally.largest.key))
         }
         let place = nodes.count == 1 ? nodes[0].label : ViewNumber.count(nodes.count, "shard")
         let state = isExact ? "all measured" : "a guess from \(ViewNumber.share(measured, of: keyCount)) of them"
@@ -109,6 +112,11 @@ final class MemorySurvey: Survey {
         ViewColumn(title: "SHARE", isRight: true, rank: 4), ViewColumn(title: "", isWhole: true, rank: 1),
         ViewColumn(title: "EACH", isRight: true, rank: 3), ViewColumn(title: " LARGEST", rank: 2, sufficientWidth: 26),
     ]
+}
+
+extension NodeReading {
+    /// Whether it is asked for keys. Every a2 node has all of them, so the named one is enough; shards have a part each.
+    func holdsKeys(forConsoleAt named: String) -> Bool { isShard ? !isReplica : address == named }
 }
 
 extension PrefixTree.Tally {

@@ -11,6 +11,52 @@ struct PastPeriod {
     var clients: Int64 = 0
     /// By the id of a peer: its lag, or its silence.
     var behindMilliseconds: [Int: Int64] = [:]
+    /// Only `:top` measures these.
+    var errorsPerSecond: Int64?
+    var p99Nanoseconds: Int64?
+
+    /// Extends it by the next period, and keeps the peaks of both.
+    mutating func extend(by next: PastPeriod) {
+        func peak(_ left: Int64?, _ right: Int64?) -> Int64? { left.map { max($0, right ?? $0) } ?? right }
+        let end = max(next.unixMilliseconds.upperBound, unixMilliseconds.upperBound)
+        unixMilliseconds = unixMilliseconds.lowerBound...end
+        commandsPerSecond = max(commandsPerSecond, next.commandsPerSecond)
+        peerFramesPerSecond = peak(peerFramesPerSecond, next.peerFramesPerSecond)
+        (usedBytes, clients) = (max(usedBytes, next.usedBytes), max(clients, next.clients))
+        behindMilliseconds.merge(next.behindMilliseconds, uniquingKeysWith: max)
+        errorsPerSecond = peak(errorsPerSecond, next.errorsPerSecond)
+        p99Nanoseconds = peak(p99Nanoseconds, next.p99Nanoseconds)
+    }
+}
+
+/// A figure of `PastPeriod` that is drawn over time.
+struct PastFigure {
+    let name: String
+    let text: (Int64) -> String
+    /// See `ViewBars.sparkline`.
+    var mostMin: Int64 = 20
+    let value: (PastPeriod) -> Int64?
+
+    static var commands: Self { Self(name: "commands/s", text: ViewNumber.count) { $0.commandsPerSecond } }
+    static var errors: Self { Self(name: "errors/s", text: ViewNumber.count) { $0.errorsPerSecond } }
+    static var peerWrites: Self { Self(name: "peer writes/s", text: ViewNumber.count) { $0.peerFramesPerSecond } }
+    static var memory: Self { Self(name: "memory", text: ViewNumber.bytes) { $0.usedBytes } }
+    static var clients: Self { Self(name: "clients", text: ViewNumber.count) { $0.clients } }
+
+    static var lag: Self {
+        Self(name: "behind", text: ViewNumber.duration(milliseconds:)) { $0.behindMilliseconds.values.max() }
+    }
+
+    static func lag(behind peer: NodeReading) -> Self {
+        let id = peer.id ?? 0
+        return Self(name: "lag behind \(peer.label)", text: ViewNumber.duration(milliseconds:), mostMin: 100) {
+            $0.behindMilliseconds[id]
+        }
+    }
+
+    static func latency(_ style: ViewStyle) -> Self {
+        Self(name: "p99 latency", text: { ViewNumber.duration(nanoseconds: $0, style) }, value: { $0.p99Nanoseconds })
+    }
 }
 
 /// The time that a sparkline shows.
@@ -42,39 +88,44 @@ struct PastSpan {
 
     func columns(_ style: ViewStyle) -> [ViewColumn] {
         [
-            ViewColumn(title: "", isWhole: true), ViewColumn(title: "LAST", isRight: true),
-            ViewColumn(title: "\(title) \(style.sign("→", "->")) now", isWhole: true),
+            ViewColumn(title: "", isWhole: true), ViewColumn(title: "NOW", isRight: true),
+            ViewColumn(title: "LAST " + title.uppercased(), isWhole: true),
             ViewColumn(title: "PEAK", isRight: true),
             ViewColumn(title: "AT", rank: 1),
+        ]
+    }
+
+    /// The cells for `columns`; nil if the figure is unknown in the whole span.
+    func cells(_ figure: PastFigure, _ periods: [PastPeriod], columns: Int, _ style: ViewStyle) -> [ViewCell]? {
+        var (last, peak) = (Int64?.none, (value: Int64.min, time: Int64(0)))
+        let peaks = peaks(periods, columns: max(columns, 8)) { period in
+            guard let value = figure.value(period) else { return nil }
+            if value > peak.value { peak = (value, period.unixMilliseconds.upperBound) }
+            last = value
+            return value
+        }
+        guard let last else { return nil }
+        return [
+            ViewCell(figure.name), ViewCell(figure.text(last)),
+            ViewBars.sparkline(peaks, mostMin: figure.mostMin, style),
+            ViewCell(figure.text(peak.value)), ViewCell(ViewNumber.timeOfDay(unixMilliseconds: peak.time), .dim),
         ]
     }
 
     /// A row for each available metric of a node.
     func rows(_ all: [PastPeriod], of node: NodeReading, columns: Int, _ style: ViewStyle) -> [ViewList.Row] {
         let periods = all.filter { $0.unixMilliseconds.upperBound > endMilliseconds - lengthMilliseconds }
-        func row(_ name: String, _ text: (Int64) -> String, _ figure: (PastPeriod) -> Int64?) -> ViewList.Row? {
+        return [PastFigure.commands, .peerWrites, .lag, .memory, .clients].compactMap { figure in
             let points = periods.compactMap { period in
-                figure(period).map { (time: period.unixMilliseconds.upperBound, value: $0) }
+                figure.value(period).map {
+                    JSONValue.list([.integer(period.unixMilliseconds.upperBound), .integer($0)])
+                }
             }
-            guard let last = points.last, let peak = points.max(by: { $0.value < $1.value }) else { return nil }
-            return ViewList.Row(
-                cells: [
-                    ViewCell(name), ViewCell(text(last.value)),
-                    ViewBars.sparkline(peaks(periods, columns: max(columns, 8), figure), style),
-                    ViewCell(text(peak.value)), ViewCell(ViewNumber.timeOfDay(unixMilliseconds: peak.time), .dim),
-                ],
-                json: [
-                    "node": .text(node.label), "figure": .text(name),
-                    "points": .list(points.map { .list([.integer($0.time), .integer($0.value)]) }),
-                ])
+            return cells(figure, periods, columns: columns, style).map {
+                ViewList.Row(
+                    cells: $0, json: ["node": .text(node.label), "figure": .text(figure.name), "points": .list(points)])
+            }
         }
-        let rows = [
-            row("commands/s", ViewNumber.count) { $0.commandsPerSecond },
-            row("peer writes/s", ViewNumber.count) { $0.peerFramesPerSecond },
-            row("behind", ViewNumber.duration(milliseconds:)) { $0.behindMilliseconds.values.max() },
-            row("memory", ViewNumber.bytes) { $0.usedBytes }, row("clients", ViewNumber.count) { $0.clients },
-        ]
-        return rows.compactMap { $0 }
     }
 }
 

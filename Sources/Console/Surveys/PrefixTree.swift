@@ -47,6 +47,13 @@ final class PrefixTree {
         return children.flatMap { part, child in child.patterns().map { (part + $0.pattern, $0.tally) } }
     }
 
+    /// Whether a key that matches a pattern as a glob is also counted for it: a `*` stands for one segment, except in
+    /// the last segment that is distinguished.
+    static func hasSegments(of pattern: [UInt8], _ key: [UInt8]) -> Bool {
+        let count = pattern.count(where: isSeparator)
+        return count >= depthMax - 1 || key.count(where: isSeparator) == count
+    }
+
     private func child(_ part: [UInt8]) -> PrefixTree {
         if let known = children[part] { return known }
         if children.count >= Self.childrenMax { fold(keeping: Self.childrenMax / 4) { _ in true } }

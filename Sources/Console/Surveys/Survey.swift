@@ -1,5 +1,6 @@
 /// A query to all nodes that yields a list: clients, events, hot keys. A survey serves both as a view and as a pane of
 /// `:top`, so it must not block.
+import Base
 import Client
 import OS
 
@@ -32,7 +33,7 @@ final class SurveyRun {
         var isWhole = false
         var failure: String?
 
-        init(_ endpoint: Endpoint) { link = ClusterLink(endpoint) }
+        init(_ route: NodeRoute) { link = ClusterLink(route) }
     }
 
     private let survey: any Survey
@@ -41,13 +42,15 @@ final class SurveyRun {
     private let repeatMilliseconds: Int64?
     /// By address.
     private var asked: [String: Asked] = [:]
+    /// No turn before this monotonic time has anything to do.
+    private var dueMilliseconds: Int64 = 0
 
     init(_ survey: any Survey, _ gatherer: ClusterGatherer, database: Int = 0, repeatMilliseconds: Int64? = nil) {
         (self.survey, self.gatherer, self.repeatMilliseconds) = (survey, gatherer, repeatMilliseconds)
         select = database == 0 ? [] : [request("SELECT \(database)")]
     }
 
-    var links: [ClusterLink] { asked.values.map(\.link) }
+    var links: [ClusterLink] { asked.values.filter(\.isAwaited).map(\.link) }
 
     /// After a turn: every node has completed once, or has failed.
     var isWhole: Bool { asked.values.allSatisfy(\.isWhole) }
@@ -57,11 +60,16 @@ final class SurveyRun {
     /// Whether there is something new.
     @discardableResult
     func turn(_ reading: ClusterReading) -> Bool {
+        guard SystemClock.monotonicMilliseconds >= dueMilliseconds else { return false }
         var isNew = false
-        asked = asked.filter { address, _ in reading.nodes.contains { $0.address == address } }
+        let former = exchange(&asked, with: [:])
+        // Nodes appear, return and change their routes between turns.
+        dueMilliseconds = SystemClock.monotonicMilliseconds + 1000
         for (place, node) in reading.nodes.enumerated() {
             let now = SystemClock.monotonicMilliseconds
-            let one = asked[node.address] ?? Asked(gatherer.link(place).endpoint)
+            let route = gatherer.link(place).route
+            let one = former[node.address].flatMap { $0.link.route == route ? $0 : nil } ?? Asked(route)
+            defer { dueMilliseconds = min(dueMilliseconds, one.isAwaited ? 0 : one.dueMilliseconds) }
             asked[node.address] = one
             one.link.advance(now)
             if one.isAwaited, let outcome = one.link.outcome {
@@ -72,7 +80,7 @@ final class SurveyRun {
             let requests = node.condition.isSilent ? [] : survey.requests(to: node)
             one.isAwaited = !requests.isEmpty
             if requests.isEmpty {
-                one.isWhole = true
+                (one.isWhole, one.dueMilliseconds) = (true, now + 1000)
                 continue
             }
             one.link.ask(
@@ -95,7 +103,7 @@ final class SurveyRun {
         }
         if pause == nil { one.isWhole = true }
         // A server that refuses a command counts each attempt among its errors.
-        let isRefused = ["NOPERM", "ERR unknown"].contains { one.failure?.hasPrefix($0) == true }
+        let isRefused = ["NOPERM", "ERR unknown", "ERR '"].contains { one.failure?.hasPrefix($0) == true }
         one.dueMilliseconds = isRefused ? .max : (pause ?? repeatMilliseconds).map { now + $0 } ?? .max
     }
 

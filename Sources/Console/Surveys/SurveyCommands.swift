@@ -25,9 +25,13 @@ enum SurveyCommands {
     static func digest(_ invocation: ViewInvocation) -> Int32 {
         let reading = invocation.questions.gatherer.read()
         guard ReplicaSurvey.suits(reading) else {
-            return invocation.show(
-                invocation.questions.digest(
-                    of: reading, showsPartitions: invocation.has("partitions"), all: invocation.has("all")))
+            var block = LiveBlock()
+            let isLive = invocation.context.isTerminal && !invocation.context.isJSON
+            if isLive { block.draw([ViewLine("comparing the nodes; Ctrl-C stops", .dim)], invocation.context.style) }
+            let view = invocation.questions.digest(
+                of: reading, showsPartitions: invocation.has("partitions"), all: invocation.has("all"))
+            if isLive { block.draw([], invocation.context.style) }
+            return invocation.show(view)
         }
         let (first, database) = (ReplicaSurvey(), invocation.context.database)
         let list = invocation.gather(first, database: database) { _ in true }
@@ -67,7 +71,7 @@ enum SurveyCommands {
     static func memory(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
         let context = invocation.context
         let end = try invocation.milliseconds("limit").map { SystemClock.monotonicMilliseconds + $0 } ?? .max
-        let survey = MemorySurvey(address: context.endpoints.first?.description ?? "")
+        let survey = MemorySurvey(address: context.namedAddress)
         // A hung peer would delay the first estimate, and adds nothing to it.
         invocation.questions.gatherer.discoversPeers = false
         let isLive = context.isTerminal && !context.isJSON

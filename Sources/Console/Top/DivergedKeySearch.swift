@@ -16,10 +16,10 @@ final class DivergedKeySearch: Sendable {
     /// The search writes the keys, the console's thread cancels.
     private let state = Guarded<(keys: [Key]?, isCancelled: Bool)>((nil, false))
 
-    init(partitions: [Int], _ endpoints: [Endpoint], _ limits: ClusterLimits) throws(SystemError) {
+    init(partitions: [Int], _ routes: [NodeRoute], _ limits: ClusterLimits) throws(SystemError) {
         self.partitions = partitions
         _ = try Thread.start(name: "a2-compare") { [self] in
-            let gatherer = ClusterGatherer(endpoints, discovers: false, limits: limits)
+            let gatherer = ClusterGatherer(routes: routes, discovers: false, limits: limits)
             gatherer.isStopped = { self.state.withLock { $0.isCancelled } }
             let reading = ClusterComparison(gatherer, gatherer.read()).run()
             let keys = reading.keys.filter {

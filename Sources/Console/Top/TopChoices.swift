@@ -17,6 +17,8 @@ struct TopChoices {
 
     var pane = Pane.nodes
     var mode = Mode.browsing
+    /// The levels that Enter has opened in the pane, the deepest last.
+    var path: [TopLevel] = []
     /// The selected row or, in a text, the first visible line.
     var row = 0
     var filter = ""
@@ -25,6 +27,38 @@ struct TopChoices {
     var spanMilliseconds: Int64 = 60_000
     /// Feedback for the last key press.
     var message: String?
+}
+
+struct NamedKey: Equatable {
+    let name: [UInt8]
+    let database: Int
+}
+
+/// A step of the way from a prefix to the history of one key.
+enum TopLevel: Equatable {
+    /// `largest` is listed even if the scan does not reach it.
+    case keys(pattern: [UInt8], largest: [UInt8])
+    case value(NamedKey)
+    case copies(NamedKey)
+    case history(NamedKey)
+
+    var title: String {
+        switch self {
+        case .keys(let pattern, _): ViewText.key(pattern)
+        case .value(let key): ViewText.key(key.name)
+        case .copies: "on each node"
+        case .history: "history"
+        }
+    }
+
+    /// Where Enter leads from any row.
+    var next: TopLevel? {
+        switch self {
+        case .value(let key): .copies(key)
+        case .copies(let key): .history(key)
+        case .keys, .history: nil
+        }
+    }
 }
 
 /// A command sent by a key press in `:top`, displayed in console syntax.

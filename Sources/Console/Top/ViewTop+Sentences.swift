@@ -2,12 +2,13 @@
 extension ViewTop {
     /// The worst first; empty if all is well. `hasKeys`: the screen is interactive.
     func sentences(hasKeys: Bool) -> [ViewCell] {
-        let events = hasKeys ? "press 7 for events" : ":events shows more"
-        var found = reading.nodes.indices.compactMap { absence(of: $0, advice: events) }
+        var found = reading.nodes.indices.compactMap(absence)
         for cut in reading.cuts {
-            found += cut.line(reading).cells.map { ViewCell("\($0.text); \(remedy(for: cut) ?? events)", $0.tone) }
+            let step =
+                remedy(for: cut) ?? "both sides accept writes and merge them later; check the network between them"
+            found += cut.line(reading).cells.map { ViewCell("\($0.text); \(step)", $0.tone) }
         }
-        found += divergence(advice: "the next comparison repairs it, or \(hasKeys ? "r" : "@all A2.SYNC") now")
+        found += divergence(advice: "the next comparison repairs it, or \(hasKeys ? "press r" : "run @all A2.SYNC")")
         if let node = reading.nodes.first(where: { !$0.condition.isSilent && $0.information["cluster_state"] == "fail" }
         ) {
             found.append(
@@ -16,26 +17,34 @@ extension ViewTop {
                     .bad))
         }
         for (place, node) in reading.nodes.enumerated() where !node.condition.isSilent {
-            found += troubles(of: place, memoryAdvice: "; \(hasKeys ? "3" : ":memory") shows what fills it").map {
-                ViewCell("\(node.label) \($0)", .warning)
-            }
+            found += troubles(of: place, memoryAdvice: "; \(hasKeys ? "press 3" : "run :memory") to see what fills it")
+                .map {
+                    ViewCell("\(node.label) \($0)", .warning)
+                }
         }
+        guard !reading.unaddressed.isEmpty else { return found }
         return found + reading.remarks.suffix(reading.unaddressed.count).flatMap(\.cells)
     }
 
-    private func absence(of place: Int, advice: String) -> ViewCell? {
+    private func absence(of place: Int) -> ViewCell? {
         let node = reading.nodes[place]
         guard case .silent(let reason) = node.condition else { return nil }
-        let name = node.label == node.address ? node.label : "\(node.label) (\(node.address))"
+        let name = node.labelWithAddress
         if node.isRefusing { return ViewCell("\(name) refuses this console: \(reason)", .bad) }
-        if reading.nodes.indices.contains(where: { reading.link(reader: $0, writer: place).state == .up }) {
-            return ViewCell("\(name) has links with its peers, but does not answer this console: \(reason)", .warning)
+        if reading.nodes.contains(where: { $0.isLinked(with: node.id) }) {
+            return ViewCell("\(name) has links with its peers, but is not reachable from here: \(reason)", .warning)
         }
         let silence =
             reading.silentMilliseconds(of: place)
             ?? periods(place).last.map { unixMilliseconds - $0.unixMilliseconds.upperBound }
         let since = silence.map { " for " + ViewNumber.duration(milliseconds: $0) } ?? ""
-        return ViewCell("\(name) is down\(since): \(reason)" + (reading.answering.isEmpty ? "" : "; " + advice), .bad)
+        if node.isOutOfReach {
+            let text = "\(name) has had no link with its peers\(since), and is not reachable from here"
+            return ViewCell(text + "; check its machine and the network: it may still be serving clients", .bad)
+        }
+        let step = "; start it again or, if its machine is lost, run a2 cluster replace \(node.label)"
+        return ViewCell(
+            "\(name) is down\(since): \(reason)" + (node.id == nil || reading.answering.isEmpty ? "" : step), .bad)
     }
 
     /// The commands that restore links taken down by A2.LINK.
@@ -63,10 +72,9 @@ extension ViewTop {
     private func troubles(of place: Int, memoryAdvice: String) -> [String] {
         let node = reading.nodes[place]
         var found: [String] = []
-        let limit = node.information["maxmemory_policy"] == "noeviction" ? node.number("maxmemory") : 0
-        let isNearlyFull = limit > 0 && node.usedBytes > limit / 10 * 9
+        let (limit, isNearlyFull) = (node.number("maxmemory"), node.isMemoryNearlyFull)
         if !node.writeGate.isEmpty {
-            found.append("takes no writes: \(node.writeGate)" + (isNearlyFull ? memoryAdvice : ""))
+            found.append("rejects writes: \(node.writeGate)" + (isNearlyFull ? memoryAdvice : ""))
         } else if isNearlyFull {
             found.append("has used \(ViewNumber.share(node.usedBytes, of: limit)) of its maxmemory" + memoryAdvice)
         }
@@ -78,30 +86,40 @@ extension ViewTop {
                 "has no link with its primary \(primary)"
                     + (seconds > 0 ? " for " + ViewNumber.duration(seconds: seconds) : ""))
         }
+        if let warning = node.diskWarning, node.writeGate.isEmpty { found.append(warning) }
         if node.information["loading"] == "1" { found.append("is loading its data") }
         if node.information["rdb_last_bgsave_status"] == "err" { found.append("could not write its last snapshot") }
-        if node.information["aof_last_write_status"] == "err" { found.append("cannot write to its disk") }
-        for (writer, other) in reading.nodes.enumerated() {
-            let link = reading.link(reader: place, writer: writer)
-            if link.state == .impaired("syncing") { found.append("is catching up with \(other.label)") }
-            if let lag = link.lagMilliseconds, lag >= 1000 {
-                found.append("is \(ViewNumber.duration(milliseconds: lag)) behind \(other.label)")
-            }
+        if node.information["aof_last_write_status"] == "err" {
+            found.append("cannot write to its disk; free some space")
+        }
+        guard node.peers.contains(where: { $0.incoming == "syncing" || $0.lagMilliseconds ?? 0 >= 1000 }) else {
+            return found
+        }
+        let links = reading.nodes.indices.map {
+            (name: reading.nodes[$0].label, link: reading.link(reader: place, writer: $0))
+        }
+        let syncing = links.filter { $0.link.state == .impaired("syncing") }
+        if !syncing.isEmpty { found.append("is catching up with " + ViewNumber.list(syncing.map(\.name))) }
+        let late = links.filter { $0.link.lagMilliseconds ?? 0 >= 1000 }
+        if let lag = late.compactMap(\.link.lagMilliseconds).max() {
+            found.append(
+                "is \(ViewNumber.duration(milliseconds: lag)) behind \(ViewNumber.list(late.map(\.name))); "
+                    + "check its load and the network")
         }
         return found
     }
 
     /// For the corner of the screen: "1 cut off, 1 diverged", "all well".
-    var verdict: ViewCell {
+    func verdict(_ sentences: [ViewCell]) -> ViewCell {
         let counts = [
-            (reading.nodes.count { $0.condition.isSilent && !$0.isRefusing }, "down"),
+            (reading.nodes.count { $0.condition.isSilent && !$0.isRefusing && !$0.isOutOfReach }, "down"),
+            (reading.nodes.count(where: \.isOutOfReach), "unreachable"),
             (reading.nodes.count(where: \.isCutOff), "cut off"),
             (digest?.diverged ?? 0, "diverged"),
         ]
         let bad = counts.filter { $0.0 > 0 }.map { "\($0.0) \($0.1)" }
         if !bad.isEmpty { return ViewCell(bad.joined(separator: ", "), .bad) }
-        let count = sentences(hasKeys: true).count
-        if count > 0 { return ViewCell(ViewNumber.count(count, "warning"), .warning) }
+        if !sentences.isEmpty { return ViewCell(ViewNumber.count(sentences.count, "warning"), .warning) }
         guard reading.answering.count > 1 else { return ViewCell("all well", .dim) }
         guard let digest else { return ViewCell("comparing", .dim) }
         // Large data sets are compared less often.

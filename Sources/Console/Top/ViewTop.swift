@@ -5,7 +5,7 @@ import Base
 
 struct ViewTop: ClusterView {
     enum Sort: Int, CaseIterable {
-        case name, state, lag, operations, queue, digest
+        case name, state, lag, operations, latency, queue, digest
 
         var word: String {
             switch self {
@@ -13,8 +13,9 @@ struct ViewTop: ClusterView {
             case .state: "state"
             case .lag: "lag"
             case .operations: "commands"
-            case .queue: "queue"
-            case .digest: "digest"
+            case .latency: "latency"
+            case .queue: "unsent bytes"
+            case .digest: "differences"
             }
         }
 
@@ -38,20 +39,17 @@ struct ViewTop: ClusterView {
         }
     }
 
-    struct Repair: Equatable {
-        var keys: Int64
-        var ageMilliseconds: Int64
-    }
-
     var reading: ClusterReading
     /// By node of the reading, oldest first.
     var past: [[PastPeriod]] = []
     var divergedKeys: [DivergedKeySearch.Key] = []
-    /// The pane's list; in the nodes pane, the events.
+    /// The pane's list; in the nodes pane, the incidents.
     var list: ViewList?
     var digest: Digest?
+    /// By node: the last seconds; nil before its second reading.
+    var loads: [NodeLoad?] = []
     /// By node: the last repair seen since the view was opened.
-    var repairs: [Repair?] = []
+    var repairUnixMilliseconds: [Int64?] = []
     var choices = TopChoices()
     var refreshMilliseconds: Int64 = 1000
     var unixMilliseconds: Int64 = 0
@@ -65,13 +63,13 @@ struct ViewTop: ClusterView {
 
     func periods(_ node: Int) -> [PastPeriod] { node < past.count ? past[node] : [] }
 
+    func load(_ node: Int) -> NodeLoad? { node < loads.count ? loads[node] : nil }
+
+    var selectedNode: NodeReading? { nodeOrder.prefix(choices.row + 1).last.map { reading.nodes[$0] } }
+
     var selectedRow: ViewList.Row? { list?.rows.prefix(choices.row + 1).last }
 
     // MARK: Screen
-
-    /// From this width, the selected node is shown on the right.
-    private static let wideColumns = 180
-    private static let detailColumns = 66
 
     /// Exactly `height` lines.
     func screen(height: Int, _ style: ViewStyle) -> [ViewLine] {
@@ -89,27 +87,30 @@ struct ViewTop: ClusterView {
     }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
-        let head =
-            [ViewLine([verdict])] + sentences(hasKeys: false).map { ViewLine("! " + $0.text, $0.tone) }.wrapped(style)
-        return head + [.empty] + nodeTable(style).lines(style) + eventLines(room: 9, style)
+        let sentences = sentences(hasKeys: false)
+        let head = [ViewLine([verdict(sentences)])] + sentences.map { ViewLine("! " + $0.text, $0.tone) }.wrapped(style)
+        return head + [.empty] + nodeTable(style).lines(style) + reading.relayRemarks.wrapped(style)
+            + incidentLines(room: 12, style)
     }
 
     private func frame(height: Int, _ style: ViewStyle) -> (top: [ViewLine], foot: [ViewLine], room: Int) {
-        let sentences = sentences(hasKeys: true).map { ViewLine("! " + $0.text, $0.tone) }
+        let alerts = sentences(hasKeys: true)
+        let sentences = alerts.map { ViewLine("! " + $0.text, $0.tone) }
         // The pane keeps more than half of the screen.
         let most = max(height / 3, 1)
-        var shown = sentences.wrapped(style).count > most ? sentences : sentences.wrapped(style)
+        var shown = sentences.wrapped(style)
+        if shown.count > most { shown = sentences }
         if shown.count > most {
             shown = shown.prefix(most) + [ViewLine("  and \(shown.count - most) more: ':top | cat' lists them", .dim)]
         }
-        let top = [head(style)] + shown + (height > 12 ? [.empty] : [])
+        let top = [head(verdict(alerts), style)] + shown + (height > 12 ? [.empty] : [])
         let foot = (notice.map { [ViewLine($0, .strong)] } ?? []) + [keys(style)]
         return (top, foot, max(height - top.count - foot.count, 0))
     }
 
-    private func head(_ style: ViewStyle) -> ViewLine {
+    private func head(_ verdict: ViewCell, _ style: ViewStyle) -> ViewLine {
         let names = Set(reading.nodes.map { $0.condition.isForeign ? $0.version : $0.cluster }).subtracting([
-            "", "default",
+            "", "default", "a2",
         ]).sorted()
         var parts =
             names + [
@@ -132,7 +133,18 @@ struct ViewTop: ClusterView {
         return choices.message ?? (choices.mode == .filtering || !choices.filter.isEmpty ? "/" + choices.filter : nil)
     }
 
+    /// The keys of an opened node or key.
+    private func keysOfLevel(_ style: ViewStyle) -> [String]? {
+        if choices.mode == .opened {
+            return ["Esc back", "c its clients", "e its events", "r repair it", "b save a snapshot", "t time"]
+        }
+        guard let level = choices.path.last else { return nil }
+        let enter = style.sign("↵ ", "Enter ")
+        return ["Esc back", enter + (level.next?.title ?? "open"), "/ filter", "w save", "q quit", "? help"]
+    }
+
     private func keys(_ style: ViewStyle) -> ViewLine {
+        if let keys = keysOfLevel(style) { return ViewLine(keys.joined(separator: "  "), .dim) }
         let panes = TopChoices.Pane.allCases.enumerated().flatMap { number, pane in
             let isShown = pane == choices.pane
             return [
@@ -144,7 +156,8 @@ struct ViewTop: ClusterView {
         let own =
             choices.pane == .clients
             ? ["k kill", "s sort", "b blocked"] : reading.directions.isEmpty ? [] : ["r repair"]
-        var keys = own + ["q quit", style.sign("↵", "Enter") + " open", "/ filter", "t time", "w save"]
+        var keys = [style.sign("↵", "Enter") + " open", "q quit"] + own + ["/ filter", "t time", "w save"]
+        if choices.pane == .clients { keys = own + keys.filter { !own.contains($0) } }
         var line: ViewLine { ViewLine(panes + [ViewCell(" " + (keys + ["? help"]).joined(separator: "  "), .dim)]) }
         while line.width > style.width, !keys.isEmpty { keys.removeLast() }
         return line
@@ -163,7 +176,7 @@ struct ViewTop: ClusterView {
         }
         guard choices.pane == .lag else { return nil }
         return reading.directions.isEmpty
-            ? [ViewLine("no two a2 nodes to compare", .dim)] : ViewLag(reading: reading).matrixOrList(style)
+            ? [ViewLine("no two a2 nodes to compare", .dim)] : lagPane(style)
     }
 
     /// The titles, and the page of rows that has the selected one.
@@ -179,44 +192,46 @@ struct ViewTop: ClusterView {
         return lines + (whole.rows.count > page ? [ViewLine("  \(selected + 1) of \(whole.rows.count)", .dim)] : [])
     }
 
+    /// The table comes first, then a few incidents, the selected node, the graphs, and more incidents, as room allows.
     private func nodesPane(room: Int, _ style: ViewStyle) -> [ViewLine] {
         guard let node = nodeOrder.prefix(choices.row + 1).last else { return [] }
         let isOpened = choices.mode == .opened
-        let isWide = style.width >= Self.wideColumns && !isOpened && !reading.directions.isEmpty
-        var (left, right) = (style, style)
-        if isWide { (left.width, right.width) = (style.width - Self.detailColumns - 3, Self.detailColumns) }
-        let table = selecting(in: nodeTable(left), room: isOpened ? min(room, 4) : room, left)
-        let detail = detail(of: node, isOpened: isOpened, right)
-        let lines = isWide ? table.beside(detail, width: left.width + 3) : table + [.empty] + detail
-        return lines + eventLines(room: room - lines.count, style)
+        var lines = selecting(in: nodeTable(style), room: isOpened ? min(room, 4) : room, style)
+        lines += reading.relayRemarks.wrapped(style)
+        let reserved = isOpened ? 0 : incidentLines(room: 5, style).count
+        lines += detail(of: node, isOpened: isOpened, room: room - lines.count - reserved, style)
+        lines += charts(of: isOpened ? node : nil, room: room - lines.count - reserved, style)
+        return isOpened ? lines : lines + incidentLines(room: room - lines.count, style)
     }
 
-    private func eventLines(room: Int, _ style: ViewStyle) -> [ViewLine] {
-        guard let list, room > 1, !list.rows.isEmpty else { return [] }
-        var table = list.table(list.rows.prefix(room - 1).reversed())
-        table.hasTitles = false
+    /// The latest first, after an empty line and the titles.
+    private func incidentLines(room: Int, _ style: ViewStyle) -> [ViewLine] {
+        guard let list, room > 2, !list.rows.isEmpty else { return [] }
+        var table = list.table([])
+        table.rows = Array(ViewList.wrapped(list.rows.prefix(room - 2).map(\.cells), style).prefix(room - 2))
         return [.empty] + table.lines(style)
     }
 
     private func listPane(room: Int, _ style: ViewStyle) -> [ViewLine] {
         guard let list else { return [] }
-        let head = ([ViewLine(list.summary)] + list.remarks).wrapped(style)
+        let trail = ([choices.pane.rawValue] + choices.path.map(\.title)).joined(separator: style.sign(" › ", " > "))
+        let head =
+            (choices.path.isEmpty ? [] : [ViewLine(trail, .strong)])
+            + ([ViewLine(list.summary)] + list.remarks).wrapped(style)
         return head + selecting(in: list.table(list.rows), room: room - head.count, style)
     }
 
     private static let help = [
-        "q, Esc    leave             1 to 7, Tab  choose a pane", "Up, Down  select a row      Enter        open it",
-        "/         filter the list   s            sort otherwise",
-        "p, space  pause             + -          refresh rate",
-        "t         draw the last minute, ten minutes, or hour", "r         repair now: A2.SYNC on all nodes",
-        "k, b      of clients: close one, show the blocked", "w         save the screen as text and as JSON", "",
-        "CMDS/S    client commands; APPLY/S: replicated writes",
-        "BEHIND    replication lag, or time unreachable",
-        "UNSENT    bytes the slowest peer has not acknowledged",
-        "DIGEST    = as most; partitions in flight (~), diverged",
-        "UNDO      how far back a2 snapshot restore --until goes", "CLOCK     lead over this machine's clock",
-        "STABLE    every member has all writes older than this",
-        "lag       lag of the row behind the column, +n frames",
+        "q, Esc      quit; Esc first goes back from what Enter has opened", "1 to 7, Tab choose a pane",
+        "Up, Down    select a row", "Enter       on a node: its graphs and actions",
+        "            on a prefix: its keys, a value, the value on each node, its history",
+        "/           filter the list", "s           change the order", "p, space    pause",
+        "+, -        refresh more or less often", "t           draw the last minute, ten minutes or hour",
+        "r           compare and repair the nodes now (A2.SYNC)",
+        "k, b        of clients: close one, show only the blocked", "w           save the screen as text and as JSON",
+        "",
+        "Rates and latency cover the last five seconds, without administrative commands. Latency is execution time on "
+            + "the node. Times are UTC.",
     ]
 }
 

@@ -23,13 +23,15 @@ enum ViewTopScreen {
             view = session.view(style)
             screen.draw(view?.screen(height: height, style) ?? [ViewLine("asking the nodes", .dim)], style)
             // The memory pane updates a thousand times a second.
-            (isNew, nextDrawing) = (false, SystemClock.monotonicMilliseconds + 100)
+            (isNew, nextDrawing) = (false, SystemClock.monotonicMilliseconds + 150)
         }
         while true {
             if session.turn() || ViewScreen.size != (style.width, height) { isNew = true }
             if isNew, view == nil || SystemClock.monotonicMilliseconds >= nextDrawing { draw() }
             // Short enough to notice resizes and signals.
-            ClusterPoll.sleep(until: session.links, others: [0], timeoutMilliseconds: 50)
+            let due = session.choices.isPaused ? .max : session.watch.dueMilliseconds
+            let pause = min(isNew ? nextDrawing : due, due) - SystemClock.monotonicMilliseconds
+            ClusterPoll.sleep(until: session.links, others: [0], timeoutMilliseconds: min(max(pause, 1), 200))
             if let signal = screen.pendingSignal() {
                 raised = signal
                 return 128 + signal

@@ -19,7 +19,9 @@ extension ViewTopSession {
             choices.mode = .browsing
             if key == .character(UInt8(ascii: "y")) { send(order) }
         case (.filtering, .character(let byte)): type(byte)
-        case (.browsing, .escape) where choices.filter.isEmpty: return true
+        case (.browsing, .escape) where choices.filter.isEmpty:
+            if choices.path.isEmpty { return true }
+            closeLevel()
         case (.browsing, .escape), (.filtering, .escape): (choices.mode, choices.filter) = (.browsing, "")
         case (_, .escape): choices.mode = .browsing
         case (_, .up): move(-1)
@@ -50,21 +52,22 @@ extension ViewTopSession {
         case "s":
             choices.sort = choices.sort.next
             choices.message = "nodes by " + choices.sort.word
-        case "b" where choices.pane == .clients: clients.showsBlockedOnly.toggle()
-        case "\r", "\n":
-            if choices.mode != .browsing {
-                choices.mode = .browsing
-            } else if choices.pane == .nodes {
-                choices.mode = .opened
-            } else if let row = view?.selectedRow {
-                (choices.mode, choices.row) = (.reading(row.json), 0)
+        case "c" where choices.mode == .opened: show(.clients, of: view?.selectedNode)
+        case "e" where choices.mode == .opened: show(.events, of: view?.selectedNode)
+        case "b" where choices.mode == .opened:
+            if let node = view?.selectedNode {
+                choices.mode = .confirming(NodeOrder(nodes: [node.label], command: "BGSAVE"))
             }
+        case "b" where choices.pane == .clients: clients.showsBlockedOnly.toggle()
+        case "\r", "\n": enter(on: view)
         case "k" where choices.mode == .browsing:
             if let order = view?.selectedRow?.removal { choices.mode = .confirming(order) }
         case "r":
-            let nodes = (view?.reading.nodes ?? []).filter { !$0.peers.isEmpty }.map(\.label)
+            // A comparison repairs both of its nodes, so those that are relayed need no command of their own.
+            let chosen = choices.mode == .opened ? view?.selectedNode.map { [$0] } : view?.reading.nodes
+            let nodes = (chosen ?? []).filter { !$0.peers.isEmpty && $0.relay == nil }.map(\.label)
             if nodes.isEmpty {
-                choices.message = "no node has peers to compare with"
+                choices.message = "repair needs a node that has peers and is reachable from here"
             } else {
                 send(NodeOrder(nodes: nodes, command: "A2.SYNC"))
             }
@@ -73,9 +76,27 @@ extension ViewTopSession {
         }
     }
 
+    private func enter(on view: ViewTop?) {
+        if choices.mode != .browsing {
+            choices.mode = .browsing
+        } else if choices.pane == .nodes {
+            choices.mode = .opened
+        } else if let level = choices.path.last?.next ?? view?.selectedRow?.opens {
+            open(level)
+        } else if let row = view?.selectedRow {
+            (choices.mode, choices.row) = (.reading(row.json), 0)
+        }
+    }
+
+    private func show(_ pane: TopChoices.Pane, of node: NodeReading?) {
+        show(TopChoices.Pane.allCases.firstIndex(of: pane) ?? 0)
+        if let node, !node.peers.isEmpty { choices.filter = node.label }
+    }
+
     private var paneNumber: Int { TopChoices.Pane.allCases.firstIndex(of: choices.pane) ?? 0 }
 
     private func show(_ number: Int) {
+        while !choices.path.isEmpty { closeLevel() }
         choices.pane = TopChoices.Pane.allCases[number % TopChoices.Pane.allCases.count]
         (choices.mode, choices.row, choices.filter, choices.isPaused) = (.browsing, 0, "", false)
     }

@@ -1,20 +1,10 @@
 /// The queries and state of `:top` between redraws. Only the visible pane queries, so `:top` costs a node under five
 /// commands a second.
+import Base
 import Client
 import OS
 
 final class ViewTopSession {
-    /// Of one node, by its address.
-    private struct Track {
-        var commands: Int64
-        var frames: Int64
-        var repaired: Int64
-        var milliseconds: Int64
-        var repliedNanoseconds: Int64
-        var periods: [PastPeriod] = []
-        var repair: (keys: Int64, milliseconds: Int64)?
-    }
-
     static let refreshChoices: [Int64] = [200, 500, 1000, 2000, 5000, 10_000, 30_000]
 
     let watch: ClusterWatch
@@ -27,19 +17,25 @@ final class ViewTopSession {
     private let pastRun: SurveyRun
     private let runs: [TopChoices.Pane: SurveyRun]
     private var search: DivergedKeySearch?
-    private var tracks: [String: Track] = [:]
+    /// By address.
+    private var tracks: [String: NodeTrack] = [:]
+    /// For each level of `TopChoices.path`: its query, and the row and filter to return to.
+    private var opened: [(run: SurveyRun, row: Int, filter: String)] = []
     private var seenNumber = 0
     private var readUnixMilliseconds: Int64 = 0
     private var hasCompared = false
     private var comparedMilliseconds: Int64?
+    private var digest: ViewTop.Digest?
 
     init(_ watch: ClusterWatch, _ context: ViewContext) {
         (self.watch, self.context) = (watch, context)
         let gatherer = watch.gatherer
         pastRun = SurveyRun(past, gatherer)
         runs = [
+            .nodes: SurveyRun(IncidentSurvey(), gatherer, repeatMilliseconds: 3000),
             .memory: SurveyRun(
-                MemorySurvey(address: context.endpoints.first?.description ?? ""), gatherer, database: context.database),
+                MemorySurvey(address: context.namedAddress, database: context.database), gatherer,
+                database: context.database),
             .hot: SurveyRun(HotSurvey(), gatherer, repeatMilliseconds: 1000),
             .clients: SurveyRun(clients, gatherer, repeatMilliseconds: 2000),
             .slow: SurveyRun(SlowSurvey(), gatherer, repeatMilliseconds: 2000),
@@ -47,7 +43,7 @@ final class ViewTopSession {
         ]
     }
 
-    private var shownRun: SurveyRun? { runs[choices.pane == .nodes ? .events : choices.pane] }
+    private var shownRun: SurveyRun? { opened.last?.run ?? runs[choices.pane] }
 
     private var activeRuns: [SurveyRun] { (choices.isPaused ? [order] : [order, pastRun, shownRun]).compactMap { $0 } }
 
@@ -58,22 +54,65 @@ final class ViewTopSession {
 
     func close() {
         search?.cancel()
+        opened = []
         watch.close()
     }
 
-    /// Makes progress without blocking. Returns whether there is new data.
+    func open(_ level: TopLevel) {
+        func run(_ survey: some Survey, _ database: Int, repeats: Bool = true) -> SurveyRun {
+            SurveyRun(survey, watch.gatherer, database: database, repeatMilliseconds: repeats ? 1000 : nil)
+        }
+        let (address, database) = (context.namedAddress, context.database)
+        let query =
+            switch level {
+            case .keys(let pattern, let largest):
+                run(
+                    KeyListSurvey(pattern: pattern, largest: largest, address: address, database: database), database,
+                    repeats: false)
+            case .value(let key): run(ValueSurvey(key: key.name, address: address), key.database)
+            case .copies(let key): run(ValueSurvey(key: key.name, address: nil), key.database)
+            case .history(let key): run(HistorySurvey(key), key.database)
+            }
+        opened.append((query, choices.row, choices.filter))
+        choices.path.append(level)
+        (choices.row, choices.filter, choices.isPaused) = (0, "", false)
+    }
+
+    func closeLevel() {
+        guard let level = opened.popLast() else { return }
+        choices.path.removeLast()
+        (choices.row, choices.filter) = (level.row, level.filter)
+    }
+
+    /// Makes progress without blocking. Returns whether the screen should be drawn again: the first pane
+    /// shows incidents and digests with the next reading, since drawing costs more than asking.
     func turn() -> Bool {
-        var isNew = !choices.isPaused && watch.turn(SystemClock.monotonicMilliseconds)
+        if !choices.isPaused { watch.turn(SystemClock.monotonicMilliseconds) }
+        var isNew = seenNumber != watch.readingNumber
         guard let reading = watch.reading else { return false }
         if watch.isComplete { hasCompared = true }
         if exchange(&seenNumber, with: watch.readingNumber) != watch.readingNumber { track(reading) }
         let compared = watch.digests?.monotonicMilliseconds
-        if exchange(&comparedMilliseconds, with: compared) != compared { searchKeys(reading) }
-        for run in activeRuns where run.turn(reading) { isNew = true }
+        if exchange(&comparedMilliseconds, with: compared) != compared {
+            summarizeDigests(reading)
+            searchKeys(reading)
+        }
+        for run in activeRuns where run.turn(reading) && (choices.pane != .nodes || run === order || seenNumber == 1) {
+            isNew = true
+        }
         if order?.isWhole == true, let list = order.take()?.list(reading, context.style) {
             choices.message = list.failures.first.map { "\($0.node): \($0.reason)" } ?? list.summary
         }
         return isNew
+    }
+
+    private func summarizeDigests(_ reading: ClusterReading) {
+        digest = watch.digests.map { digests in
+            let differing = digests.differing
+            return ViewTop.Digest(
+                inFlight: digests.count(.inFlight), diverged: digests.count(.diverged),
+                byNode: reading.nodes.indices.map { differing[$0] })
+        }
     }
 
     private func searchKeys(_ reading: ClusterReading) {
@@ -83,63 +122,27 @@ final class ViewTopSession {
         search.take()?.cancel()
         if partitions.isEmpty { return }
         search = try? DivergedKeySearch(
-            partitions: partitions, reading.answering.map { watch.gatherer.link($0).endpoint }, watch.gatherer.limits)
+            partitions: partitions, reading.answering.map { watch.gatherer.link($0).route }, watch.gatherer.limits)
     }
 
     private func track(_ reading: ClusterReading) {
-        let (now, wall) = (watch.readMilliseconds, SystemClock.wallMilliseconds)
-        readUnixMilliseconds = wall
+        readUnixMilliseconds = SystemClock.wallMilliseconds
+        let former = exchange(&tracks, with: [:])
         for (place, node) in reading.nodes.enumerated() {
+            let track = former[node.address] ?? NodeTrack()
+            tracks[node.address] = track
             guard !node.condition.isSilent else {
-                // The time in which it was away stays blank.
-                tracks[node.address]?.milliseconds = now
-                tracks[node.address]?.commands = .max
-                tracks[node.address]?.frames = .max
+                track.noteSilence()
                 continue
             }
-            // Exclude this view's own commands from the load.
-            let own = runs.values.reduce(watch.commandsSent(place)) { $0 + $1.commandsSent(to: node.address) }
-            var track = Track(
-                commands: node.commandsTotal - own, frames: node.number("a2_frames_applied"),
-                repaired: node.keysRepaired, milliseconds: now,
-                repliedNanoseconds: watch.gatherer.link(place).firstReplyNanoseconds)
-            if let former = tracks[node.address] {
-                let elapsed = max(now - former.milliseconds, 1)
-                // A reading ends with the slowest node, so use each node's own reply time.
-                let counted = max((track.repliedNanoseconds - former.repliedNanoseconds) / 1_000_000, 1)
-                // A restarted node counts from 0.
-                func rate(_ count: Int64, _ before: Int64) -> Int64 {
-                    count > before ? (count - before) * 1000 / counted : 0
-                }
-                let behind = node.peers.filter(\.isPresent).compactMap { peer in
-                    (peer.lagMilliseconds ?? peer.silentMilliseconds).map { (peer.id, $0) }
-                }
-                track.periods = Array(
-                    former.periods.drop { $0.unixMilliseconds.upperBound < wall - PastSurvey.hourMilliseconds })
-                track.periods.append(
-                    PastPeriod(
-                        unixMilliseconds: wall - elapsed...wall,
-                        commandsPerSecond: rate(track.commands, former.commands),
-                        peerFramesPerSecond: node.peers.isEmpty ? nil : rate(track.frames, former.frames),
-                        usedBytes: node.usedBytes,
-                        clients: node.clients, behindMilliseconds: Dictionary(behind, uniquingKeysWith: max)))
-                track.repair =
-                    track.repaired > former.repaired ? (track.repaired - former.repaired, now) : former.repair
-            }
-            tracks[node.address] = track
+            let own =
+                node.isAnswering
+                ? 0 : runs.values.reduce(watch.commandsSent(place)) { $0 + $1.commandsSent(to: node.address) }
+            // A reading ends with the slowest node, so use each node's own reply time.
+            let counters = NodeCounters(
+                node, ownCommands: own, nanoseconds: watch.gatherer.link(place).firstReplyNanoseconds)
+            track.take(node, counters, unixMilliseconds: readUnixMilliseconds)
         }
-    }
-
-    /// The node's history, then local readings. A gap between them is added to the first reading.
-    private func periods(of node: NodeReading) -> [PastPeriod] {
-        let kept = past.found[node.address] ?? []
-        var read = tracks[node.address]?.periods ?? []
-        if let end = kept.last?.unixMilliseconds.upperBound, let first = read.first?.unixMilliseconds,
-            0...11_000 ~= first.lowerBound - end
-        {
-            read[0].unixMilliseconds = end...first.upperBound
-        }
-        return kept + read
     }
 
     /// Nil: nothing has been read yet.
@@ -147,18 +150,14 @@ final class ViewTopSession {
         guard let reading = watch.reading else { return nil }
         let now = SystemClock.monotonicMilliseconds
         var top = ViewTop(reading: reading)
-        top.past = reading.nodes.map(periods)
-        top.repairs = reading.nodes.map { node in
-            tracks[node.address]?.repair.map {
-                ViewTop.Repair(keys: $0.keys, ageMilliseconds: max(now - $0.milliseconds, 0))
-            }
+        let start = readUnixMilliseconds - choices.spanMilliseconds
+        for address in reading.nodes.map(\.address) {
+            top.past.append(tracks[address]?.periods(after: start, kept: past.found[address] ?? []) ?? [])
+            top.loads.append(tracks[address]?.load)
+            top.repairUnixMilliseconds.append(tracks[address]?.repairUnixMilliseconds)
         }
-        top.digest = watch.digests.map { digests in
-            ViewTop.Digest(
-                inFlight: digests.count(.inFlight), diverged: digests.count(.diverged),
-                byNode: reading.nodes.indices.map { digests.differing($0) },
-                ageMilliseconds: max(now - digests.monotonicMilliseconds, 0))
-        }
+        top.digest = digest
+        top.digest?.ageMilliseconds = max(now - (comparedMilliseconds ?? now), 0)
         top.divergedKeys = search?.keys ?? []
         top.list = shownRun?.list(reading, style)
         let filter = choices.filter.lowercased()

@@ -35,9 +35,10 @@ extension NodeReading {
         switch condition {
         case .answering where isCutOff: ViewCell("cut off", .bad)
         case .answering:
-            writeGate.isEmpty ? ViewCell("up", .good) : ViewCell("no writes", .warning)
+            writeGate.isEmpty ? ViewCell("up", .good) : ViewCell("read-only", .warning)
         case .foreign where information["role"] != nil: ViewCell(isReplica ? "replica" : "primary")
         case .foreign: ViewCell("not a2", .dim)
+        case .silent where isOutOfReach && !isRefusing: ViewCell("unreachable", .warning)
         case .silent: ViewCell(isRefusing ? "no access" : "down", .bad)
         }
     }
@@ -47,7 +48,7 @@ extension NodeReading {
         switch condition {
         case .answering: isCutOff ? "cut-off" : "up"
         case .foreign: "foreign"
-        case .silent: isRefusing ? "refused" : "down"
+        case .silent: isRefusing ? "refused" : isOutOfReach ? "unreachable" : "down"
         }
     }
 
@@ -55,19 +56,41 @@ extension NodeReading {
     var remark: ViewLine? {
         switch condition {
         case .answering where writeGate.isEmpty:
-            evictionWarning.isEmpty ? nil : ViewLine("\(label): \(evictionWarning)", .warning)
-        case .answering: ViewLine("\(label) takes no writes: \(writeGate)", .warning)
+            evictionWarning.isEmpty
+                ? diskWarning.map { ViewLine("\(label) \($0)", .warning) }
+                : ViewLine("\(label): \(evictionWarning)", .warning)
+        case .answering: ViewLine("\(label) rejects writes: \(writeGate)", .warning)
         case .foreign where isShard: nil
-        case .foreign(let version): ViewLine("\(label) is \(version), not an a2 node: it has no peers to tell of", .dim)
-        case .silent(let reason): ViewLine((label == address ? label : "\(label) (\(address))") + ": \(reason)", .bad)
+        case .foreign(let version): ViewLine("\(label) is \(version), not an a2 node: it has no peers", .dim)
+        case .silent(let reason):
+            ViewLine(labelWithAddress + (isOutOfReach ? " is not reachable from here" : "") + ": \(reason)", .bad)
         }
+    }
+
+    var labelWithAddress: String { label == address ? label : "\(label) (\(address))" }
+
+    var diskWarning: String? {
+        guard let disk, disk.isLow else { return nil }
+        return
+            "has only \(ViewNumber.bytes(disk.freeBytes)) of \(ViewNumber.bytes(disk.totalBytes)) free on its disk, and "
+            + "rejects writes once it is full; free some space or enlarge the disk"
     }
 }
 
 extension ClusterReading {
+    /// One line for each node through which others are asked.
+    var relayRemarks: [ViewLine] {
+        let relayed = nodes.filter { $0.relay != nil && $0.isAnswering }
+        return Dictionary(grouping: relayed) { $0.relay?.gateway ?? "" }.sorted { $0.key < $1.key }.map {
+            gateway, nodes in
+            let names = nodes.count > 3 ? "\(nodes.count) nodes" : ViewNumber.list(nodes.map(\.label))
+            return ViewLine("\(names): not reachable from here, asked through \(gateway)", .dim)
+        }
+    }
+
     /// Under every table: which nodes did not answer and why, which have no link, and which could not be asked.
     var remarks: [ViewLine] {
-        nodes.compactMap(\.remark) + cuts.map { $0.line(self) }
+        nodes.compactMap(\.remark) + cuts.map { $0.line(self) } + relayRemarks
             + unaddressed.map { peer in
                 ViewLine(
                     "node \(peer.id)\(peer.name.isEmpty ? "" : " (\(peer.name))") is known at \(peer.address) only, its "

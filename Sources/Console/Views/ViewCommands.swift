@@ -21,6 +21,9 @@ struct ViewContext {
     var isReadOnly = false
     var isStopped: () -> Bool = { false }
     var print: (String) -> Void = { Terminal.draw($0) }
+
+    /// Of the first named node.
+    var namedAddress: String { endpoints.first?.description ?? "" }
 }
 
 /// A usage error, with the correct usage.
@@ -147,6 +150,11 @@ struct ViewInvocation {
 
     @discardableResult
     func show(_ view: some ClusterView) -> Int32 {
+        // Nodes whose replies were abandoned must not be shown as down.
+        if !context.isJSON, view.asked.contains(where: { $0.condition == .silent(ClusterLink.cancelled) }) {
+            context.print("interrupted before all nodes had answered\n")
+            return ExitStatus.negative
+        }
         context.print(context.isJSON ? view.json.text + "\n" : view.lines(context.style).written(context.style))
         return view.status
     }

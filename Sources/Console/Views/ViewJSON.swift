@@ -14,7 +14,7 @@ extension JSONValue {
         let reason: String? = if case .silent(let text) = node.condition { text } else { nil }
         let head: JSONValue = [
             "name": .text(node.label), "id": .number(node.id.map { Int64($0) }), "address": .text(node.address),
-            "state": .text(node.stateWord), "reason": .text(reason),
+            "state": .text(node.stateWord), "reason": .text(reason), "asked_through": .text(node.relay?.gateway),
         ]
         return head.adding(members)
     }

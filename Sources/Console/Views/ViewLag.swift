@@ -19,16 +19,15 @@ struct ViewLag: ClusterView {
         return matrixOrList(style) + reading.remarks.wrapped(style)
     }
 
-    /// Also a part of `:top`.
-    func matrixOrList(_ style: ViewStyle) -> [ViewLine] {
+    private func matrixOrList(_ style: ViewStyle) -> [ViewLine] {
         let matrix = matrixLines(style)
         return matrix.contains { $0.width > style.width } ? listLines(style) : matrix
     }
 
-    private func matrixLines(_ style: ViewStyle) -> [ViewLine] {
-        let corner = style.sign("↓ lag from →", "to \\ from")
+    func matrixLines(_ style: ViewStyle) -> [ViewLine] {
         var table = ViewTable(
-            [ViewColumn(title: corner)] + ours.map { ViewColumn(title: reading.nodes[$0].label, isRight: true) })
+            [ViewColumn(title: "NODE")]
+                + ours.map { ViewColumn(title: "behind " + reading.nodes[$0].label, isRight: true) })
         for reader in ours {
             table.rows.append(
                 [ViewCell(reading.nodes[reader].label, .strong)]
@@ -38,12 +37,12 @@ struct ViewLag: ClusterView {
                             : Self.cell(reading.link(reader: reader, writer: writer), style)
                     })
         }
-        return table.lines(style)
+        return table.lines(ViewStyle(width: .max, isUnicode: style.isUnicode))
     }
 
     private func listLines(_ style: ViewStyle) -> [ViewLine] {
         var table = ViewTable([
-            ViewColumn(title: "READER"), ViewColumn(title: "WRITER"), ViewColumn(title: "LAG", isRight: true),
+            ViewColumn(title: "NODE"), ViewColumn(title: "BEHIND"), ViewColumn(title: "BY", isRight: true),
         ])
         let directions = reading.directions
             .map { (direction: $0, link: reading.link(reader: $0.reader, writer: $0.writer)) }
@@ -64,7 +63,7 @@ struct ViewLag: ClusterView {
         return leftLag != rightLag ? leftLag > rightLag : (left.pendingFrames ?? 0) > (right.pendingFrames ?? 0)
     }
 
-    /// "1 ms", "240 ms +37", "syncing", "down 12.3 s +840": the plus counts pending frames.
+    /// "1 ms", "240 ms, 37 writes", "syncing", "down 12.3 s, 840 writes".
     static func cell(_ link: LinkReading, _ style: ViewStyle) -> ViewCell {
         var words: [String] = []
         var tone = ViewTone.plain
@@ -81,8 +80,8 @@ struct ViewLag: ClusterView {
         } else if link.state == .up {
             words.append(style.none)
         }
-        if let frames = link.pendingFrames, frames > 0 { words.append("+\(ViewNumber.count(frames))") }
-        return ViewCell(words.joined(separator: " "), tone)
+        let writes = link.pendingFrames.flatMap { $0 > 0 ? ", " + ViewNumber.count($0, "write") : nil }
+        return ViewCell(words.joined(separator: " ") + (writes ?? ""), tone)
     }
 
     var json: JSONValue {

@@ -7,6 +7,8 @@ struct ViewList: ClusterView {
         var json: JSONValue
         /// The command that `k` sends in `:top`.
         var removal: NodeOrder?
+        /// Where Enter leads in `:top`.
+        var opens: TopLevel?
     }
 
     let name: String
@@ -46,7 +48,8 @@ struct ViewList: ClusterView {
             + (hidden + silent + remarks).wrapped(style)
     }
 
-    private static func wrapped(_ rows: [[ViewCell]], _ style: ViewStyle) -> [[ViewCell]] {
+    /// Continues the last column of each row on further rows.
+    static func wrapped(_ rows: [[ViewCell]], _ style: ViewStyle) -> [[ViewCell]] {
         var narrower = style
         for column in (rows.first ?? []).indices.dropLast() {
             narrower.width -= 2 + (rows.map { ViewText.width($0[column].text) }.max() ?? 0)
@@ -74,6 +77,31 @@ enum ViewBars {
     static func bar(_ value: Int64, of most: Int64, _ style: ViewStyle) -> ViewCell {
         let length = Double(min(max(value, 0), max(most, 0))) / Double(max(most, 1)) * Double(min(style.width / 8, 24))
         return ViewCell(String(repeating: style.sign("█", "#"), count: Int(length.rounded())), .dim)
+    }
+
+    /// A bar of fixed length that is filled to `value`.
+    static func gauge(_ value: Int64, of most: Int64, columns: Int, _ tone: ViewTone, _ style: ViewStyle) -> [ViewCell]
+    {
+        let share = Double(min(max(value, 0), most)) / Double(max(most, 1))
+        let filled = min(max(Int((share * Double(columns)).rounded()), 0), columns)
+        return [
+            ViewCell(String(repeating: style.sign("█", "#"), count: filled), tone),
+            ViewCell(String(repeating: style.sign("░", "."), count: columns - filled), .dim),
+        ]
+    }
+
+    /// A column for each value, scaled to the largest. Unknown values stay blank.
+    static func chart(_ values: [Int64?], rows: Int, _ style: ViewStyle) -> [ViewLine] {
+        let most = Double(max(values.compactMap { $0 }.max() ?? 0, 1))
+        let levels =
+            style.isUnicode
+            ? [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"] : [" ", "_", "_", ".", ".", ":", ":", "#", "#"]
+        let eighths = values.map { $0.map { max(Int(Double(max($0, 0)) / most * Double(rows * 8)), 1) } ?? 0 }
+        return (0..<rows).reversed().map { row in
+            var text = ""
+            for height in eighths { text += levels[min(max(height - row * 8, 0), 8)] }
+            return ViewLine(text, .name)
+        }
     }
 
     /// Scaled to the largest value, but at least `mostMin`, so that small values do not look large. Unknown values stay

@@ -55,7 +55,7 @@ struct ViewMap: ClusterView {
                         ?? style.none, isBehind ? tone == .plain ? .warning : tone : .plain),
                 ViewCell(
                     frames > 0
-                        ? "\(ViewNumber.count(frames)) frames, \(ViewNumber.bytes(link.pendingBytes ?? 0)) wait" : ""),
+                        ? "\(ViewNumber.count(frames)) writes, \(ViewNumber.bytes(link.pendingBytes ?? 0)) unsent" : ""),
             ])
         }
         return table.lines(style)

@@ -42,8 +42,8 @@ struct ViewProbe: ClusterView {
         }
         let nodes = reading.cluster.nodes.indices.filter { reading.cluster.nodes[$0].id != nil }
         var table = ViewTable(
-            [ViewColumn(title: style.sign("written ↓ seen →", "written \\ seen"))]
-                + nodes.map { ViewColumn(title: reading.cluster.nodes[$0].label, isRight: true) })
+            [ViewColumn(title: "WRITTEN ON")]
+                + nodes.map { ViewColumn(title: "seen on " + reading.cluster.nodes[$0].label, isRight: true) })
         for run in reading.runs {
             table.rows.append(
                 [ViewCell(reading.cluster.nodes[run.writer].label, .strong)]
@@ -52,7 +52,8 @@ struct ViewProbe: ClusterView {
         var lines = table.lines(style)
         for run in reading.runs {
             if let failure = run.failure {
-                lines.append(ViewLine("\(reading.cluster.nodes[run.writer].label) took no write: \(failure)", .bad))
+                lines.append(
+                    ViewLine("\(reading.cluster.nodes[run.writer].label) rejected the write: \(failure)", .bad))
             }
             for (node, outcome) in run.outcomes.enumerated() {
                 guard case .failed(let reason) = outcome else { continue }

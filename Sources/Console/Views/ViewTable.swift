@@ -17,7 +17,8 @@ enum ViewTone: Equatable {
         case .dim: "\u{1B}[2m"
         case .strong: "\u{1B}[1m"
         case .good: "\u{1B}[32m"
-        case .warning: "\u{1B}[33m"
+        // Orange, because the standard yellow is hardly readable on a light background.
+        case .warning: "\u{1B}[38;5;172m"
         case .bad: "\u{1B}[1;31m"
         case .name: "\u{1B}[36m"
         case .keyword: "\u{1B}[35m"

@@ -6,7 +6,8 @@ enum ViewText {
     /// Terminal columns; 0 for combining characters.
     static func width(_ scalar: Unicode.Scalar) -> Int {
         let value = scalar.value
-        if value < 0x300 { return 1 }
+        // Box and block characters make up the graphs.
+        if value < 0x300 || value >= 0x2500 && value < 0x25A0 { return 1 }
         switch scalar.properties.generalCategory {
         case .nonspacingMark, .enclosingMark, .format: return 0
         default: break
@@ -21,7 +22,21 @@ enum ViewText {
         0x1F680...0x1F6FF, 0x1F900...0x1F9FF, 0x20000...0x3FFFD,
     ]
 
-    static func width(_ text: String) -> Int { text.unicodeScalars.reduce(0) { $0 + width($1) } }
+    static func width(_ text: String) -> Int {
+        printableLength(text) ?? text.unicodeScalars.reduce(0) { $0 + width($1) }
+    }
+
+    /// The length of a text that is all printable ASCII, as most are; nil for any other.
+    private static func printableLength(_ text: String) -> Int? {
+        var text = text
+        return text.withUTF8 { buffer in
+            guard let bytes = buffer.baseAddress else { return 0 }
+            let count = buffer.count
+            var at = 0
+            while at < count, bytes[at] >= 0x20, bytes[at] < 0x7F { at += 1 }
+            return at == count ? count : nil
+        }
+    }
 
     /// At most `columns` wide; what is cut ends in an ellipsis.
     static func cut(_ text: String, to columns: Int, isUnicode: Bool = true) -> String {
@@ -44,7 +59,7 @@ enum ViewText {
 
     /// Untrusted text on one line, with control characters replaced.
     static func plain(_ text: String) -> String {
-        guard text.unicodeScalars.contains(where: isControl) else { return text }
+        guard printableLength(text) == nil, text.unicodeScalars.contains(where: isControl) else { return text }
         var kept = String.UnicodeScalarView()
         for scalar in text.unicodeScalars { kept.append(isControl(scalar) ? " " : scalar) }
         return String(kept)
@@ -96,6 +111,25 @@ enum ViewNumber {
         return "\(seconds / 86_400) d \(seconds / 3600 % 24) h"
     }
 
+    /// "0.8 µs", "2.4 µs", "130 µs", "1.2 ms". Two digits are more than the histograms resolve.
+    static func duration(nanoseconds: Int64, _ style: ViewStyle) -> String {
+        guard nanoseconds < 100_000_000 else { return duration(milliseconds: nanoseconds / 1_000_000) }
+        let (size, unit) = nanoseconds < 999_500 ? (1e3, style.sign("µs", "us")) : (1e6, "ms")
+        let value = Double(nanoseconds) / size
+        return String(fixed: value, decimals: value < 9.95 ? 1 : 0) + " " + unit
+    }
+
+    /// "0", "0.4", "950", "12.3k".
+    static func rate(_ value: Double) -> String {
+        value > 0 && value < 9.95
+            ? String(fixed: max(value, 0.1), decimals: 1) : count(Int64(min(value.rounded(), 1e18)))
+    }
+
+    /// "a", "a and b", "a, b and c".
+    static func list(_ names: [String]) -> String {
+        names.count > 1 ? names.dropLast().joined(separator: ", ") + " and " + names[names.count - 1] : names.joined()
+    }
+
     /// For durations with one-second resolution.
     static func duration(seconds: Int64) -> String {
         seconds < 60 ? "\(seconds) s" : duration(milliseconds: min(seconds, 1 << 50) * 1000)
@@ -121,6 +155,11 @@ enum ViewNumber {
     static func share(_ part: Int64, of whole: Int64) -> String {
         let percent = Double(part) * 100 / Double(max(whole, 1))
         return String(fixed: percent, decimals: percent < 0.1 && part > 0 ? 2 : percent < 10 ? 1 : 0) + "%"
+    }
+
+    /// "0%", "37%".
+    static func percent(_ part: Int64, of whole: Int64) -> String {
+        String(fixed: Double(part) * 100 / Double(max(whole, 1)), decimals: 0) + "%"
     }
 
     /// "512 B", "1.5 KB", "2.0 GB".

@@ -60,7 +60,8 @@ public struct ConsoleCommand: Sendable {
     public static let views: [ConsoleCommand] = [
         ConsoleCommand(
             "top", "[--interval TIME]",
-            "Shows a live overview of all nodes: problems with their start and cause, rates, lag and events. "
+            "Shows a live overview of all nodes: problems with their cause and the next step, rates, latency, errors, lag, "
+                + "memory, disk space and recent incidents. "
                 + "Press 1 to 7 to select a pane, r to repair, w to save the screen and ? for help. In a script it "
                 + "prints once."),
         ConsoleCommand("nodes", "Lists the nodes with their state, keys, load and memory."),
@@ -125,7 +126,7 @@ public struct ConsoleCommand: Sendable {
             + "[console.nodes]. The colors are red, green, yellow, blue, magenta and cyan.",
         "@NODE COMMAND runs a command on another node, given by its id, its address, or its name in the "
             + "views or in [console.nodes]. @all COMMAND runs it on every node that the views show.",
-        "Tab completes commands, options and keys. Ctrl-R searches the history. Ctrl-C discards the line "
+        "Tab completes commands, options, keys, hash fields and settings. Ctrl-R searches the history. Ctrl-C discards the line "
             + "or interrupts the running command. A pasted line waits for Return, and several pasted lines need "
             + "confirmation.",
     ]
@@ -141,7 +142,9 @@ public struct ConsoleCommand: Sendable {
                 [
                     "Connect to one node; the views discover the others. With --json a view prints a JSON document. "
                         + "With -c the exit status is 0 if the cluster is healthy, 1 if something is diverged, down or "
-                        + "missing, and 3 if no node answers."
+                        + "missing, and 3 if no node answers. A node whose client port cannot be reached is asked "
+                        + "through one of its peers, with A2.RELAY. That needs the ACL category @admin, and covers "
+                        + "all views except :clients, :memory and the writes of :probe."
                 ] + lines(views)
             ),
         ]

@@ -1,0 +1,122 @@
+/// One node of a `ClusterGatherer`: its latest reading, and whether it is asked directly or through a peer.
+import Client
+import OS
+
+final class ClusterMember {
+    private(set) var link: ClusterLink
+    var reading: NodeReading
+    /// The commands that list its peers, set once its type is known, because a server counts unknown commands as
+    /// errors.
+    private(set) var peerRequests: [String] = []
+    /// The user named this address, so it stays whatever the peers report.
+    var isNamed = false
+    /// If false, `link` has its peer address, which only identifies it.
+    var hasClientAddress = true
+    /// It has answered through a peer, and never directly.
+    var isBehindGateway: Bool { hasAnswered.relayed && !hasAnswered.directly }
+    private var hasAnswered = (directly: false, relayed: false)
+    /// Tries the client port in the background while the node is relayed.
+    private var directProbe: ClusterLink?
+
+    /// The probe is advanced only once in each reading.
+    private static let probeMilliseconds: Int64 = 120_000
+
+    init(_ route: NodeRoute, label: String? = nil) {
+        link = ClusterLink(route)
+        reading = NodeReading(label: label ?? link.address, address: link.address)
+    }
+
+    convenience init(_ endpoint: Endpoint, label: String?, id: Int?, region: String) {
+        self.init(NodeRoute(endpoint: endpoint), label: label?.isEmpty == false ? label : nil)
+        (reading.id, reading.region) = (id, region)
+    }
+
+    var hasPeers: Bool { !peerRequests.isEmpty }
+    var isRelayed: Bool { link.route.relay != nil }
+
+    /// For a shard, the address it reports for itself.
+    var ownAddress: String? { reading.shardAddresses.first.flatMap(link.endpoint.sibling)?.description }
+
+    /// Whether this node can pass requests on to that one. Earlier releases have no A2.RELAY.
+    func canRelay(to id: Int?) -> Bool {
+        reading.isAnswering && !isRelayed && reading.information["a2_relayed_requests"] != nil
+            && reading.isLinked(with: id)
+    }
+
+    /// `reason`: why the node is not asked directly.
+    func relay(through gateway: ClusterMember, reason: String) {
+        guard let id = reading.id else { return }
+        link = ClusterLink(NodeRoute(endpoint: link.endpoint, relay: .init(gateway: gateway.link.endpoint, nodeID: id)))
+        reading.relay = NodeReading.Relay(gateway: gateway.reading.label, reason: reason)
+    }
+
+    func connectDirectly() {
+        (link, directProbe, reading.relay) = (ClusterLink(NodeRoute(endpoint: link.endpoint)), nil, nil)
+    }
+
+    /// Ends the relay once the node answers at its own address. Never waits.
+    func probeDirectRoute() {
+        guard isRelayed, hasClientAddress else { return }
+        let (probe, now) = (
+            directProbe ?? ClusterLink(NodeRoute(endpoint: link.endpoint)), SystemClock.monotonicMilliseconds
+        )
+        directProbe = probe
+        probe.advance(now)
+        guard let outcome = probe.outcome else { return }
+        if case .replies(let replies) = outcome, let run = reading.information["run_id"],
+            replies[0].informationFields["run_id"] == run
+        {
+            return connectDirectly()
+        }
+        probe.ask(
+            [request("INFO server")], connectMilliseconds: Self.probeMilliseconds,
+            silenceMilliseconds: Self.probeMilliseconds, now: now)
+    }
+
+    /// Takes the outcome of a reading's requests. `clusterID` is that of the named nodes, if they have one.
+    func takeOutcome(clusterID: String?) {
+        switch link.outcome ?? .failure(ClusterLink.cancelled) {
+        case .failure(let reason): fail(reason)
+        case .replies(let replies):
+            var new = reading
+            new.take(information: replies[0], peers: replies.count > 1 ? replies[1] : nil)
+            // Behind a port forward, a peer's address may lead to an unrelated server on the operator's machine.
+            if !isNamed, reading.id != nil, new.isOutside(cluster: clusterID) {
+                return fail("another server answers at this address")
+            }
+            if replies.count > 2 { new.information.merge(replies[2].informationFields) { $1 } }
+            peerRequests = new.isAnswering ? ["A2.PEERS"] : new.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
+            let (sent, received) = (link.sentNanoseconds, link.firstReplyNanoseconds)
+            let since = (SystemClock.monotonicNanoseconds - (sent + received) / 2) / 1000
+            new.takeClock(
+                roundTripMicroseconds: (received - sent) / 1000,
+                middleUnixMicroseconds: SystemClock.wallMicroseconds - since)
+            if !isRelayed {
+                new.clients =
+                    max(new.clients, 0) - min(Int64(ClusterLink.openCount(to: link.address)), max(new.clients, 0))
+            }
+            if new.isAnswering { if isRelayed { hasAnswered.relayed = true } else { hasAnswered.directly = true } }
+            reading = new
+        }
+    }
+
+    func fail(_ reason: String) { (reading.condition, reading.peers) = (.silent(reason), []) }
+
+    func close() {
+        link.close()
+        directProbe = nil
+    }
+}
+
+extension NodeReading {
+    /// Empty while an a2 node waits for a cluster.
+    var clusterID: String { information["a2_cluster_id"] ?? "" }
+
+    fileprivate func isOutside(cluster id: String?) -> Bool {
+        condition.isForeign || isAnswering && id != nil && !clusterID.isEmpty && clusterID != id
+    }
+
+    func isLinked(with id: Int?) -> Bool {
+        peers.contains { $0.id == id && $0.isPresent && ($0.outgoing == "up" || $0.incoming != "down") }
+    }
+}

@@ -1,0 +1,160 @@
+/// The last step of the drill-down: the versions of a key.
+///
+/// Only the write-ahead log has them, and replaying it would cost a node too much, so `a2 inspect history` reads the
+/// files if a node runs on this machine. Elsewhere the key's metadata shows the writes that its value consists of.
+import Base
+import Client
+import Glibc
+import OS
+
+final class HistorySurvey: Survey {
+    private let key: NamedKey
+    private var metadata: [String: ClusterReply] = [:]
+    /// By address: the setting data-dir; empty if it is unknown.
+    private var directories: [String: String] = [:]
+    private var replay: (node: String, process: ToolProcess)?
+
+    init(_ key: NamedKey) { self.key = key }
+
+    deinit { replay?.process.cancel() }
+
+    private func keepsLog(_ node: NodeReading) -> Bool { node.information["aof_enabled"] == "1" }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] {
+        guard node.isAnswering else { return [] }
+        let asksDirectory = directories[node.address] == nil && node.relay == nil && keepsLog(node)
+        return [request("A2.META", key.name)] + (asksDirectory ? [request("CONFIG GET data-dir")] : [])
+    }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        metadata[node.address] = try replies[0].checked()
+        guard replies.count > 1 else { return nil }
+        let setting = replies[1].text("data-dir")
+        directories[node.address] = setting
+        guard replay == nil, !setting.isEmpty, !key.name.contains(0),
+            let name = String(validating: key.name, as: UTF8.self),
+            let path = LocalNode.directory(setting: setting, processID: "\(node.number("process_id"))")
+        else { return nil }
+        let arguments = ["inspect", "history", "--quiet", "--data-dir", path, "--db", "\(key.database)", "--", name]
+        replay = ToolProcess(arguments).map { (node.label, $0) }
+        return nil
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        guard let replay else { return latestWrites(reading) }
+        guard let lines = replay.process.lines else {
+            return ViewList(name: "history", summary: "reading the log of \(replay.node)", columns: [], rows: [])
+        }
+        let rows = lines.reversed().compactMap { line -> ViewList.Row? in
+            // Time, node, timestamp, change and value. A snapshot or a repair has no node and no timestamp.
+            var parts = line.split(separator: "  ").map(String.init)
+            guard parts.count > 2, parts[0].first?.isNumber == true else { return nil }
+            let author = parts[1].hasPrefix("node ") && parts.count > 4 ? String(parts[1].dropFirst(5)) : nil
+            if author != nil { parts.removeSubrange(1...2) }
+            return Self.row(
+                parts[0], author.map(reading.label(ofReplica:)) ?? "", parts[1], parts[2...].joined(separator: "  "))
+        }
+        return ViewList(
+            name: "history",
+            summary: rows.isEmpty
+                ? lines.last ?? "the log of \(replay.node) has no version of this key"
+                : "\(ViewNumber.count(rows.count, "version")) from the log of \(replay.node), the latest first",
+            columns: Self.columns, rows: rows)
+    }
+
+    private static let columns = [
+        ViewColumn(title: "TIME", isWhole: true), ViewColumn(title: "WRITTEN BY", isWhole: true),
+        ViewColumn(title: "CHANGE"), ViewColumn(title: "VALUE AFTERWARDS"),
+    ]
+
+    private static func row(_ time: String, _ author: String, _ change: String, _ value: String) -> ViewList.Row {
+        ViewList.Row(
+            cells: [ViewCell(time, .dim), ViewCell(author), ViewCell(change, .keyword), ViewCell(value)],
+            json: ["time": .text(time), "node": .text(author), "change": .text(change), "value": .text(value)])
+    }
+
+    private func latestWrites(_ reading: ClusterReading) -> ViewList {
+        var changes: [Stamp: String] = [:]
+        for (_, meta) in reading.paired(with: metadata) {
+            func note(_ part: ClusterReply, _ text: String) {
+                guard let stamp = Stamp(spelled: part.text("stamp")), !stamp.isZero, changes[stamp] == nil else {
+                    return
+                }
+                changes[stamp] = text
+            }
+            for run in meta["increments"]?.elements ?? [] { note(run, "increments that add up to " + run.text("sum")) }
+            for base in meta["bases"]?.elements ?? [] {
+                note(base, "set a value of " + ViewNumber.count(base.amount("value-bytes"), "byte"))
+            }
+            note(meta, "write")
+        }
+        let rows = changes.sorted { $0.key > $1.key }.map { stamp, change in
+            Self.row(
+                ViewNumber.moment(unixMilliseconds: stamp.unixMilliseconds),
+                reading.label(ofReplica: "\(stamp.replica)"), change, "")
+        }
+        let directory = directories.values.filter { !$0.isEmpty }.min() ?? "DIR"
+        let command =
+            "a2 inspect history --data-dir \(directory)" + (key.database == 0 ? "" : " --db \(key.database)")
+            + " " + ViewText.key(key.name)
+        let note =
+            reading.nodes.contains { $0.isAnswering && keepsLog($0) }
+            ? "For all versions, run this on the machine of a node: \(command)"
+            : "Earlier versions are unknown: only an a2 node with a data directory keeps them."
+        return ViewList(
+            name: "history", summary: "the latest writes that the nodes know of", columns: Self.columns, rows: rows,
+            notes: [note])
+    }
+}
+
+/// Another subcommand of this program, run in the background. Only the end of its output is kept.
+private final class ToolProcess: Sendable {
+    /// The thread that reads the output forgets the id before it reaps the process.
+    private let state = Guarded<(identifier: pid_t?, lines: [String]?)>((nil, nil))
+
+    private static let keptBytes = 64 << 10
+
+    init?(_ arguments: [String]) {
+        var ends: [Int32] = [0, 0]
+        guard pipe(&ends) == 0 else { return nil }
+        defer { close(ends[1]) }
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0)
+        for stream: Int32 in [1, 2] { posix_spawn_file_actions_adddup2(&actions, ends[1], stream) }
+        for end in ends { posix_spawn_file_actions_addclose(&actions, end) }
+        let words = (["a2"] + arguments).map { strdup($0) }
+        defer { for word in words { free(word) } }
+        var started: pid_t = 0
+        guard posix_spawn(&started, ProcessFacts.executablePath, &actions, nil, words + [nil], environ) == 0 else {
+            close(ends[0])
+            return nil
+        }
+        let (identifier, output) = (started, ends[0])
+        state.withLock { $0.identifier = identifier }
+        do { _ = try Thread.start(name: "a2-history") { [self] in collect(output, of: identifier) } } catch {
+            cancel()
+            collect(output, of: identifier)
+        }
+    }
+
+    /// Nil until the process has ended.
+    var lines: [String]? { state.withLock { $0.lines } }
+
+    func cancel() { state.withLock { if let identifier = $0.identifier { kill(identifier, SIGKILL) } } }
+
+    private func collect(_ output: Int32, of identifier: pid_t) {
+        var (kept, chunk, isCut) = ([UInt8](), [UInt8](repeating: 0, count: Self.keptBytes), false)
+        while case let count = read(output, &chunk, chunk.count), count > 0 || count < 0 && errno == EINTR {
+            kept += chunk.prefix(max(count, 0))
+            if kept.count > 2 * Self.keptBytes { (kept, isCut) = (Array(kept.suffix(Self.keptBytes)), true) }
+        }
+        close(output)
+        let lines = kept.split(separator: 0x0A).dropFirst(isCut ? 1 : 0).map {
+            ViewText.plain(String(decoding: $0, as: UTF8.self))
+        }
+        state.withLock { $0 = (nil, lines) }
+        while waitpid(identifier, nil, 0) < 0, errno == EINTR {}
+    }
+}

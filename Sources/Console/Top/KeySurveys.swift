@@ -1,0 +1,250 @@
+/// The drill-down of `:top`: the keys of a prefix, and a key's value on one node or on each.
+import Base
+import OS
+
+final class KeyListSurvey: Survey {
+    private struct Walk {
+        /// Nil after the last key.
+        var cursor: [UInt8]? = [0x30]
+        /// Found, and to be described with the next step.
+        var keys: [[UInt8]]
+    }
+
+    private let pattern: [UInt8]
+    private let largest: [UInt8]
+    private let address: String
+    private let database: Int
+    private var walks: [String: Walk] = [:]
+    private var found: [[UInt8]: (type: String, bytes: Int64, millisecondsToLive: Int64)] = [:]
+
+    private static let keysMax = 500
+
+    init(pattern: [UInt8], largest: [UInt8], address: String, database: Int) {
+        (self.pattern, self.largest, self.address, self.database) = (pattern, largest, address, database)
+    }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] {
+        guard node.holdsKeys(forConsoleAt: address) else { return [] }
+        let walk = walks[node.address] ?? Walk(keys: [largest])
+        let glob = pattern.flatMap { $0 == UInt8(ascii: "*") ? [$0] : Session.globEscaped([$0]) }
+        return walk.keys.flatMap { [request("TYPE", $0), request("MEMORY USAGE", $0), request("PTTL", $0)] }
+            + (walk.cursor.map { [request("SCAN", $0) + request("COUNT 1000 MATCH", glob)] } ?? [])
+    }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        var walk = walks[node.address] ?? Walk(keys: [largest])
+        for (index, key) in walk.keys.enumerated() {
+            guard let type = replies[index * 3].text, type != "none" else { continue }
+            found[key] = (type, replies[index * 3 + 1].amount, replies[index * 3 + 2].number ?? -1)
+        }
+        let parts = walk.cursor == nil ? [] : try replies[replies.count - 1].checked().elements ?? []
+        let keys = (parts.last?.elements ?? []).compactMap(\.bytes).filter { PrefixTree.hasSegments(of: pattern, $0) }
+        walk.keys = Array(keys.filter { found[$0] == nil }.prefix(max(Self.keysMax - found.count, 0)))
+        walk.cursor =
+            found.count + walk.keys.count >= Self.keysMax ? nil : parts.first?.bytes.flatMap { $0 == [0x30] ? nil : $0 }
+        walks[node.address] = walk
+        return walk.cursor == nil && walk.keys.isEmpty ? nil : 0
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        let sorted = found.sorted {
+            $0.value.bytes == $1.value.bytes
+                ? $0.key.lexicographicallyPrecedes($1.key) : $0.value.bytes > $1.value.bytes
+        }
+        let rows = sorted.map { key, facts in
+            let ttl = facts.millisecondsToLive < 0 ? nil : facts.millisecondsToLive
+            return ViewList.Row(
+                cells: [
+                    ViewCell(ViewText.key(key), .name), ViewCell(facts.type), ViewCell(ViewNumber.bytes(facts.bytes)),
+                    ViewCell(ttl.map(ViewNumber.duration(milliseconds:)) ?? ""),
+                ],
+                json: [
+                    "key": .bytes(key), "type": .text(facts.type), "bytes": .integer(facts.bytes),
+                    "ttl_ms": .number(ttl),
+                ],
+                opens: .value(NamedKey(name: key, database: database)))
+        }
+        let isScanning = walks.isEmpty || walks.values.contains { $0.cursor != nil }
+        let state = rows.count >= Self.keysMax ? ", more keys may match" : isScanning ? " so far" : ""
+        return ViewList(
+            name: "keys", summary: ViewNumber.count(rows.count, "key") + state + "; the largest first",
+            columns: [
+                ViewColumn(title: "KEY"), ViewColumn(title: "TYPE", isWhole: true),
+                ViewColumn(title: "MEMORY", isRight: true), ViewColumn(title: "TTL", isRight: true),
+            ], rows: rows)
+    }
+}
+
+/// A key on one node. Only the start of a large value is read, so that a refresh never stalls the node.
+private struct KeyCopy {
+    var type = "none"
+    var millisecondsToLive: Int64?
+    var size: Int64?
+    var writer: String?
+    var writtenMilliseconds: Int64?
+    var value: ClusterReply?
+
+    static let elementsMax: Int64 = 200
+    static let bytesMax: Int64 = 16 << 10
+
+    var isWhole: Bool { size ?? 0 <= (type == "string" ? Self.bytesMax : Self.elementsMax) }
+    /// A part of a hash or a set is a different one on each node.
+    var isSample: Bool { !isWhole && (type == "hash" || type == "set") }
+
+    func readRequest(_ key: [UInt8]) -> [[UInt8]]? {
+        switch type {
+        case "string": request("GETRANGE", key) + request("0 \(Self.bytesMax - 1)")
+        case "list": request("LRANGE", key) + request("0 \(Self.elementsMax - 1)")
+        case "zset": request("ZRANGE", key) + request("0 \(Self.elementsMax - 1) WITHSCORES")
+        case "stream": request("XRANGE", key) + request("- + COUNT \(Self.elementsMax)")
+        case "quota": request("QUOTAGET", key)
+        case "hash" where isSample, "set" where isSample:
+            request(type == "set" ? "SSCAN" : "HSCAN", key) + request("0 COUNT \(Self.elementsMax)")
+        default: ClusterKey.readRequest(type: type, key)
+        }
+    }
+
+    var facts: String {
+        let unit = KeyModes.sizes[type]?.unit ?? ""
+        let ttl = millisecondsToLive.map { "TTL " + ViewNumber.duration(milliseconds: $0) } ?? "no TTL"
+        return [type, size.map { "\($0) \(unit)" + (isWhole ? "" : ", only some are shown") }, ttl].compactMap { $0 }
+            .joined(separator: ", ")
+    }
+
+    /// The titles of the columns, and a row for each element or line.
+    func table(width: Int) -> (titles: [String], rows: [[String]]) {
+        guard let value else { return ([], []) }
+        func pairs(_ reply: ClusterReply) -> [[String]] {
+            let nested =
+                reply.elements?.first?.elements == nil
+                ? nil : reply.elements?.map { ($0.elements ?? []).map(ClusterKey.flat) }
+            return nested ?? (reply.members ?? []).map { [ClusterKey.flat($0.name), ClusterKey.flat($0.value)] }
+        }
+        let elements = { (value.elements ?? []).map(ClusterKey.flat) }
+        switch type {
+        case "string":
+            let letters = Array(ViewText.quoted(value.bytes ?? []))
+            return (
+                ["VALUE"], stride(from: 0, to: letters.count, by: width).map { [String(letters[$0...].prefix(width))] }
+            )
+        case "hash": return (["FIELD", "VALUE"], pairs(value).sorted { $0.lexicographicallyPrecedes($1) })
+        case "set": return (["MEMBER"], elements().sorted().map { [$0] })
+        case "list": return (["INDEX", "ELEMENT"], elements().enumerated().map { ["\($0)", $1] })
+        case "zset": return (["MEMBER", "SCORE"], pairs(value))
+        case "stream": return (["ID", "FIELDS"], pairs(value))
+        default: return (["VALUE"], [[ClusterKey.flat(value)]])
+        }
+    }
+}
+
+final class ValueSurvey: Survey {
+    private enum Step {
+        case size(KeyCopy)
+        case value(KeyCopy)
+    }
+
+    private let key: [UInt8]
+    /// The named node; nil to compare all nodes.
+    private let address: String?
+    /// By address.
+    private var steps: [String: Step] = [:]
+    private var found: [String: KeyCopy] = [:]
+
+    init(key: [UInt8], address: String?) { (self.key, self.address) = (key, address) }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] {
+        if let address, !node.holdsKeys(forConsoleAt: address) { return [] }
+        switch steps[node.address] {
+        case nil:
+            return [request("TYPE", key), request("PTTL", key)] + (node.isAnswering ? [request("A2.META", key)] : [])
+        case .size(let copy): return [ClusterKey.sizeRequest(type: copy.type, key) ?? request("TYPE", key)]
+        case .value(let copy): return [copy.readRequest(key) ?? request("TYPE", key)]
+        }
+    }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        let step = steps.removeValue(forKey: node.address)
+        // Another shard has the key.
+        if Redirection(replies[0].value) != nil { return nil }
+        let reply = try replies[0].checked()
+        switch step {
+        case nil:
+            let meta = replies.count > 2 ? replies[2] : nil
+            let copy = KeyCopy(
+                type: reply.text ?? "none", millisecondsToLive: replies[1].number.flatMap { $0 < 0 ? nil : $0 },
+                writer: meta?["replica"]?.text, writtenMilliseconds: meta?["written-ms"]?.amount)
+            if copy.type == "none" { found[node.address] = copy } else { steps[node.address] = .size(copy) }
+        case .size(var copy):
+            copy.size = reply.number
+            steps[node.address] = .value(copy)
+        case .value(var copy):
+            copy.value = copy.isSample ? reply.elements?.last : reply
+            found[node.address] = copy
+        }
+        return steps[node.address] == nil ? nil : 0
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        let copies = reading.paired(with: found)
+        guard let (node, copy) = copies.first else {
+            return ViewList(name: "value", summary: "reading", columns: [], rows: [])
+        }
+        guard address != nil else { return comparison(copies, reading, style) }
+        let (titles, rows) = copy.table(width: max(style.width - 2, 1))
+        return ViewList(
+            name: "value", summary: "\(node.label): " + (copy.type == "none" ? "the key does not exist" : copy.facts),
+            columns: titles.map { ViewColumn(title: $0) },
+            rows: rows.map { texts in
+                ViewList.Row(
+                    cells: texts.enumerated().map { ViewCell($1, $0 == 0 && texts.count > 1 ? .name : .plain) },
+                    json: .list(texts.map { .text($0) }))
+            })
+    }
+
+    private func comparison(
+        _ copies: [(node: NodeReading, found: KeyCopy)], _ reading: ClusterReading, _ style: ViewStyle
+    ) -> ViewList {
+        let cells = copies.map { _, copy -> SideCell in
+            guard let value = copy.value else { return SideCell("(absent)", .null) }
+            return copy.isSample
+                ? SideCell("(too large to compare here)") : ClusterKey.valueCell(type: copy.type, value)
+        }
+        let fingerprints = zip(copies, cells).map { "\($0.found.type) \($0.found.size ?? 0) \($1.json.text)" }
+        let outliers = AgreementLook(fingerprints: fingerprints, versions: []).outliers
+        let now = SystemClock.wallMilliseconds
+        let rows = copies.enumerated().map { index, entry in
+            let (node, copy) = entry
+            let texts = [
+                copy.size.map { "\($0)" }, copy.millisecondsToLive.map(ViewNumber.duration(milliseconds:)),
+                copy.writer.map(reading.label(ofReplica:)),
+                copy.writtenMilliseconds.map { ViewNumber.time(unixMilliseconds: $0, now: now) },
+            ]
+            return ViewList.Row(
+                cells: [
+                    ViewCell(node.label, .strong), ViewCell(outliers.contains(index) ? "differs" : "", .warning),
+                    ViewCell(cells[index].text),
+                ] + texts.map { ViewCell($0 ?? "") },
+                json: ["node": .text(node.label), "type": .text(copy.type), "value": cells[index].json])
+        }
+        let part = copies.allSatisfy(\.found.isWhole) ? "" : " as far as it was read; :diff compares more"
+        return ViewList(
+            name: "copies",
+            summary: outliers.isEmpty
+                ? "equal on \(ViewNumber.count(rows.count, "node"))\(part)"
+                : "the nodes differ, as they do while a write is in flight; :diff tells whether they have diverged",
+            columns: [
+                ViewColumn(title: "NODE", isWhole: true), ViewColumn(title: "", isWhole: true),
+                ViewColumn(title: "VALUE", sufficientWidth: 24), ViewColumn(title: "SIZE", isRight: true, rank: 3),
+                ViewColumn(title: "TTL", isRight: true, rank: 4), ViewColumn(title: "WRITTEN BY", rank: 1),
+                ViewColumn(title: "AT (UTC)", isWhole: true, rank: 2),
+            ], rows: rows)
+    }
+}
+
+extension ClusterReading {
+    /// The name of the node that writes, or once wrote, as a replica such as "2" or "2.1".
+    func label(ofReplica text: String) -> String {
+        let id = Replica(spelled: text).map { Int($0.node) }
+        return nodes.first { $0.id == id && id != nil }?.label ?? "node \(text)"
+    }
+}

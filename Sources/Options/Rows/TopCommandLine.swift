@@ -1,0 +1,50 @@
+/// `a2 top` on the command line.
+
+extension Subcommand {
+    public static let top = Subcommand(
+        "top", "Show the health, load and problems of a cluster, live.", operands: "[NODE]", operandsMax: 1,
+        flags: SharedFlags.connection + SharedFlags.nodes + topFlags + SharedFlags.output,
+        description: "Shows each problem with its cause and the next step, and below that every node's commands, "
+            + "latency, errors, replication lag, memory and disk space. One reachable node is enough: the others "
+            + "are discovered from it, and are asked over the peer links if their client ports cannot be reached. "
+            + "That needs a user with the ACL category @admin. Without a terminal, or with --json, it prints "
+            + "once and exits. It also works with Redis, Valkey and their clusters.",
+        examples: [
+            ("a2 top", "watch the cluster of the node at 127.0.0.1:6379"),
+            ("a2 top --node eu.example.com:6379 --interval 5s", "watch another cluster, and refresh less often"),
+            ("a2 top --json", "print the state once, for a script"),
+        ],
+        manual: ManualNotes(
+            exitStatuses: [(1, "A node or a link is down, a node rejects writes, or data has diverged.")],
+            environment: SharedFlags.connectionEnvironment, sections: topSections))
+
+    private static let topFlags = [
+        CommandFlag(
+            "database", letter: "n", value: "N", section: "Connection", "Database of the memory pane. Default: 0."),
+        CommandFlag("interval", letter: "i", value: "TIME", "Time between refreshes. Default: 1s."),
+        CommandFlag("timeout", letter: "t", value: "TIME", "Time to wait for a node. Default: 2s."),
+        CommandFlag("read-only", "Disable the keys that repair, save a snapshot or close a client."),
+    ]
+
+    private static let topSections: [(heading: String, paragraphs: [String])] = [
+        (
+            "Keys",
+            [
+                "1 to 7 or Tab select a pane: nodes, lag, memory, hot keys, clients, slow commands, events. ? lists "
+                    + "all keys, and q quits.",
+                "Enter opens the selected row, and Esc goes back. On a node, Enter shows its graphs and actions. On "
+                    + "a prefix in the memory pane it shows its keys, then a value, that value on each node, and "
+                    + "its history. The full history is read from the write-ahead log, so it is shown only on the "
+                    + "machine of a node; elsewhere the screen shows the latest writes and the command to run.",
+            ]
+        ),
+        (
+            "Figures",
+            [
+                "Rates and percentiles cover the last five seconds. They count the commands of applications, and "
+                    + "not administrative ones such as INFO. Latency is the time that a node spends executing a "
+                    + "command, without the network and the wait for the disk."
+            ]
+        ),
+    ]
+}
