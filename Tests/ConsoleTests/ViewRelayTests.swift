@@ -87,7 +87,7 @@ import Testing
 
         // A request that is on its way when the link closes gets an answer all the same.
         _ = try trio.call(2, "A2.LINK", "1", "DELAY", "3600000")
-        #expect(try poll(forSeconds: 60) { trio.nodes[2].log.contains("A2.LINK delays") })
+        #expect(poll(forSeconds: 60) { trio.nodes[2].log.contains("A2.LINK delays") })
         try client.send(raw: Array("A2.RELAY 3 1 DBSIZE\r\n".utf8))
         _ = try trio.call(0, "A2.LINK", "3", "DOWN")
         #expect(try client.receive().string?.contains("link with node 3") == true)

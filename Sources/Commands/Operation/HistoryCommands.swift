@@ -13,7 +13,7 @@ let historyCommands: [Command] = [
         since: "0.1.0", group: "a2", complexity: "O(N) for N events.",
         conflict: "covers only this node", tips: "nondeterministic_output", handler: events),
     Command(
-        name: "A2.HISTORY", arity: -1, flags: flags, arguments: "[since-unix-ms]",
+        name: "A2.HISTORY", arity: -1, flags: flags.union(.informative), arguments: "[since-unix-ms]",
         summary:
             "Shows the last hour in ten-second samples: commands, replicated writes, memory, clients and replication lag.",
         since: "0.1.0", group: "a2", complexity: "O(N) for N samples.",

@@ -1,14 +1,14 @@
 /// The server's name in the console's banner and prompt.
 extension NodeReading {
     /// "node-1.eu".
-    var fullName: String { region.isEmpty ? label : "\(label).\(region)" }
+    var fullName: String { region.isEmpty || region == label ? label : "\(label).\(region)" }
 
     /// Nil if the address is more useful: every unnamed standalone node is node-1.
     var promptName: String? { isAnswering && (number("a2_peers") > 0 || fullName != "node-1") ? fullName : nil }
 
     func greeting(columns: Int) -> String {
         var who = version
-        if isAnswering { who += ", " + label + (region.isEmpty ? "" : " (\(region))") }
+        if isAnswering { who += ", " + label + (region.isEmpty || region == label ? "" : " (\(region))") }
         if number("a2_peers") > 0 { who += " of \(number("a2_peers") + 1)" }
         if isReplica { who += ", a replica" }
         if isShard { who += " in a cluster" }

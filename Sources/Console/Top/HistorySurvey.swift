@@ -16,8 +16,6 @@ final class HistorySurvey: Survey {
 
     init(_ key: NamedKey) { self.key = key }
 
-    deinit { replay?.process.cancel() }
-
     private func keepsLog(_ node: NodeReading) -> Bool { node.information["aof_enabled"] == "1" }
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
@@ -108,53 +106,44 @@ final class HistorySurvey: Survey {
 }
 
 /// Another subcommand of this program, run in the background. Only the end of its output is kept.
-private final class ToolProcess: Sendable {
-    /// The thread that reads the output forgets the id before it reaps the process.
-    private let state = Guarded<(identifier: pid_t?, lines: [String]?)>((nil, nil))
+private final class ToolProcess {
+    private final class Output: Sendable { let lines = Guarded<[String]?>(nil) }
 
     private static let keptBytes = 64 << 10
+
+    private let process: Subprocess
+    private let output = Output()
 
     init?(_ arguments: [String]) {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { return nil }
-        defer { close(ends[1]) }
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0)
-        for stream: Int32 in [1, 2] { posix_spawn_file_actions_adddup2(&actions, ends[1], stream) }
-        for end in ends { posix_spawn_file_actions_addclose(&actions, end) }
-        let words = (["a2"] + arguments).map { strdup($0) }
-        defer { for word in words { free(word) } }
-        var started: pid_t = 0
-        guard posix_spawn(&started, ProcessFacts.executablePath, &actions, nil, words + [nil], environ) == 0 else {
-            close(ends[0])
+        let (source, sink) = (ends[0], ends[1])
+        defer { close(sink) }
+        do { process = try Subprocess(ProcessFacts.executablePath, arguments, output: sink) } catch {
+            close(source)
             return nil
         }
-        let (identifier, output) = (started, ends[0])
-        state.withLock { $0.identifier = identifier }
-        do { _ = try Thread.start(name: "a2-history") { [self] in collect(output, of: identifier) } } catch {
-            cancel()
-            collect(output, of: identifier)
+        do { _ = try Thread.start(name: "a2-history") { [output] in Self.collect(source, into: output) } } catch {
+            process.kill()
+            Self.collect(source, into: output)
         }
     }
 
-    /// Nil until the process has ended.
-    var lines: [String]? { state.withLock { $0.lines } }
+    deinit { process.kill() }
 
-    func cancel() { state.withLock { if let identifier = $0.identifier { kill(identifier, SIGKILL) } } }
+    /// Nil until the process has closed its output.
+    var lines: [String]? { output.lines.withLock { $0 } }
 
-    private func collect(_ output: Int32, of identifier: pid_t) {
-        var (kept, chunk, isCut) = ([UInt8](), [UInt8](repeating: 0, count: Self.keptBytes), false)
-        while case let count = read(output, &chunk, chunk.count), count > 0 || count < 0 && errno == EINTR {
+    private static func collect(_ source: Int32, into output: Output) {
+        var (kept, chunk, isCut) = ([UInt8](), [UInt8](repeating: 0, count: keptBytes), false)
+        while case let count = read(source, &chunk, chunk.count), count > 0 || count < 0 && errno == EINTR {
             kept += chunk.prefix(max(count, 0))
-            if kept.count > 2 * Self.keptBytes { (kept, isCut) = (Array(kept.suffix(Self.keptBytes)), true) }
+            if kept.count > 2 * keptBytes { (kept, isCut) = (Array(kept.suffix(keptBytes)), true) }
         }
-        close(output)
+        close(source)
         let lines = kept.split(separator: 0x0A).dropFirst(isCut ? 1 : 0).map {
             ViewText.plain(String(decoding: $0, as: UTF8.self))
         }
-        state.withLock { $0 = (nil, lines) }
-        while waitpid(identifier, nil, 0) < 0, errno == EINTR {}
+        output.lines.withLock { $0 = lines }
     }
 }
