@@ -107,6 +107,10 @@ struct BenchOptionReader {
         case "partition":
             guard let plan = PartitionPlan(value) else { throw bad(name, value, PartitionPlan.spelling) }
             options.partitions.append(plan)
+        case "local":
+            guard let layout = LocalCluster.Layout(value) else { throw bad(name, value, LocalCluster.Layout.spelling) }
+            options.localLayout = layout
+        case "faults": options.faults = try faults(value)
         case "poll-step": options.pollStepSeconds = try seconds(name, value)
         case "drain-timeout": options.drainSeconds = try seconds(name, value)
         case "keep": options.keepsKeys = true
@@ -215,6 +219,15 @@ struct BenchOptionReader {
             names += found.map(\.name)
         }
         return names
+    }
+
+    private func faults(_ value: String) throws(BenchFailure) -> [Fault] {
+        if value == "none" { return [] }
+        return try value.split(separator: ",").map { word throws(BenchFailure) in
+            if let fault = Fault(rawValue: String(word)) { return fault }
+            throw bad(
+                "faults", String(word), "none or one of " + Fault.allCases.map(\.rawValue).joined(separator: ", "))
+        }
     }
 
     private var testNames: String { CatalogTest.all.map(\.name).joined(separator: ", ") }

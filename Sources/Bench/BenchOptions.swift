@@ -4,7 +4,7 @@ import OS
 
 public struct BenchOptions: Sendable {
     public enum Verb: String, Sendable, CaseIterable {
-        case run, load, converge, versus, compare, replay
+        case run, load, converge, linearizable, versus, compare, replay
     }
 
     public enum Output: Sendable { case text, quiet, csv }
@@ -51,6 +51,8 @@ public struct BenchOptions: Sendable {
     var pollStepSeconds = 0.0002
     var drainSeconds = 60.0
     var keepsKeys = false
+    var localLayout: LocalCluster.Layout?
+    var faults: [Fault]?
     var speed = 1.0
     var threshold = 0.02
     var rounds = 14
@@ -91,7 +93,7 @@ public struct BenchOptions: Sendable {
         case .versus:
             if targets.count != 2 { throw Self.usage("versus needs two servers, as in: a2 bench versus :7001 :7002") }
             if durationSeconds == nil, requests == nil { durationSeconds = 0.5 }
-        case .load, .converge:
+        case .load, .converge, .linearizable:
             if let word = operands.first {
                 throw Self.usage("\(verb.rawValue) takes no operand, but got '\(word)'")
             }
@@ -107,6 +109,7 @@ public struct BenchOptions: Sendable {
             throw Self.usage("a change in percent, as in --fail-if '\(failConditions[0].text)', is for compare")
         }
         if verb == .run || verb == .versus { try checkRun() }
+        if verb == .linearizable { try checkFaults() }
         if !partitions.isEmpty, verb != .converge { throw Self.usage("--partition is for converge") }
         if verb == .converge, targets.count < 2 {
             throw Self.usage("converge needs two nodes or more: --targets HOST:PORT,HOST:PORT")
@@ -124,6 +127,17 @@ public struct BenchOptions: Sendable {
         }
         if !tests.isEmpty, !mix.isEmpty { throw Self.usage("-t and --mix cannot be combined") }
         if rates != nil, !keepsAlive { throw Self.usage("-k 0 is for the closed loop, without --rate or --ramp") }
+    }
+
+    private func checkFaults() throws(BenchFailure) {
+        if localLayout == nil, let fault = faults?.first(where: \.needsLocalCluster) {
+            throw Self.usage("--faults \(fault) needs nodes that the benchmark starts itself: add --local 3x1")
+        }
+        if localLayout != nil,
+            given.contains(where: { ["targets", "uri", "host", "port", "socket"].contains($0.name) })
+        {
+            throw Self.usage("--local starts its own nodes, and cannot be combined with an address")
+        }
     }
 
     /// Clients over all targets.

@@ -97,14 +97,7 @@ final class PartitionDriver: Sendable {
     ) throws(BenchFailure) {
         for (side, others) in [(plan.left, plan.right), (plan.right, plan.left)] {
             for (number, node) in nodes.enumerated() where side.contains(node.id) {
-                for other in others {
-                    guard case .error(let text) = try connections.all[number].call("A2.LINK", "\(other)", state) else {
-                        continue
-                    }
-                    throw BenchFailure(
-                        description: "\(node.target.name): A2.LINK \(other) \(state): "
-                            + String(decoding: text, as: UTF8.self), exitStatus: 1)
-                }
+                for other in others { try connections.all[number].setLink(to: other, state) }
             }
         }
     }

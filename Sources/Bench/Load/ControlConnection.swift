@@ -30,6 +30,12 @@ final class ControlConnection {
             throw BenchFailure(error)
         }
     }
+
+    /// Takes this node's end of its links with another node UP or DOWN.
+    func setLink(to nodeID: Int, _ state: String) throws(BenchFailure) {
+        guard let error = try call("A2.LINK", "\(nodeID)", state).errorText else { return }
+        throw BenchFailure(description: "\(target.name): A2.LINK \(nodeID) \(state): \(error)", exitStatus: 1)
+    }
 }
 
 extension BenchFailure {

@@ -3,12 +3,14 @@
 extension Subcommand {
     public static let bench = Subcommand(
         "bench", "Measure throughput, latency and convergence.",
-        verbs: [benchRun, benchLoad, benchConverge, benchVersus, benchCompare, benchReplay], defaultVerb: "run",
+        verbs: [benchRun, benchLoad, benchConverge, benchLinearizable, benchVersus, benchCompare, benchReplay],
+        defaultVerb: "run",
         description: "Single-letter flags have the same meaning as in redis-benchmark.",
         examples: [
             ("a2 bench -t set,get -n 1000000 -P 16 -q", "run the tests of redis-benchmark"),
             ("a2 bench --mix get=90,set=10 --rate 20000 --duration 30s", "measure latency at a fixed request rate"),
             ("a2 bench converge --targets :7001,:7002", "measure the convergence of two nodes"),
+            ("a2 bench linearizable --local 3x1", "check a strong keyspace while nodes fail"),
             ("a2 bench versus :7001 :7002", "compare the speed of two servers"),
             ("a2 bench compare before.json after.json", "find significant regressions between two reports"),
         ],
@@ -17,7 +19,7 @@ extension Subcommand {
                 (
                     ExitStatus.negative,
                     "A request failed (see --max-error-rate), a reply was wrong, a --fail-if condition is true, "
-                        + "increments were lost, nodes differ, or compare found a regression."
+                        + "increments were lost, nodes differ, a history is not linearizable, or compare found a regression."
                 )
             ],
             environment: [("REDISCLI_AUTH", "The password, unless a flag sets one.")],
@@ -100,6 +102,22 @@ extension Subcommand {
                 "a2 bench converge --targets :7001,:7002 --partition 1/2@3s..6s",
                 "partition the network for three seconds"
             ),
+        ])
+
+    private static let benchLinearizable = Subcommand(
+        "linearizable", "Check that a strong keyspace behaves like one server while nodes fail.",
+        flags: benchConnection.filter { $0.name != "resp3" } + benchNodes.prefix(1) + benchLinearizableFlags + [
+            benchJSON
+        ],
+        description: "Clients on all nodes use a register with versions, a counter, a queue with BLPOP, a lock, and "
+            + "accounts with transfers by MULTI and by a script. The benchmark records each call with its start, end "
+            + "and reply, and then searches for one order of each object's calls that explains all replies. A call "
+            + "that got UNCERTAIN or lost its connection may take effect at any later time. The keys are in a "
+            + "temporary keyspace, unless --key-prefix is given.",
+        examples: [
+            ("a2 bench linearizable --local 3x3", "start three regions of three nodes, and inject every fault"),
+            ("a2 bench linearizable --targets :7001,:7002,:7003 --faults handover", "check a running cluster"),
+            ("a2 bench linearizable --local 3x1 --key-prefix crdt:", "see the check fail on CRDT keys"),
         ])
 
     private static let benchVersus = Subcommand(
@@ -238,6 +256,28 @@ private let benchConvergeFlags: [CommandFlag] = [
         "Interval at which nodes are polled. Default: 200us."),
     CommandFlag(
         "drain-timeout", value: "TIME", section: "Measuring", "Time limit for the nodes to converge. Default: 60s."),
+    CommandFlag("keep", section: "Measuring", "Do not delete the test keys afterwards."),
+]
+
+private let benchLinearizableFlags: [CommandFlag] = [
+    CommandFlag(
+        "local", value: "REGIONSxNODES", section: "Connection",
+        "Start a temporary cluster on this machine, such as 3x1, instead of using running nodes."),
+    CommandFlag("connections-per-node", value: "N", section: "Load", "Clients on each node. Default: 3."),
+    CommandFlag(
+        "duration", value: "TIME", section: "Load",
+        "Duration of the run, which is extended until each fault has occurred once. Default: 30s."),
+    CommandFlag(
+        "key-prefix", value: "TEXT", section: "Keys", "Use keys under this prefix, whether they are strong or not."),
+    CommandFlag("seed", value: "N", section: "Keys", "Random seed of the calls and of the nodes that fail."),
+    CommandFlag(
+        "faults", value: "NAME,...|none", section: "Faults",
+        "The faults to inject in turn: kill (SIGKILL), pause (SIGSTOP), cut (A2.LINK, which needs "
+            + "--enable-debug-command), handover (to another owner) and outage (SIGKILL for all nodes). "
+            + "Default: all with --local, otherwise none."),
+    CommandFlag(
+        "drain-timeout", value: "TIME", section: "Measuring",
+        "Time limit for the cluster to recover after a fault. Default: 60s."),
     CommandFlag("keep", section: "Measuring", "Do not delete the test keys afterwards."),
 ]
 

@@ -1,0 +1,106 @@
+/// The search for an order, on histories with a known verdict, and `a2 bench linearizable` on real nodes.
+import Base
+import TestSupport
+import Testing
+
+@testable import Bench
+
+private func call(_ client: Int, _ operation: Operation, _ start: Int64, _ end: Int64, _ reply: Int64...) -> Call {
+    Call(client: client, operation: operation, startNanoseconds: start, outcome: .replied(reply, atNanoseconds: end))
+}
+
+private func unknown(_ client: Int, _ operation: Operation, _ start: Int64) -> Call {
+    Call(client: client, operation: operation, startNanoseconds: start, outcome: .unknown)
+}
+
+private func isLinearizable(_ kind: ObjectKind, _ calls: [Call]) -> Bool? {
+    switch OrderSearch(kind, calls).run() {
+    case .linearizable: true
+    case .violated: false
+    case .undecided: nil
+    }
+}
+
+struct OrderSearchTests {
+    @Test("A read may miss a write that overlaps it, but not one that has ended")
+    func staleRead() {
+        #expect(isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, 5, 20, 0)]) == true)
+        #expect(isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, 11, 20, 0)]) == false)
+        let goesBack = [call(0, .write(1), 0, 100), call(1, .read, 5, 10, 1), call(2, .read, 11, 20, 0)]
+        #expect(isLinearizable(.register, goesBack) == false)
+    }
+
+    @Test("A call with an unknown outcome takes effect at most once, and not before its start")
+    func unknownOutcome() {
+        let open = unknown(0, .increment, 10)
+        #expect(isLinearizable(.counter, [open, call(1, .read, 20, 30, 0), call(1, .read, 40, 50, 1)]) == true)
+        #expect(isLinearizable(.counter, [open, call(1, .read, 20, 30, 2)]) == false)
+        #expect(isLinearizable(.counter, [open, call(1, .read, 0, 5, 1)]) == false)
+    }
+
+    @Test("Two holders of a lock, a job delivered twice, a lost job and half a transfer are found")
+    func anomalies() {
+        let holders = [
+            call(0, .compareAndSwap(from: 0, to: 1), 0, 9, 1), call(1, .compareAndSwap(from: 0, to: 2), 0, 9, 1),
+        ]
+        #expect(isLinearizable(.lock, holders) == false)
+        let push = call(0, .push(7), 0, 1, 1)
+        #expect(isLinearizable(.queue, [push, call(0, .pop, 2, 9, 7), call(1, .pop, 2, 9, 7)]) == false)
+        #expect(isLinearizable(.queue, [push, call(1, .pop, 2, 9)]) == false)
+        let transfer = call(0, .transfer(from: 0, to: 1, amount: 5, allowsDebt: true), 0, 9, -5, 5, 0)
+        #expect(isLinearizable(.accounts, [transfer, call(1, .read, 1, 8, -5, 0, 0)]) == false)
+    }
+
+    @Test("A job that was popped for a disconnected client may return, once")
+    func putBack() {
+        let calls = [call(0, .push(7), 0, 1, 1), unknown(1, .pop, 2), call(0, .pop, 3, 4), call(0, .pop, 5, 6, 7)]
+        #expect(isLinearizable(.queue, calls) == false)
+        #expect(isLinearizable(.queue, calls + [unknown(1, .putBack, 2)]) == true)
+        #expect(isLinearizable(.queue, calls + [unknown(1, .putBack, 2), call(0, .pop, 7, 8, 7)]) == false)
+    }
+
+    @Test("A long concurrent history passes, and fails with one reply changed", arguments: 1...3 as ClosedRange<UInt64>)
+    func longHistory(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        var freeAt = [Int64](repeating: 0, count: 6)
+        var calls: [Call] = []
+        // Increment `number` takes effect at the time `number * 100`, inside its call.
+        for number in Int64(1)...600 {
+            guard let client = freeAt.indices.filter({ freeAt[$0] < number * 100 }).randomElement(using: &random) else {
+                preconditionFailure("a call lasts for at most four others")
+            }
+            let end = number * 100 + Int64(random.below(400))
+            calls.append(call(client, .increment, freeAt[client] + 1, end, number))
+            freeAt[client] = end
+        }
+        #expect(isLinearizable(.counter, calls) == true)
+        calls[300] = call(calls[300].client, .increment, calls[300].startNanoseconds, calls[300].endNanoseconds, 300)
+        #expect(isLinearizable(.counter, calls) == false)
+    }
+}
+
+@Suite(.blocking) struct LinearizableTests {
+    private func bench(_ words: String...) throws -> (exit: ChildProcess.Exit, output: String) {
+        try ChildProcess.run(try TestEnvironment.a2Binary(), ["bench", "linearizable", "--duration", "1s"] + words)
+    }
+
+    @Test("One redis-server passes")
+    func redis() throws {
+        let server = try ServerProcess.start(.redis)
+        let run = try bench("--port", "\(server.port)", "--key-prefix", "test:")
+        #expect(run.exit == .exited(0) && run.output.hasSuffix("\nlinearizable\n"), "\(run.output)")
+        #expect(try server.connect().call("DBSIZE") == .integer(0))
+    }
+
+    @Test("CRDT keys fail")
+    func crdtKeys() throws {
+        let run = try bench("--local", "3x1", "--key-prefix", "crdt:", "--faults", "cut", "--connections-per-node", "1")
+        #expect(run.exit == .exited(1) && run.output.contains("not linearizable"), "\(run.output)")
+    }
+
+    @Test("A strong keyspace passes while its owner is killed, cut off and changed")
+    func strongKeyspace() throws {
+        let run = try bench("--local", "3x1", "--faults", "kill,cut,handover", "--connections-per-node", "1")
+        #expect(run.exit == .exited(0), "\(run.output)")
+    }
+}
