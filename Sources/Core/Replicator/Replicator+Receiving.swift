@@ -43,8 +43,9 @@ extension Replicator {
 
     /// Returns the number of bytes consumed; nil if the link must close.
     private func acceptWholeFrames(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
-        var rest = bytes
+        var (rest, prefetcher) = (bytes, FramePrefetcher())
         while !rest.isEmpty {
+            prefetcher.prepare(rest, node.partitions, executor.locking)
             do throws(FrameCodec.Failure) {
                 let frame = try FrameCodec.decode(rest)
                 guard accept(frame.header, frame.records, rest.slice(0, frame.byteCount), link, now) else { return nil }

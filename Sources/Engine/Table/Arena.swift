@@ -4,6 +4,7 @@
 /// bytes costs 56. Freed blocks are reused by the same size class of the same partition; everything goes
 /// back to the source at once when the partition is emptied. Guarded by the partition's lock.
 import Base
+import CIntrinsics
 
 public struct Arena: ~Copyable {
     private let pages: PageSource
@@ -68,6 +69,8 @@ public struct Arena: ~Copyable {
         liveBytes += rounded
         if let block = freeBlocks[index] {
             freeBlocks[index] = block.load(as: UnsafeMutableRawPointer?.self)
+            // Settling frees blocks long before they are used again, so the next one is rarely in the cache.
+            if let next = freeBlocks[index] { a2_prefetch_write(next) }
             return block
         }
         if let (next, end) = fresh[index], next + rounded <= end {
