@@ -16,7 +16,7 @@ enum KeyVerb {
         }
         let hasDefault = try !tool.has("data-dir") && NamedNodes.load().find(NamedNodes.defaultName) != nil
         if hasDefault || NodeAccess.namesNode(tool.arguments) { return try onNodes(name, database, tool) }
-        let snapshot = try DirectorySnapshot(tool.dataDirectory, tool)
+        let snapshot = try DirectorySnapshot(tool.dataDirectory, tool, only: (database, name))
         guard let state = snapshot.keyState(database: database, key: name) else { return absent(name, tool) }
         if tool.isJSON {
             tool.printJSON { json in

@@ -16,13 +16,15 @@ final class DirectorySnapshot: SnapshotSource {
     private let node: ScratchNode
     private let header: SnapshotHeader
     private var origin: SnapshotOrigin
+    private var strongKeys = StrongKeys()
     private(set) var framesReplayed = 0
     private(set) var tornBytes = 0
 
     var name: String { path }
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
 
-    init(_ path: String, _ tool: Tool) throws {
+    /// `only`: the one key that the caller reads, so that other keyspaces are not replayed.
+    init(_ path: String, _ tool: Tool, only: (database: Int, key: [UInt8])? = nil) throws {
         self.path = path
         let directory = try DataDirectory(path, on: SystemDisk(), for: .reading)
         let identity = try IdentityFile.read(from: directory)
@@ -41,6 +43,18 @@ final class DirectorySnapshot: SnapshotSource {
         node = try ScratchNode(identity, start.snapshot)
         origin = node.origin
         try replay(start, log, as: latest, identity, tool)
+        for keyspace in try OpenKeyspace.all(in: node.state(OpenKeyspace.catalogPartition)) {
+            if let (database, key) = only, !key.withView({ keyspace.contains(CellPlace(database: database, key: $0)) })
+            {
+                continue
+            }
+            guard let state = try StrongKeys.state(of: keyspace, in: path) else {
+                throw ToolFailure.refused(
+                    "\(path) has no copy of the strong keyspace \(keyspace.definition.name): use the directory of one of its voters, or a running node"
+                )
+            }
+            try strongKeys.add(keyspace: state)
+        }
     }
 
     private func replay(
@@ -71,11 +85,14 @@ final class DirectorySnapshot: SnapshotSource {
         try forEachState(origin: origin, body)
     }
 
-    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] { node.state(partition) }
+    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
+        strongKeys.added(to: node.state(partition), of: partition)
+    }
 
     /// The full state of a key, or nil.
     func keyState(database: Int, key: [UInt8]) -> KeyState? {
         let partition = key.withView { Slots.partition(of: $0) }
+        if let state = strongKeys.keyState(database: database, key: key) { return state }
         var states = ByteBuffer()
         KeyStates.write([(database: database, name: key)], of: node.partitions[partition].pointee, into: &states)
         var reader = KeyStates(states.view)

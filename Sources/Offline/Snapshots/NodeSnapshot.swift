@@ -3,6 +3,7 @@ import Base
 import Client
 import Core
 import Engine
+import NodeState
 import OS
 import Options
 import RESP
@@ -14,6 +15,7 @@ final class NodeSnapshot: SnapshotSource {
     private let header: SnapshotHeader
     private let origin: SnapshotOrigin
     private let progress: Progress
+    private var exportedStrong: (keyspaces: [OpenKeyspace], keys: StrongKeys)?
 
     var name: String { "\(connection.endpoint)" }
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
@@ -42,10 +44,31 @@ final class NodeSnapshot: SnapshotSource {
             start: 0)
     }
 
-    /// A partition's state as the node has it now.
+    /// A partition's state as the node has it now. Its strong keys are those of the first call.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
+        try strong().keys.added(to: try crdtState(partition), of: partition)
+    }
+
+    func crdtState(_ partition: Int) throws(ToolFailure) -> [UInt8] { try export("\(partition)") }
+
+    func keyspaces() throws(ToolFailure) -> [OpenKeyspace] {
+        try OpenKeyspace.all(in: try crdtState(OpenKeyspace.catalogPartition))
+    }
+
+    /// Each keyspace is exported at one moment, by its owner.
+    private func strong() throws(ToolFailure) -> (keyspaces: [OpenKeyspace], keys: StrongKeys) {
+        if let exportedStrong { return exportedStrong }
+        var strong = (keyspaces: try keyspaces(), keys: StrongKeys())
+        for keyspace in strong.keyspaces {
+            try strong.keys.add(keyspace: try export("KEYSPACE", keyspace.definition.name))
+        }
+        exportedStrong = strong
+        return strong
+    }
+
+    private func export(_ words: String...) throws(ToolFailure) -> [UInt8] {
         do {
-            let reply = try connection.ask("A2.EXPORT", "\(partition)", timeoutMilliseconds: 600_000)
+            let reply = try connection.ask((["A2.EXPORT"] + words).map { Array($0.utf8) }, timeoutMilliseconds: 600_000)
             guard case .bulk(let bytes) = reply else {
                 throw ToolFailure.refused("\(name) sent an unexpected reply to A2.EXPORT")
             }
@@ -70,6 +93,10 @@ final class NodeSnapshot: SnapshotSource {
             progress.show("partition \(partition + 1) of \(Slots.partitionCount), \(digest.keys) keys")
         }
         progress.end()
+        // A restore tells strong keys from CRDT keys by the catalog.
+        guard try keyspaces() == strong().keyspaces else {
+            throw .refused("a strong keyspace was created or dropped during the export: run it again")
+        }
         return SnapshotFooter(
             partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum, end: 0,
             versions: origin.encoded)

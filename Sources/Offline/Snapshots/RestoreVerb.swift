@@ -7,6 +7,7 @@ import Base
 import Client
 import Core
 import Engine
+import NodeState
 import OS
 import Options
 import Storage
@@ -33,25 +34,36 @@ enum RestoreVerb {
                 "\(source.name): the digest is \(survey.digest.text), and was \(Fingerprint.hexadecimal(survey.footer.digest)) "
                     + "when it was written: the snapshot is damaged, use another one")
         }
-        guard tool.has("as-new-writes") else { return try restore(source, survey, path, tool) }
-        if tool.has("keep-identity") { throw UsageError("--as-new-writes and --keep-identity cannot be combined") }
-        let renewed = try RenewedSnapshot(source, nowMilliseconds: SystemClock.wallMilliseconds)
-        return try restore(renewed, try SnapshotSurvey(renewed, tool), path, tool)
+        if tool.has("as-new-writes"), tool.has("keep-identity") {
+            throw UsageError("--as-new-writes and --keep-identity cannot be combined")
+        }
+        // Strong keys keep their stamps, because a version must never fall.
+        let separated = try SeparatedSnapshot(source)
+        var rest: any SnapshotSource = separated ?? source
+        if tool.has("as-new-writes") { rest = try RenewedSnapshot(rest, nowMilliseconds: SystemClock.wallMilliseconds) }
+        let isChanged = separated != nil || tool.has("as-new-writes")
+        return try restore(rest, isChanged ? try SnapshotSurvey(rest, tool) : survey, path, tool, strong: separated)
     }
 
     static func restore(
-        _ source: any SnapshotSource, _ survey: SnapshotSurvey, _ path: String, _ tool: Tool
+        _ source: any SnapshotSource, _ survey: SnapshotSurvey, _ path: String, _ tool: Tool,
+        strong: SeparatedSnapshot? = nil
     ) throws -> Int32 {
         let plan = try RestorePlan(survey, tool)
         try prepare(path, tool)
         do {
-            if !tool.has("dry-run") { try plan.carryOut(source, path) }
+            if !tool.has("dry-run") { try plan.carryOut(source, path, strong: strong) }
         } catch {
             if case .busy = (error as? StorageError)?.kind { throw error }
             removeUnfinished(path)
             throw error
         }
         if tool.isJSON || tool.has("dry-run") || !tool.isQuiet { plan.report(path, tool) }
+        for name in strong?.keyspaces.map(\.definition.name) ?? [] {
+            tool.warn(
+                "strong keyspace \(name): unless its old voters still run, start the node and send it A2.KEYSPACE RECOVER \(name) FORCE"
+            )
+        }
         return ExitStatus.success
     }
 
@@ -100,11 +112,20 @@ enum RestoreVerb {
     private static func clear(_ path: String, _ names: [String]) throws {
         // The identity goes first: a directory without one is new, whatever else is left in it.
         for name in ["identity", "MANIFEST"] where names.contains(name) { try remove(path + "/" + name) }
-        for folder in ["log", "snapshot"] where names.contains(folder) {
-            var error: Int32 = 0
-            for name in RawFile.list(path + "/" + folder, error: &error) ?? [] where name != "." && name != ".." {
-                try remove(path + "/" + folder + "/" + name)
+        for folder in ["log", "snapshot", "strong"] where names.contains(folder) {
+            try removeContents(of: path + "/" + folder)
+        }
+    }
+
+    private static func removeContents(of folder: String) throws {
+        for name in try SystemDisk().list(folder) {
+            let path = folder + "/" + name
+            guard SnapshotOpening.isDirectory(path) else {
+                try remove(path)
+                continue
             }
+            try removeContents(of: path)
+            try SystemDisk().remove(path)
         }
     }
 
@@ -114,6 +135,16 @@ enum RestoreVerb {
     }
 
     // MARK: into a running node
+
+    private static func warnOfMissingKeyspaces(of source: any SnapshotSource, on node: String, _ tool: Tool) throws {
+        for definition in try OpenKeyspace.all(in: try source.state(OpenKeyspace.catalogPartition)).map(\.definition) {
+            let connection = try NodeAccess.connect(node, tool.arguments)
+            _ = try connection.ask("SELECT", "\(definition.database)")
+            let reply = try connection.call([Array("A2.KEYSPACE".utf8), Array("OF".utf8), definition.prefix])
+            guard reply.isNull || reply.isError else { continue }
+            tool.warn("\(node) lacks the strong keyspace \(definition.name), so its keys become ordinary keys there")
+        }
+    }
 
     private static func restore(_ source: any SnapshotSource, into node: String, _ tool: Tool) throws -> Int32 {
         guard tool.has("as-new-writes") else {
@@ -128,6 +159,7 @@ enum RestoreVerb {
             ? nil
             : try NodeWriter(
                 try NodeAccess.connect(node, tool.arguments), keepsExisting: tool.has("keep-existing"))
+        try warnOfMissingKeyspaces(of: source, on: node, tool)
         let now = SystemClock.wallMilliseconds
         var losses = Losses()
         var keys = 0
@@ -228,7 +260,7 @@ struct RestorePlan {
     }
 
     /// The identity is written last, so a directory left incomplete by a crash counts as new.
-    func carryOut(_ source: any SnapshotSource, _ path: String) throws {
+    func carryOut(_ source: any SnapshotSource, _ path: String, strong: SeparatedSnapshot?) throws {
         let directory = try DataDirectory(
             path, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)))
         var manifest = try Manifest.read(from: directory)
@@ -248,6 +280,7 @@ struct RestorePlan {
             number: number, start: 0, end: 0, createdUnixMilliseconds: SystemClock.wallMilliseconds,
             bytes: UInt64(target.byteCount), keys: footer.keyCount)
         try directory.keep(facts, in: &manifest, keeping: 1, durablePosition: 0)
+        try strong?.writeKeyspaces(into: path)
         _ = try IdentityFile(creating: identity, in: directory)
     }
 

@@ -78,11 +78,15 @@ final class ScratchNode {
         return replayer
     }
 
-    func state(_ partition: Int) -> [UInt8] {
+    func state(_ partition: Int) -> [UInt8] { StateExport.whole(partitions[partition]) }
+}
+
+extension StateExport {
+    static func whole(_ partition: UnsafeMutablePointer<Partition>) -> [UInt8] {
         var state = ByteBuffer()
         var export = StateExport(.everything)
-        export.writeHead(partitions[partition], into: &state)
-        while !export.writeSlice(partitions[partition], bucketsMax: .max, into: &state) {}
+        export.writeHead(partition, into: &state)
+        while !export.writeSlice(partition, bucketsMax: .max, into: &state) {}
         return state.array
     }
 }

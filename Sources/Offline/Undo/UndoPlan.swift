@@ -98,7 +98,7 @@ struct UndoPlan {
     private func fetch(_ partition: Int, _ target: UndoTarget, at now: Int64) throws(ToolFailure) -> (
         [UInt64: PresentKey], VersionVector
     ) {
-        let state = try target.present.state(partition)
+        let state = try target.present.crdtState(partition)
         var keys: [UInt64: PresentKey] = [:]
         try past.keys.forEach(in: state, partition: partition, at: now) {
             keys[hash($0)] = PresentKey(value: $0.value, deadline: $0.deadline, fieldDeadlines: $0.fieldDeadlines)

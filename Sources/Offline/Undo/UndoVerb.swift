@@ -4,6 +4,7 @@
 import Base
 import CRDT
 import Core
+import NodeState
 import OS
 import Options
 import Replication
@@ -29,6 +30,13 @@ enum UndoVerb {
             }
         }
         let past = try PastSnapshot(archive, moment, keys, tool)
+        for keyspace in try target?.present.keyspaces()
+            ?? OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition))
+        {
+            tool.warn(
+                "the strong keyspace \(keyspace.definition.name) has no history, and is skipped: restore it from a backup"
+            )
+        }
         guard let target else { return try makeDirectory(tool.dataDirectory, of: past, tool) }
         return try undo(past, target, tool)
     }

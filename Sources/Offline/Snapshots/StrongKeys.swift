@@ -1,0 +1,211 @@
+/// The keys of strong keyspaces in a snapshot.
+///
+/// Each key is stored with its hash partition, in a slice after the CRDT keys. So every tool that reads a snapshot
+/// sees them as ordinary keys. Only a restore into a data directory separates them again, by the catalog.
+import Base
+import CRDT
+import Consensus
+import Core
+import Engine
+import NodeState
+import OS
+import Storage
+
+struct OpenKeyspace: Equatable {
+    let id: KeyspaceID
+    let definition: KeyspaceDefinition
+
+    static let catalogPartition = Slots.partition(of: KeyspaceCatalog.key)
+
+    /// The open keyspaces in a state of `catalogPartition`.
+    static func all(in state: [UInt8]) throws(ToolFailure) -> [OpenKeyspace] {
+        guard !state.isEmpty else { return [] }
+        var (catalog, losses) = (KeyspaceCatalog(), Losses())
+        try state.withView { (state) throws(ToolFailure) in
+            try VisibleKeys.forEachCell(in: state, partition: catalogPartition, at: .min, &losses) { cell in
+                guard cell.place.database == StoredUsers.database, cell.place.key == KeyspaceCatalog.key else { return }
+                cell.value.withView { catalog.add(field: cell.place.element, value: $0) }
+            }
+        }
+        return catalog.entries.filter(\.isOpen).compactMap { entry in
+            entry.definition.map { OpenKeyspace(id: entry.id, definition: $0) }
+        }
+    }
+
+    func contains(_ place: CellPlace) -> Bool {
+        place.database == definition.database && definition.contains(place.key)
+    }
+}
+
+/// The encoded cells of one slice.
+private final class Cells {
+    var bytes = ByteBuffer()
+}
+
+/// Adds the keys of strong keyspaces to the states of their hash partitions.
+struct StrongKeys {
+    private var cells: [Int: Cells] = [:]
+    private var versions = VersionVector()
+
+    /// Takes the state of a keyspace's own partition.
+    mutating func add(keyspace state: [UInt8]) throws(ToolFailure) {
+        try state.withView { (state) throws(ToolFailure) in try add(state) }
+    }
+
+    private mutating func add(_ state: ByteView) throws(ToolFailure) {
+        let head = try CollectionHorizons.forEachEntry(in: state, partition: 0) { entry in
+            guard let partition = entry.place.map({ Slots.partition(of: $0.key) }) else { return }
+            let slice = cells[partition] ?? Cells()
+            cells[partition] = slice
+            entry.encode(to: &slice.bytes)
+        }
+        versions.formUnion(head.context.versions)
+    }
+
+    /// Replays the keyspace's folder up to its commit. Nil if the directory has no copy of it.
+    static func state(of keyspace: OpenKeyspace, in directory: String) throws -> [UInt8]? {
+        guard try StrongFolder.list(in: directory, on: SystemDisk()).contains(keyspace.id) else { return nil }
+        let folder = try StrongFolder(keyspace.id, in: directory, on: SystemDisk())
+        guard folder.isConsistent, folder.commit > 0 || folder.restoredBytes != nil else { return nil }
+        let state = KeyspaceState(keyspace.definition)
+        var context = ExecutionContext(random: SeededRandom(seed: 1))
+        var failure: ReplayFailure?
+        try folder.replay { order in
+            guard failure == nil else { return }
+            do throws(ReplayFailure) { try state.follow(order, &context) } catch { failure = error }
+        }
+        if let failure {
+            throw ToolFailure.corrupt("\(directory): keyspace \(keyspace.definition.name) contains \(failure)")
+        }
+        return withExtendedLifetime(state) { StateExport.whole(state.partition) }
+    }
+
+    /// The state of a string, as `KeyStates` gives it for a CRDT key.
+    func keyState(database: Int, key: [UInt8]) -> KeyState? {
+        let empty = StateExport.ofOneMoment(.empty, .zero, partition: 0)
+        var found: KeyState?
+        added(to: empty, of: key.withView { Slots.partition(of: $0) }).withView { state in
+            _ = try? CollectionHorizons.forEachEntry(in: state, partition: 0) { entry in
+                guard let place = entry.place, place.database == database, !place.isInCollection, place.key.array == key
+                else { return }
+                if case .plain(let plain) = entry { found = plain.state(settledUpTo: plain.stamp) }
+                if case .general(_, let state) = entry { found = state }
+            }
+        }
+        return found
+    }
+
+    func added(to state: [UInt8], of partition: Int) -> [UInt8] {
+        guard let slice = cells[partition] else { return state }
+        var whole = ByteBuffer(capacity: state.count + slice.bytes.count + 64)
+        // Without the tag that ends the state.
+        state.withView { whole.append($0.slice(0, $0.count - 1)) }
+        StateExport.beginSlice(
+            versions: versions, fences: VersionVector(), settleCut: versions.stamps.max() ?? .zero, into: &whole)
+        whole.append(slice.bytes.view)
+        StateExport.endSlice(into: &whole)
+        StateExport.endState(into: &whole)
+        return whole.array
+    }
+}
+
+/// A snapshot without its strong keys, which it keeps for the folders of their keyspaces.
+final class SeparatedSnapshot: SnapshotSource {
+    let keyspaces: [OpenKeyspace]
+    private let source: any SnapshotSource
+    private var cells: [Cells] = []
+    private var latestStamp = Stamp.zero
+
+    var name: String { source.name }
+    var description: SnapshotDescription {
+        get throws(ToolFailure) { SnapshotDescription(header: try source.description.header, footer: nil) }
+    }
+
+    /// Nil if the snapshot has no keyspace.
+    init?(_ source: any SnapshotSource) throws(ToolFailure) {
+        self.source = source
+        keyspaces = try OpenKeyspace.all(in: try source.state(OpenKeyspace.catalogPartition))
+        if keyspaces.isEmpty { return nil }
+    }
+
+    func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {
+        var digest = StateDigest(beforeMilliseconds: .min, key: try description.clusterKey)
+        cells = keyspaces.map { _ in Cells() }
+        var footer = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
+            let rest = try separate(state, partition) { index, entry, context in
+                entry.encode(to: &cells[index].bytes)
+                latestStamp = max(latestStamp, context.versions.stamps.max() ?? .zero)
+            }
+            do throws(StateFailure) { try digest.add(state: rest.view) } catch {
+                throw .state(error, partition: partition)
+            }
+            try body(partition, [rest.count], rest.view)
+        }
+        (footer.digest, footer.keyCount) = (digest.sum, UInt64(digest.keys))
+        return footer
+    }
+
+    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
+        try source.state(partition).withView { (state) throws(ToolFailure) in
+            try separate(state, partition) { _, _, _ in }.array
+        }
+    }
+
+    /// Returns the state without the cells that it passes to `take`, with the index of their keyspace.
+    private func separate(
+        _ state: ByteView, _ partition: Int, _ take: (Int, StateEntry, StateContext) -> Void
+    ) throws(ToolFailure) -> ByteBuffer {
+        var rest = ByteBuffer(capacity: state.count)
+        do throws(StateFailure) {
+            var reader = try StateReader(state)
+            reader.head.encode(to: &rest)
+            var (context, isSliceOpen) = (reader.head.context, false)
+            while let item = try reader.next() {
+                switch item {
+                case .slice(let next): context = next
+                case .entry(let entry):
+                    if let place = entry.place, let index = keyspaces.firstIndex(where: { $0.contains(place) }) {
+                        take(index, entry, context)
+                        continue
+                    }
+                    // A slice of strong keys alone is left out: its version vector is not that of the CRDT partition.
+                    if !isSliceOpen {
+                        StateExport.beginSlice(
+                            versions: context.versions, fences: context.fences, settleCut: context.settleCut,
+                            into: &rest)
+                    }
+                    isSliceOpen = true
+                    entry.encode(to: &rest)
+                case .endOfSlice:
+                    if isSliceOpen { StateExport.endSlice(into: &rest) }
+                    isSliceOpen = false
+                }
+            }
+        } catch { throw .state(error, partition: partition) }
+        StateExport.endState(into: &rest)
+        return rest
+    }
+
+    /// Call after `forEachSection`.
+    func writeKeyspaces(into directory: String) throws {
+        let createdMilliseconds = try description.header.createdUnixMilliseconds
+        for (keyspace, cells) in zip(keyspaces, cells) {
+            let state = StateExport.ofOneMoment(cells.bytes.view, latestStamp, partition: 0)
+            let chunk = state.withView { KeyspaceState.snapshot(ofState: $0, timeMilliseconds: createdMilliseconds) }
+            try StrongFolder.writeRestored(
+                keyspace.id, label: keyspace.definition.encoded,
+                chunks: [chunk], in: directory,
+                on: SystemDisk())
+        }
+    }
+}
+
+extension StateEntry {
+    fileprivate var place: CellPlace? {
+        switch self {
+        case .plain(let entry): entry.place
+        case .general(let place, _): place
+        case .name: nil
+        }
+    }
+}

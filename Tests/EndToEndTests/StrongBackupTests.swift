@@ -1,0 +1,52 @@
+/// `a2 snapshot` and `a2 inspect` with strong keys.
+import Foundation
+import TestSupport
+import Testing
+
+extension EndToEnd {
+    @Suite struct StrongBackupTests {
+        @discardableResult
+        private func tool(_ line: String) throws -> String {
+            let run = try ChildProcess.run(try TestEnvironment.a2Binary(), line.split(separator: " ").map(String.init))
+            try #require(run.exit == .exited(0), "\(line): \(run.output)")
+            return run.output
+        }
+
+        private func start(in directory: String) throws -> ServerProcess {
+            try ServerProcess.start(.a2, .init(settings: [("data-dir", directory), ("strong-timeout", "40000")]))
+        }
+
+        @Test(
+            "A backup restores strong keys into their keyspaces, with their versions",
+            arguments: ["", " --as-new-writes"])
+        func backup(flags: String) throws {
+            let scratch = try TemporaryDirectory()
+            let (old, new, file) = (scratch.file("old"), scratch.file("new"), scratch.file("backup.a2s"))
+            let source = try start(in: old)
+            let client = try source.connect()
+            for name in ["s", "t", "empty"] { try client.run("A2.KEYSPACE CREATE \(name) PREFIX \(name):") }
+            for number in 0..<40 { try client.run("SADD s:set:\(number % 7) \(number)") }
+            for line in ["SET plain 1", "RPUSH t:list a b c", "EXPIRE t:list 9999", "INCR t:n", "XADD s:log * f v"] {
+                try #require(try client.errorCode(line) == "")
+            }
+            let version = try #require(try client.run("A2.SET s:lock me").integerValue)
+            try tool("snapshot save --node :\(source.port) -o \(file)")
+            source.stop()
+            try tool("snapshot diff \(file) \(old)")
+            #expect(try tool("inspect key s:lock --data-dir \(old)").contains("me"))
+
+            #expect(try tool("snapshot restore \(file) --data-dir \(new)" + flags).contains("RECOVER s FORCE"))
+            let restored = try start(in: new)
+            let next = try restored.connect()
+            try #require(try poll(forSeconds: 40) { try next.run("A2.READY") == .ok })
+            for name in ["s", "t", "empty"] { #expect(try next.run("A2.KEYSPACE RECOVER \(name) FORCE") == .ok) }
+            #expect(try next.run("A2.GET s:lock") == .array([.text("me"), .integer(version)]))
+            #expect(try next.run("LRANGE t:list 0 -1").elements?.count == 3)
+            try tool("snapshot diff \(file) :\(restored.port) --key [pst]*")
+            #expect(try #require(try next.run("A2.SET s:lock you").integerValue) > version)
+            // No copy of a strong key is left among the CRDT keys.
+            for name in ["s", "t"] { #expect(try next.run("A2.KEYSPACE DROP \(name)") == .ok) }
+            #expect(try next.run("KEYS *") == .array([.text("plain")]))
+        }
+    }
+}
