@@ -30,6 +30,19 @@ public enum MonitoringFiles {
             "rejects writes. A2.READY and the log say why."
         ),
         (
+            "KeyspaceWithoutOwner", "a2_strong_has_owner == 0", 1, "critical",
+            "reaches no owner of the strong keyspace {{ $labels.keyspace }}, so its commands fail. Run :keyspaces in a2 console."
+        ),
+        (
+            "KeyspaceVoterDown", "a2_strong_voter_up == 0 and on (instance, keyspace) a2_strong_is_owner == 1", 5,
+            "warning",
+            "owns {{ $labels.keyspace }}, and does not hear its voter {{ $labels.voter }}. Restart or replace that node."
+        ),
+        (
+            "KeyspaceWritesUncertain", "increase(a2_strong_uncertain_errors_total[5m]) > 0", 0, "warning",
+            "has answered UNCERTAIN: writes to a strong keyspace may or may not have taken effect. Check the links and disks of the voters."
+        ),
+        (
             "MemoryFull", "redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9 and a2_window_bytes", 5,
             "warning", "uses more than 90% of maxmemory."
         ),
@@ -90,6 +103,11 @@ public enum MonitoringFiles {
         ),
         ("Sent to peers", "Bps", "rate(a2_replication_sent_bytes_total@[2m])", "{{instance}} to {{peer}}"),
         ("Keys repaired", "ops", "rate(a2_repaired_keys_total@[5m])", "{{instance}} from {{peer}}"),
+        ("Keyspace owners", "short", "max by (keyspace) (a2_strong_owner_node@)", "{{keyspace}}"),
+        (
+            "Voter lag in entries", "short", "max by (keyspace, voter) (a2_strong_voter_lag_entries@)",
+            "{{keyspace}} on {{voter}}"
+        ),
         ("Denied by ACL", "ops", "sum by (reason) (rate(a2_acl_denied_total@[5m]))", "{{reason}}"),
     ]
 

@@ -21,6 +21,7 @@ public struct Guide: Sendable {
         replace,
         partition,
         undo,
+        strong,
         upgrade,
         moving,
     ]

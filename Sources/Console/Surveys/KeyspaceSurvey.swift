@@ -1,0 +1,102 @@
+/// `:keyspaces`: the owner and the voters of each strong keyspace, and the failures that it can still survive.
+import Base
+
+/// One entry of A2.KEYSPACE LIST.
+struct KeyspaceReading {
+    struct Voter {
+        let node: Int64
+        let region: String
+        let lagEntries: Int64
+        let isUp: Bool
+    }
+
+    let reply: ClusterReply
+    let voters: [Voter]
+
+    init(_ reply: ClusterReply) {
+        self.reply = reply
+        voters = (reply["voters"]?.elements ?? []).map {
+            Voter(
+                node: $0.amount("node"), region: $0.text("region"), lagEntries: $0.amount("lag"),
+                isUp: $0.amount("up") > 0)
+        }
+    }
+
+    var name: String { reply.text("name") }
+    var owner: Int64? { reply.number("owner") }
+    var isCreating: Bool { reply.text("state") == "creating" }
+    /// Further node failures that leave a quorum; negative without one.
+    var spareNodes: Int64 { reply.number("spare-nodes") ?? 0 }
+    var isAvailable: Bool { owner != nil && spareNodes >= 0 }
+
+    /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
+    var authority: (Int64, Int) { (reply.amount("ballot"), reply.text("role") == "owner" ? 1 : 0) }
+
+    var condition: ViewCell {
+        if isCreating { return ViewCell("being created", .warning) }
+        guard isAvailable else { return ViewCell("no quorum", .bad) }
+        let down = voters.count { !$0.isUp }
+        return down == 0 ? ViewCell("ok", .dim) : ViewCell("\(ViewNumber.count(down, "voter")) down", .warning)
+    }
+}
+
+final class KeyspaceSurvey: Survey {
+    private var found: [String: [KeyspaceReading]] = [:]
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] { node.isAnswering ? [request("A2.KEYSPACE LIST")] : [] }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        found[node.address] = (try replies[0].checked().elements ?? []).map(KeyspaceReading.init)
+        return nil
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        let keyspaces = Dictionary(grouping: reading.paired(with: found).flatMap(\.found), by: \.name).values
+            .compactMap { $0.max { $0.authority < $1.authority } }.sorted { $0.name < $1.name }
+        let stopped = keyspaces.filter { !$0.isAvailable && !$0.isCreating }
+        return ViewList(
+            name: "keyspaces",
+            summary: keyspaces.isEmpty
+                ? "no strong keyspaces; A2.KEYSPACE CREATE makes one"
+                : ViewNumber.count(keyspaces.count, "strong keyspace")
+                    + (stopped.isEmpty
+                        ? "" : ", \(stopped.count) without a quorum: restart its voters or restore their links"),
+            columns: [
+                ViewColumn(title: "KEYSPACE"), ViewColumn(title: "DB:PREFIX", rank: 2),
+                ViewColumn(title: "KEYS", isRight: true, rank: 1), ViewColumn(title: "OWNER"),
+                ViewColumn(title: "VOTERS"), ViewColumn(title: "LAG", isRight: true),
+                ViewColumn(title: "CAN LOSE"), ViewColumn(title: "STATE"),
+            ], rows: keyspaces.map(row),
+            notes: keyspaces.filter { !$0.isCreating }.map {
+                "\($0.name) commits \($0.reply.text("commit-scope"))ly; with all voters up it survives \($0.reply.text("survives"))"
+            }, isMissing: !stopped.isEmpty)
+    }
+
+    private func row(_ keyspace: KeyspaceReading) -> ViewList.Row {
+        let (reply, isPinned) = (keyspace.reply, keyspace.reply.text("owner-mode") == "pinned")
+        let lag = keyspace.voters.map(\.lagEntries).max() ?? 0
+        let voters: [JSONValue] = keyspace.voters.map {
+            [
+                "node": .integer($0.node), "region": .text($0.region), "lag_entries": .integer($0.lagEntries),
+                "is_up": .boolean($0.isUp),
+            ]
+        }
+        return ViewList.Row(
+            cells: [
+                ViewCell(keyspace.name, .name), ViewCell("\(reply.amount("db")):\(reply.text("prefix"))"),
+                ViewCell("\(reply.amount("keys"))"),
+                ViewCell(keyspace.owner.map { "node \($0)" + (isPinned ? ", pinned" : "") } ?? "none"),
+                ViewCell(keyspace.voters.map { "\($0.node)" + ($0.isUp ? "" : " (down)") }.joined(separator: ", ")),
+                ViewCell("\(lag) " + (lag == 1 ? "entry" : "entries"), .dim),
+                ViewCell(keyspace.isAvailable ? ViewNumber.count(Int(clamping: keyspace.spareNodes), "node") : ""),
+                keyspace.condition,
+            ],
+            json: [
+                "name": .text(keyspace.name), "db": .integer(reply.amount("db")), "prefix": .text(reply.text("prefix")),
+                "keys": .integer(reply.amount("keys")), "owner": .number(keyspace.owner),
+                "is_pinned": .boolean(isPinned),
+                "voters": .list(voters), "spare_nodes": .integer(keyspace.spareNodes),
+                "survives": .text(reply.text("survives")), "state": .text(keyspace.condition.text),
+            ])
+    }
+}
