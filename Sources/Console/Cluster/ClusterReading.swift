@@ -205,7 +205,7 @@ struct ClusterReading: Equatable {
     var isWhole: Bool { !nodes.contains { $0.condition.isSilent } && areAllLinksUp && unaddressed.isEmpty }
 
     /// It is whole, and every node accepts writes.
-    var isHealthy: Bool { isWhole && nodes.allSatisfy(\.writeGate.isEmpty) }
+    var isHealthy: Bool { isWhole && nodes.allSatisfy(\.writeGate.isEmpty) && keyspaces.allSatisfy(\.hasQuorum) }
 }
 
 extension PeerReading {

@@ -89,7 +89,8 @@ struct ViewTop: ClusterView {
     func lines(_ style: ViewStyle) -> [ViewLine] {
         let sentences = sentences(hasKeys: false)
         let head = [ViewLine([verdict(sentences)])] + sentences.map { ViewLine("! " + $0.text, $0.tone) }.wrapped(style)
-        return head + [.empty] + nodeTable(style).lines(style) + reading.relayRemarks.wrapped(style)
+        return head + [.empty] + nodeTable(style).lines(style)
+            + (reading.keyspaceLines + reading.relayRemarks).wrapped(style)
             + incidentLines(room: 12, style)
     }
 
@@ -197,7 +198,7 @@ struct ViewTop: ClusterView {
         guard let node = nodeOrder.prefix(choices.row + 1).last else { return [] }
         let isOpened = choices.mode == .opened
         var lines = selecting(in: nodeTable(style), room: isOpened ? min(room, 4) : room, style)
-        lines += reading.relayRemarks.wrapped(style)
+        lines += (reading.keyspaceLines + reading.relayRemarks).wrapped(style)
         let reserved = isOpened ? 0 : incidentLines(room: 5, style).count
         lines += detail(of: node, isOpened: isOpened, room: room - lines.count - reserved, style)
         lines += charts(of: isOpened ? node : nil, room: room - lines.count - reserved, style)
