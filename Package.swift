@@ -121,7 +121,7 @@ let package = Package(
             "Server",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
-                "Storage", "TLS", "CLinux", "Consensus", "CYAML", "GRPC", "Migration",
+                "Storage", "TLS", "CLinux", "Consensus", "CYAML", "GRPC", "Migration", "Client",
             ]),
         .executableTarget(
             name: "a2",

@@ -1,4 +1,4 @@
-// TCP sockets and the one unix datagram. See CLinux.h for the conventions.
+// TCP and Unix sockets. See CLinux.h for the conventions.
 #define _GNU_SOURCE 1
 #include "CLinux.h"
 #include "retry.h"
@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -148,6 +149,10 @@ int a2_socket_error(int socket) {
 
 static int print_address(const struct sockaddr_storage *address, char *text, size_t capacity) {
     char host[INET6_ADDRSTRLEN] = "?";
+    if (address->ss_family == AF_UNIX) {
+        const struct sockaddr_un *local = (const struct sockaddr_un *)address;
+        return snprintf(text, capacity, "%.*s:0", (int)sizeof local->sun_path, local->sun_path);
+    }
     if (address->ss_family == AF_INET6) {
         const struct sockaddr_in6 *six = (const struct sockaddr_in6 *)address;
         inet_ntop(AF_INET6, &six->sin6_addr, host, sizeof host);
@@ -159,7 +164,7 @@ static int print_address(const struct sockaddr_storage *address, char *text, siz
 }
 
 int a2_local_address(int socket, char *text, size_t capacity) {
-    struct sockaddr_storage address;
+    struct sockaddr_storage address = {0};
     socklen_t length = sizeof address;
     if (getsockname(socket, (struct sockaddr *)&address, &length) < 0) return -errno;
     return print_address(&address, text, capacity);
@@ -169,6 +174,8 @@ int a2_peer_address(int socket, char *text, size_t capacity) {
     struct sockaddr_storage address;
     socklen_t length = sizeof address;
     if (getpeername(socket, (struct sockaddr *)&address, &length) < 0) return -errno;
+    // The client of a Unix socket has no name. As in Redis, it is shown with the server's.
+    if (address.ss_family == AF_UNIX) return a2_local_address(socket, text, capacity);
     return print_address(&address, text, capacity);
 }
 
@@ -248,6 +255,33 @@ int a2_connect_unix(const char *path) {
     int result = RETRY(connect(descriptor, (struct sockaddr *)&address, sizeof address));
     if (result == 0) return descriptor;
     close(descriptor);
+    return result;
+}
+
+static void remove_stale_socket(const char *path) {
+    struct stat status;
+    if (lstat(path, &status) < 0 || !S_ISSOCK(status.st_mode)) return;
+    int probe = a2_connect_unix(path);
+    if (probe >= 0) close(probe);
+    if (probe == -ECONNREFUSED) unlink(path);
+}
+
+int a2_listen_unix(const char *path, int backlog, unsigned permissions) {
+    // The path is made absolute, because a leading slash is what marks a client's address as local.
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    char directory[sizeof address.sun_path] = "";
+    if (path[0] != '/' && !getcwd(directory, sizeof directory)) return errno == ERANGE ? -ENAMETOOLONG : -errno;
+    int length = snprintf(address.sun_path, sizeof address.sun_path, "%s%s%s", directory, *directory ? "/" : "", path);
+    if (length >= (int)sizeof address.sun_path) return -ENAMETOOLONG;
+    remove_stale_socket(address.sun_path);
+    int listener = RETRY(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    if (listener < 0) return listener;
+    // No client can connect before listen, so the permissions apply to all.
+    int result = RETRY(bind(listener, (struct sockaddr *)&address, sizeof address));
+    if (result == 0 && permissions != 0) result = RETRY(chmod(address.sun_path, permissions));
+    if (result == 0) result = RETRY(listen(listener, backlog));
+    if (result == 0) return listener;
+    close(listener);
     return result;
 }
 

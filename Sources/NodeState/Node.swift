@@ -160,10 +160,12 @@ public final class Node: Sendable {
         func announced(_ option: Option, or port: Int) -> UInt16 {
             UInt16(settings.integer(option) == 0 ? port : settings.integer(option))
         }
-        return Entrance(
+        var entrance = Entrance(
             host: [.clusterAnnounceHostname, .clusterAnnounceIP].map(settings.text).first { !$0.isEmpty } ?? host,
             port: announced(.clusterAnnouncePort, or: first == tls ? 0 : first),
             tlsPort: announced(.clusterAnnounceTLSPort, or: tls))
+        entrance.sentinelPort = UInt16(settings.integer(.sentinelPort))
+        return entrance
     }
 
     // MARK: Settings

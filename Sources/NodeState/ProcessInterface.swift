@@ -43,6 +43,9 @@ public struct ProcessReadings: Sendable {
     public var connectionsReceived: UInt64 = 0
     public var connectionsRejected: UInt64 = 0
     public var handshakesFailed: UInt64 = 0
+    public var clientsEvicted: UInt64 = 0
+    /// Idle connections that MIGRATE keeps.
+    public var migrationConnections = 0
     /// Nil if there is no TLS port.
     public var certificate: (fingerprint: String, secondsLeft: Int)?
     public var inputBytes: UInt64 = 0

@@ -36,6 +36,11 @@ public enum Socket {
         }
     }
 
+    /// Listens on a Unix socket. With `permissions` 0 the umask decides.
+    public static func listen(path: String, permissions: UInt32, backlog: Int) throws(SystemError) -> Descriptor {
+        Descriptor(owning: try check(a2_listen_unix(path, Int32(clamping: backlog), permissions), "listen on \(path)"))
+    }
+
     /// Connects, waiting at most `timeoutMilliseconds`. Blocks (names are resolved): not for a loop.
     public static func connect(
         address: String, port: UInt16, timeoutMilliseconds: Int = 5000
@@ -121,7 +126,7 @@ public enum Socket {
     /// The error that ended a connection, negated, or 0; reading clears it.
     public static func pendingError(_ socket: Int32) -> Int32 { a2_socket_error(socket) }
 
-    /// "ip:port", IPv6 in brackets, as CLIENT LIST prints it; empty when the socket has none.
+    /// "ip:port", IPv6 in brackets, or "/path:0", as CLIENT LIST prints it; empty when the socket has none.
     public static func peerAddress(_ socket: Int32) -> String { addressText { a2_peer_address(socket, $0, $1) } }
 
     public static func localAddress(_ socket: Int32) -> String { addressText { a2_local_address(socket, $0, $1) } }
@@ -130,7 +135,7 @@ public enum Socket {
     public static func peerIsLoopback(_ socket: Int32) -> Bool { a2_peer_is_loopback(socket) != 0 }
 
     private static func addressText(_ fill: (UnsafeMutablePointer<CChar>, Int) -> Int32) -> String {
-        withUnsafeTemporaryAllocation(of: CChar.self, capacity: 64) { text in
+        withUnsafeTemporaryAllocation(of: CChar.self, capacity: 128) { text in
             guard let start = text.baseAddress, fill(start, text.count) > 0 else { return "" }
             return String(cString: start)
         }

@@ -59,6 +59,8 @@ int a2_address_text(const struct a2_address *_Nonnull address, char *_Nonnull te
 int a2_connect_begin(const struct a2_address *_Nonnull address);
 // A stream socket at a path.
 int a2_connect_unix(const char *_Nonnull path);
+// Replaces a socket file on which no process listens. With `permissions` 0 the umask decides.
+int a2_listen_unix(const char *_Nonnull path, int backlog, unsigned permissions);
 // Waits for a few descriptors; returns how many are ready, or the negated errno, -EINTR included.
 int a2_poll(struct pollfd *_Nonnull descriptors, int count, int timeout_milliseconds);
 // "ip" of an interface that is up and not the loopback, into `text`; returns the length, 0 when there is none.

@@ -27,6 +27,15 @@ let clientCommands: [Command] = [
                 "Includes the next command's keys in OPTIN tracking (YES), or excludes them from OPTOUT tracking (NO).",
                 clientCaching),
             row(
+                "CAPA", -3, own.union(.allowBusy), "capability [capability ...]", since: "8.0.0",
+                "Declares what the client can handle. REDIRECT shows in CLIENT LIST, but no node redirects a client."
+            ) { call in
+                for index in 2..<call.arguments.count where call.arguments.isWord(index, "redirect") {
+                    call.session.acceptsRedirects = true
+                }
+                call.reply.ok()
+            },
+            row(
                 "GETNAME", 2, own, since: "2.6.9",
                 "Replies with the label from CLIENT SETNAME, or null if there is none.", clientGetName),
             row(
@@ -46,17 +55,19 @@ let clientCommands: [Command] = [
                 "Replies with this connection's line of CLIENT LIST.", clientInfo),
             row(
                 "KILL", -3, others,
-                "<ip:port | <[ID client-id] | [TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR ip:port] | [LADDR ip:port] | [SKIPME <YES | NO>] | [MAXAGE max-age] ...>>",
+                "<ip:port | <[ID client-id] | [TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR ip:port] | [LADDR ip:port] | [SKIPME <YES | NO>] | [MAXAGE max-age] | [NAME name] | [IDLE idle-time] | [FLAGS flags] | [LIB-NAME lib-name] | [LIB-VER lib-ver] | [DB db] | [CAPA capa] | [IP ip] ...>>",
                 since: "2.4.0", complexity: "O(N) for N connections to this node.",
-                "Disconnects the clients of this node that match all of the given filters.", clientKill),
+                "Disconnects the clients of this node that match all of the given filters. The prefix NOT- inverts a filter.",
+                clientKill),
             row(
-                "LIST", -2, others, "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]",
+                "LIST", -2, others,
+                "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE max-age] [NAME name] [IDLE idle-time] [FLAGS flags] [LIB-NAME lib-name] [LIB-VER lib-ver] [DB db] [CAPA capa] [IP ip]",
                 since: "2.4.0", complexity: "O(N) for N connections to this node.",
                 tips: "nondeterministic_output",
-                "Describes the clients of this node, one per line, optionally filtered by type or ID.", clientList),
+                "Describes the clients of this node, one per line, optionally filtered as for CLIENT KILL.", clientList),
             row(
                 "NO-EVICT", 3, others, "<ON | OFF>", since: "7.0.0",
-                "Sets or clears the e flag in CLIENT LIST. It has no other effect, because a2 does not evict clients.",
+                "With ON, this connection is not disconnected when clients use more than maxmemory-clients.",
                 clientNoEvict),
             row(
                 "NO-TOUCH", 3, own, "<ON | OFF>", since: "7.2.0",
@@ -174,85 +185,24 @@ private func clientNoTouch(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func clientInfo(_ call: inout Invocation) throws(CommandError) {
     var filter = ClientFilter()
-    filter.ids = [call.session.id]
+    filter.conditions = [.ids([call.session.id])]
     filter.protocolVersion = call.reply.protocolVersion
     call.effect = .host(.clientList(filter))
-}
-
-private func clientType(_ word: ByteView) throws(CommandError) -> ClientType {
-    if word.equalsIgnoringCase("normal") { return .normal }
-    if word.equalsIgnoringCase("master") { return .master }
-    if word.equalsIgnoringCase("slave") || word.equalsIgnoringCase("replica") { return .replica }
-    if word.equalsIgnoringCase("pubsub") { return .pubsub }
-    throw .quoting("ERR Unknown client type '", word)
 }
 
 @Sendable
 private func clientList(_ call: inout Invocation) throws(CommandError) {
-    var filter = ClientFilter()
-    filter.protocolVersion = call.reply.protocolVersion
-    if call.arguments.count == 4, call.arguments.isWord(2, "type") {
-        filter.type = try clientType(call.arguments[3])
-    } else if call.arguments.count > 3, call.arguments.isWord(2, "id") {
-        var ids: [UInt64] = []
-        for index in 3..<call.arguments.count {
-            guard let id = call.arguments[index].canonicalInteger else { throw .fixed("ERR Invalid client ID") }
-            if id > 0 { ids.append(UInt64(id)) }
-        }
-        filter.ids = ids
-    } else if call.arguments.count != 2 {
-        throw .syntax
-    }
-    call.effect = .host(.clientList(filter))
+    call.effect = .host(.clientList(try ClientFilter(call, isForKill: false)))
 }
 
 @Sendable
 private func clientKill(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count == 3 else {
+        return call.effect = .host(.clientKill(try ClientFilter(call, isForKill: true), repliesCount: true))
+    }
     var filter = ClientFilter()
-    if call.arguments.count == 3 {
-        filter.address = call.arguments[2].array
-        call.effect = .host(.clientKill(filter, repliesCount: false))
-        return
-    }
-    filter.skipsCaller = true
-    var index = 2
-    while index < call.arguments.count {
-        guard index + 1 < call.arguments.count else { throw .syntax }
-        try readKillOption(call, index, &filter)
-        index += 2
-    }
-    call.effect = .host(.clientKill(filter, repliesCount: true))
-}
-
-private func readKillOption(
-    _ call: borrowing Invocation, _ index: Int, _ filter: inout ClientFilter
-) throws(CommandError) {
-    let value = call.arguments[index + 1]
-    if call.arguments.isWord(index, "id") {
-        guard let id = value.canonicalInteger, id > 0 else {
-            throw .fixed("ERR client-id should be greater than 0")
-        }
-        filter.ids = [UInt64(id)]
-    } else if call.arguments.isWord(index, "type") {
-        filter.type = try clientType(value)
-    } else if call.arguments.isWord(index, "addr") {
-        filter.address = value.array
-    } else if call.arguments.isWord(index, "laddr") {
-        filter.localAddress = value.array
-    } else if call.arguments.isWord(index, "user") {
-        guard call.node.users[value.array] != nil else { throw .quoting("ERR No such user '", value) }
-        filter.user = value.array
-    } else if call.arguments.isWord(index, "skipme") {
-        guard value.equalsIgnoringCase("yes") || value.equalsIgnoringCase("no") else { throw .syntax }
-        filter.skipsCaller = value.equalsIgnoringCase("yes")
-    } else if call.arguments.isWord(index, "maxage") {
-        guard let age = value.canonicalInteger, age > 0 else {
-            throw .fixed("ERR maxage should be greater than 0")
-        }
-        filter.ageSecondsMin = age
-    } else {
-        throw .syntax
-    }
+    filter.conditions = [.address(call.arguments[2].array)]
+    call.effect = .host(.clientKill(filter, repliesCount: false))
 }
 
 @Sendable
@@ -305,6 +255,8 @@ private func clientHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
         "CACHING <YES | NO>",
         "    Includes the next command's keys in OPTIN tracking, or excludes them from OPTOUT tracking.",
+        "CAPA capability [capability ...]",
+        "    Declares what the client can handle. REDIRECT shows in LIST; others are ignored.",
         "GETNAME",
         "    Replies with the label from SETNAME, or null if there is none.",
         "GETREDIR",
@@ -324,11 +276,15 @@ private func clientHelp(_ call: inout Invocation) throws(CommandError) {
         "    USER username      is logged in as this user",
         "    TYPE type          is a subscriber (PUBSUB) or is not (NORMAL)",
         "    MAXAGE seconds     has been connected for at least this long",
+        "    IDLE seconds       has been idle for at least this long",
+        "    NAME, IP, DB, LIB-NAME, LIB-VER    has this value",
+        "    FLAGS, CAPA        has all of these letters in LIST",
+        "    The prefix NOT- inverts any filter but MAXAGE and IDLE.",
         "    The caller is spared unless SKIPME NO is given.",
-        "LIST [TYPE type | ID client-id [client-id ...]]",
+        "LIST [filter value ...]",
         "    Describes the clients of this node, one per line. Links to peers are in A2.PEERS.",
         "NO-EVICT <ON | OFF>",
-        "    Sets or clears the e flag in LIST. a2 does not evict clients in either case.",
+        "    With ON, this connection is not disconnected for maxmemory-clients.",
         "NO-TOUCH <ON | OFF>",
         "    With ON, this connection's commands no longer mark keys as recently used.",
         "PAUSE milliseconds [WRITE | ALL]",

@@ -104,59 +104,61 @@ private func authenticate(_ call: inout Invocation) throws(CommandError) {
     call.reply.ok()
 }
 
-@Sendable
-private func hello(_ call: inout Invocation) throws(CommandError) {
-    var version: Int64?
-    var credentials: (user: ByteView, password: ByteView)?
-    var name: ByteView?
-    if call.arguments.count > 1 {
-        guard let asked = call.arguments[1].canonicalInteger else {
-            throw .fixed("ERR Protocol version is not an integer or out of range")
+/// The arguments of HELLO, which the Sentinel port answers too.
+public struct HelloRequest {
+    private var version: UInt8?
+    private var name: ByteView?
+    public private(set) var credentials: (user: ByteView, password: ByteView)?
+
+    public static let notAuthenticated = CommandError.fixed(
+        "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
+    )
+
+    public init(_ arguments: NodeState.Arguments) throws(CommandError) {
+        if arguments.count > 1 {
+            guard let asked = arguments[1].canonicalInteger else {
+                throw .fixed("ERR Protocol version is not an integer or out of range")
+            }
+            guard asked == 2 || asked == 3 else { throw .fixed("NOPROTO unsupported protocol version") }
+            version = UInt8(asked)
         }
-        guard asked == 2 || asked == 3 else { throw .fixed("NOPROTO unsupported protocol version") }
-        version = asked
-    }
-    var index = 2
-    while index < call.arguments.count {
-        let left = call.arguments.count - index - 1
-        if call.arguments.isWord(index, "auth"), left >= 2 {
-            credentials = (call.arguments[index + 1], call.arguments[index + 2])
-            index += 3
-        } else if call.arguments.isWord(index, "setname"), left >= 1 {
-            name = call.arguments[index + 1]
-            guard isPrintable(call.arguments[index + 1]) else { throw .badClientName }
-            index += 2
-        } else {
-            throw .quoting("ERR Syntax error in HELLO option '", call.arguments[index])
+        var index = 2
+        while index < arguments.count {
+            let left = arguments.count - index - 1
+            if arguments.isWord(index, "auth"), left >= 2 {
+                credentials = (arguments[index + 1], arguments[index + 2])
+                index += 3
+            } else if arguments.isWord(index, "setname"), left >= 1 {
+                name = arguments[index + 1]
+                guard isPrintable(arguments[index + 1]) else { throw .badClientName }
+                index += 2
+            } else {
+                throw .quoting("ERR Syntax error in HELLO option '", arguments[index])
+            }
         }
     }
-    if let credentials { try call.logIn(credentials.user, password: credentials.password) }
-    guard call.session.isAuthenticated else {
-        throw .fixed(
-            "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
-        )
+
+    /// Call once the client is authenticated.
+    public func apply(to session: inout Session, _ reply: inout ReplyWriter, mode: String, role: String?) {
+        if let name { session.name = name.array }
+        if let version { reply.protocolVersion = version }
+        reply.map(role == nil ? 6 : 7)
+        for word in ["server", "redis", "version", Version.redisLevel, "proto"] { reply.bulk(word) }
+        reply.integer(Int(reply.protocolVersion))
+        reply.bulk("id")
+        reply.integer(Int64(session.id))
+        for word in ["mode", mode] + (role.map { ["role", $0] } ?? []) + ["modules"] { reply.bulk(word) }
+        reply.array(0)
     }
-    if let name { call.session.name = name.array }
-    if let version { call.reply.protocolVersion = UInt8(version) }
-    replyHello(&call)
 }
 
-private func replyHello(_ call: inout Invocation) {
-    call.reply.map(7)
-    call.reply.bulk("server")
-    call.reply.bulk("redis")
-    call.reply.bulk("version")
-    call.reply.bulk(Version.redisLevel)
-    call.reply.bulk("proto")
-    call.reply.integer(Int(call.reply.protocolVersion))
-    call.reply.bulk("id")
-    call.reply.integer(Int64(call.session.id))
-    call.reply.bulk("mode")
-    call.reply.bulk("standalone")
-    call.reply.bulk("role")
-    call.reply.bulk("master")
-    call.reply.bulk("modules")
-    call.reply.array(0)
+@Sendable
+private func hello(_ call: inout Invocation) throws(CommandError) {
+    let request = try HelloRequest(call.arguments)
+    if let credentials = request.credentials { try call.logIn(credentials.user, password: credentials.password) }
+    guard call.session.isAuthenticated else { throw HelloRequest.notAuthenticated }
+    let (session, reply) = (call.sessionPointer, call.replyPointer)
+    request.apply(to: &session.pointee, &reply.pointee, mode: "standalone", role: "master")
 }
 
 @Sendable
@@ -177,7 +179,7 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
 }
 
 /// Whether all bytes can appear in a CLIENT LIST line without breaking it.
-func isPrintable(_ bytes: ByteView) -> Bool {
+public func isPrintable(_ bytes: ByteView) -> Bool {
     for index in 0..<bytes.count where bytes[index] < UInt8(ascii: "!") || bytes[index] > UInt8(ascii: "~") {
         return false
     }

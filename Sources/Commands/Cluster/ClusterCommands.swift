@@ -47,6 +47,10 @@ let clusterCommands: [Command] = [
             row(
                 "SLOTS", [], 2, "",
                 "Lists slot ranges, each with the node in this region that clients should prefer for it.", slots),
+            row(
+                "SLOT-STATS", .walks, -4, "<SLOTSRANGE start end | ORDERBY metric [LIMIT count] [ASC | DESC]>",
+                "Counts the keys in each of the slots that CLUSTER SLOTS gives to this node. The only metric is KEY-COUNT.",
+                complexity: "O(N) for N keys in those slots.", slotStatistics),
         ]),
     mode("READONLY"), mode("READWRITE"), mode("ASKING"),
 ]
@@ -75,7 +79,7 @@ private func refuse(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func ownID(_ call: inout Invocation) throws(CommandError) {
-    call.reply.bulk(SlotMap.id(call.node.replica.node, call.node.settings))
+    call.reply.bulk(call.node.settings.publicID(ofNode: call.node.replica.node))
 }
 
 @Sendable

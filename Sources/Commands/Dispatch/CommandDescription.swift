@@ -65,7 +65,7 @@ extension KeySpec {
         switch search {
         case .range: describe(["index": first], into: &reply)
         case .number: describe(["index": first - 1], into: &reply)
-        case .patterns: reply.map(0)
+        case .patterns, .migrated: reply.map(0)
         case .word, .streams:
             reply.map(2)
             reply.bulk("keyword")
@@ -75,7 +75,7 @@ extension KeySpec {
         }
         reply.bulk("find_keys")
         switch search {
-        case .patterns:
+        case .patterns, .migrated:
             describe("type", "unknown", into: &reply)
             reply.map(0)
         case .number:
@@ -121,7 +121,7 @@ extension KeySpec.Search {
         switch self {
         case .range, .number: "index"
         case .word, .streams: "keyword"
-        case .patterns: "unknown"
+        case .patterns, .migrated: "unknown"
         }
     }
 }

@@ -30,6 +30,10 @@ public enum HostRequest {
     indirect case relay(node: UInt8, RelayRequest)
     /// SAVE and BGSAVE. The reply is already written, unless the client waits for completion.
     case save(SaveRequest)
+    /// BGSAVE CANCEL.
+    case cancelSave
+    /// The command has not finished: it runs again once the target has answered.
+    indirect case migrate(MigrationRequest)
     case shutdown(ShutdownMode)
     /// CONFIG REWRITE.
     case rewriteConfiguration
@@ -84,15 +88,21 @@ public struct ShutdownMode: Sendable {
     public init() {}
 }
 
-/// Selects clients for CLIENT LIST or KILL; a nil field matches every client.
+/// Selects the clients that meet all conditions, for CLIENT LIST or KILL.
 public struct ClientFilter: Sendable {
-    public var ids: [UInt64]?
-    public var type: ClientType?
-    public var address: [UInt8]?
-    public var localAddress: [UInt8]?
-    public var user: [UInt8]?
-    /// KILL MAXAGE, seconds.
-    public var ageSecondsMin: Int64?
+    public enum Condition: Sendable {
+        case ids([UInt64])
+        case type(ClientType)
+        case address([UInt8]), localAddress([UInt8]), host([UInt8])
+        case user([UInt8]), name([UInt8]), libraryName([UInt8]), libraryVersion([UInt8])
+        case ageSecondsMin(Int64), idleSecondsMin(Int64)
+        case database(Int)
+        /// Letters of CLIENT LIST, all of which the client must have.
+        case flags([UInt8]), capabilities([UInt8])
+        indirect case not(Condition)
+    }
+
+    public var conditions: [Condition] = []
     /// Do not kill the caller.
     public var skipsCaller = false
     /// The caller's protocol at the time of the request; a later HELLO in the same transaction may change it.

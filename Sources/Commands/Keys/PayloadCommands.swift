@@ -98,16 +98,25 @@ enum RestoredValue: ~Copyable {
 
 @Sendable
 private func dump(_ call: inout Invocation) throws(CommandError) {
-    let key = call.key(1)
-    let value = key.read()
-    if let collection = key.peekCollection() {
+    guard let payload = call.dumpPayload(of: call.key(1)) else { return call.reply.null() }
+    call.reply.bulk(payload.view)
+}
+
+extension Invocation {
+    /// Nil for a missing key.
+    func dumpPayload(of key: KeyHandle) -> ByteBuffer? {
+        let value = key.read()
+        guard let collection = key.peekCollection() else {
+            guard let bytes = key.bytes(of: value) else { return nil }
+            return DumpPayload.make(bytes)
+        }
         var payload = ByteBuffer(capacity: 256)
         if collection.hasFieldDeadlines {
             RDBCollectionForm.append(fieldsOf: collection, to: &payload)
             DumpPayload.finish(&payload, version: DumpPayload.versionOfFieldDeadlines)
-            return call.reply.bulk(payload.view)
+            return payload
         }
-        if let quota = call.quota(key) {
+        if let quota = quota(key) {
             let parts = QuotaImage(quota.rule, left: quota.remaining).parts
             RDBCollectionForm.append(.quota, parts: parts.count, to: &payload) { show in
                 for part in parts { part.withView(show) }
@@ -118,11 +127,8 @@ private func dump(_ call: inout Invocation) throws(CommandError) {
             }
         }
         DumpPayload.finish(&payload)
-        return call.reply.bulk(payload.view)
+        return payload
     }
-    guard let bytes = key.bytes(of: value) else { return call.reply.null() }
-    let payload = DumpPayload.make(bytes)
-    call.reply.bulk(payload.view)
 }
 
 private struct RestoreOptions {

@@ -16,7 +16,14 @@ let scanCommands: [Command] = [
         since: "2.8.0", group: "generic",
         complexity:
             "O(COUNT) per call, and O(N) to scan a database of N keys.",
-        tips: "nondeterministic_output request_policy:special", handler: scan)
+        tips: "nondeterministic_output request_policy:special", handler: scan),
+    Command(
+        name: "CLUSTERSCAN", arity: -2, flags: [.readOnly, .walks],
+        arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]",
+        summary:
+            "Works like SCAN with a cursor that is valid on every node. A key may appear twice if the scan moves to another node.",
+        since: "9.1.0", group: "generic", complexity: "O(COUNT) per call, and O(N) to scan a database of N keys.",
+        tips: "nondeterministic_output request_policy:special response_policy:special", handler: scanCluster),
 ]
 
 /// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
@@ -47,9 +54,11 @@ struct ScanOptions {
     var count: Int64 = 10
     var type: [UInt8]?
     var showsValues = true
+    var slot: Int?
 
     /// `scanned` is the collection type, or nil for SCAN.
-    init(_ arguments: Arguments, from first: Int, of scanned: ValueType?) throws(CommandError) {
+    init(_ arguments: Arguments, from first: Int, of scanned: ValueType?, takesSlot: Bool = false) throws(CommandError)
+    {
         var index = first
         while index < arguments.count {
             let isNoValues = arguments.isWord(index, "novalues")
@@ -68,6 +77,9 @@ struct ScanOptions {
                 pattern = try arguments.pattern(index + 1).array
             } else if scanned == nil, arguments.isWord(index, "type") {
                 type = arguments[index + 1].array
+            } else if takesSlot, arguments.isWord(index, "slot") {
+                guard slot == nil else { throw .fixed("ERR SLOT option can only be specified once") }
+                slot = try arguments.slot(index + 1)
             } else {
                 throw .syntax
             }
@@ -114,6 +126,40 @@ extension Invocation {
     }
 }
 
+/// The cursor is `process-{tag}-number`. Cluster clients route it like a key, by its tag. A position within a partition
+/// is valid only in the process that made it, so any other returns that partition whole.
+@Sendable
+private func scanCluster(_ call: inout Invocation) throws(CommandError) {
+    let options = try ScanOptions(call.arguments, from: 2, of: nil, takesSlot: true)
+    let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
+    let process = String(call.node.identity.runID.prefix(8))
+    walk.process = process
+    let first = options.slot.map { $0 / Slots.perPartition }
+    if call.arguments[1] == ByteView("0") {
+        walk.begin(at: ScanCursor(partition: first ?? 0, position: 0))
+    } else {
+        let parts = call.arguments[1].string.split(separator: "-")
+        guard parts.count == 3, let cursor = UInt64(parts[2]).flatMap({ ScanCursor($0) }),
+            cursor.partition == first ?? cursor.partition
+        else { throw .fixed("ERR Invalid cursor") }
+        walk.finishesPartition = parts[0] != process && cursor.position != 0
+        walk.begin(at: walk.finishesPartition ? ScanCursor(partition: cursor.partition, position: 0) : cursor)
+    }
+    call.effect = .walk(walk)
+}
+
+/// A hash tag for each partition.
+private let partitionTags: [String] = {
+    var (tags, missing) = ([String](repeating: "", count: Slots.partitionCount), Slots.partitionCount)
+    for number in 0... {
+        let tag = String(number, radix: 36)
+        let partition = tag.withBytes { Slots.partition(of: $0) }
+        if tags[partition].isEmpty { (tags[partition], missing) = (tag, missing - 1) }
+        if missing == 0 { break }
+    }
+    return tags
+}()
+
 extension ByteView {
     /// Parses a cursor as leniently as Redis does: leading zeros, a sign and the empty string are accepted.
     var scanCursor: UInt64? {
@@ -133,6 +179,9 @@ extension ByteView {
 }
 
 private final class ScanWalk: Walk {
+    /// Set for CLUSTERSCAN, whose cursors begin with it.
+    var process: String?
+    var finishesPartition = false
     private let database: Int
     private let options: ScanOptions
     private let listable: ListableKeys?
@@ -171,7 +220,7 @@ private final class ScanWalk: Walk {
             bucketsVisited += 1
             guard let next = visitBucket(visit) else { return leave(partition) }
             position = next
-            if isSatisfied { return stop(at: ScanCursor(partition: partition, position: next)) }
+            if isSatisfied, !finishesPartition { return stop(at: ScanCursor(partition: partition, position: next)) }
         }
     }
 
@@ -180,6 +229,7 @@ private final class ScanWalk: Walk {
             let glob = GlobPattern(pattern)
             return visit.listKeys(database, from: position, among: listable) { key in
                 seen += 1
+                if let slot = options.slot, Slots.slot(of: key.name) != slot { return }
                 if hasType(key.type), glob.matchesName(key.name) { found.append(key.name) }
             }
         }
@@ -190,8 +240,10 @@ private final class ScanWalk: Walk {
     }
 
     private func leave(_ left: Int) {
-        position = 0
-        if isSatisfied, left + 1 < partitionCount {
+        (position, finishesPartition) = (0, false)
+        if options.slot != nil {
+            partition = nil
+        } else if isSatisfied, left + 1 < partitionCount {
             stop(at: ScanCursor(partition: left + 1, position: 0))
         } else {
             advance()
@@ -205,9 +257,11 @@ private final class ScanWalk: Walk {
 
     override func finish(_ call: inout Invocation) {
         call.reply.array(2)
-        call.reply.bulkHeader(decimalLength(nextCursor))
-        call.reply.buffer.append(decimal: nextCursor)
-        call.reply.lineEnd()
+        if let process, nextCursor != 0, let cursor = ScanCursor(nextCursor) {
+            call.reply.bulk("\(process)-{\(partitionTags[cursor.partition])}-\(nextCursor)")
+        } else {
+            call.reply.bulk(Int64(nextCursor))
+        }
         found.write(to: &call.reply)
     }
 }

@@ -8,7 +8,7 @@ import Synchronization
 
 let debugCommands: [Command] = [
     Command(
-        name: "DEBUG", arity: -2, flags: [.admin, .noScript, .loading, .stale, .protected, .walks],
+        name: "DEBUG", arity: -2, flags: [.admin, .noScript, .loading, .stale, .protected, .walks, .mayReplicate],
         arguments: "subcommand [arg [arg ...]]",
         summary: "Provides test aids, which DEBUG HELP lists. Available only if enable-debug-command allows it.",
         since: "1.0.0",
@@ -34,6 +34,8 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
         call.reply.error(call.arguments[2])
     } else if call.arguments.isWord(1, "protocol"), count == 3 {
         try debugProtocol(&call)
+    } else if call.arguments.isWord(1, "populate"), 3...5 ~= count {
+        call.effect = .walk(try PopulateWalk(call))
     } else {
         throw .badSubcommand(call)
     }
@@ -86,6 +88,64 @@ private final class ObjectWalk: Walk {
     }
 }
 
+/// Writes the keys a thousand at a time, grouped by partition.
+private final class PopulateWalk: Walk {
+    private unowned let node: Node
+    private let database: Int
+    private let count: Int
+    private let prefix: [UInt8]
+    /// Values are cut or padded with zero bytes to this size; 0 leaves them as they are.
+    private let valueBytes: Int
+    private var nextNumber = 0
+    private var pending: [(partition: Int, number: Int)] = []
+    private var failure: CommandError?
+
+    init(_ call: borrowing Invocation) throws(CommandError) {
+        (node, database, count) = (call.node, call.session.database, try call.arguments.positiveInteger(2))
+        prefix = (call.arguments.count > 3 ? call.arguments[3].array : Array("key".utf8)) + [UInt8(ascii: ":")]
+        valueBytes = call.arguments.count > 4 ? try call.arguments.positiveInteger(4) : 0
+        guard Limits.admitsValue(bytes: valueBytes), prefix.count <= 1 << 16 else { throw .stringTooLong }
+        try call.requireMemory(valueBytes: valueBytes)
+        super.init()
+        choosePartition()
+    }
+
+    private func name(_ number: Int) -> [UInt8] { prefix + String(number).utf8 }
+
+    private func choosePartition() {
+        if pending.isEmpty {
+            let numbers = nextNumber..<nextNumber + min(count - nextNumber, 1024)
+            pending = numbers.map { number in (name(number).withView { Slots.partition(of: $0) }, number) }
+            pending.sort { $0 > $1 }
+            nextNumber = numbers.upperBound
+        }
+        partition = pending.last?.partition
+    }
+
+    override func visit(_ visit: inout PartitionVisit) {
+        failure = node.shutGate.map { .built($0.text) } ?? (node.isLoading ? .loading : nil)
+        if failure == nil, node.memory.isOverLimit { failure = .outOfMemory }
+        guard failure == nil else { return partition = nil }
+        var bytesLeft = 1 << 16
+        while let next = pending.last, next.partition == partition, bytesLeft > 0 {
+            pending.removeLast()
+            var value = Array("value:\(next.number)".utf8.prefix(valueBytes == 0 ? .max : valueBytes))
+            value += repeatElement(0, count: max(valueBytes - value.count, 0))
+            bytesLeft -= value.count + prefix.count
+            name(next.number).withView { name in
+                let key = visit.key(name, database: database)
+                key.openDraft()
+                if !key.exists { value.withView { key.set(.bytes($0)) } }
+            }
+        }
+        choosePartition()
+    }
+
+    override func finish(_ call: inout Invocation) {
+        if let failure { failure.text.withView { call.reply.error($0) } } else { call.reply.ok() }
+    }
+}
+
 /// Replies with a sample of the requested RESP type, for client tests.
 private func debugProtocol(_ call: inout Invocation) throws(CommandError) {
     if call.arguments.isWord(2, "string") {
@@ -129,6 +189,8 @@ private func replyDebugHelp(_ call: inout Invocation) {
         "    Replies with the text as an error, to test a client's error handling.",
         "OBJECT key",
         "    Shows a key's address, encoding, size and idle time on one line.",
+        "POPULATE count [prefix [size]]",
+        "    Stores the strings key:0, key:1 and so on, except those that exist.",
         "PROTOCOL type",
         "    Sends a sample of one RESP type, to test a client's parser. The types are",
         "    array, bignum, double, false, integer, map, null, set, string, true and verbatim.",

@@ -86,24 +86,32 @@ private func latencyRow(
 @Sendable
 private func slowLogGet(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count <= 3 else { throw .badSubcommand(call) }
-    var count = 10
-    if call.arguments.count == 3 {
-        guard let asked = call.arguments[2].canonicalInteger, asked >= -1 else {
+    call.reply.entries(of: call.node.statistics.slowLog, call.arguments.count == 3 ? try call.logCount(2) : 10)
+}
+
+extension Invocation {
+    func logCount(_ index: Int) throws(CommandError) -> Int {
+        guard let asked = arguments[index].canonicalInteger, asked >= -1 else {
             throw .fixed("ERR count should be greater than or equal to -1")
         }
-        count = asked == -1 ? Int.max : Int(asked)
+        return asked == -1 ? Int.max : Int(asked)
     }
-    let entries = call.node.statistics.slowLog.latest(count)
-    call.reply.array(entries.count)
-    for entry in entries {
-        call.reply.array(6)
-        call.reply.integer(entry.id)
-        call.reply.integer(entry.unixSeconds)
-        call.reply.integer(Int64(entry.microseconds))
-        call.reply.array(entry.arguments.count)
-        for argument in entry.arguments { argument.withView { call.reply.bulk($0) } }
-        entry.clientAddress.withView { call.reply.bulk($0) }
-        entry.clientName.withView { call.reply.bulk($0) }
+}
+
+extension ReplyWriter {
+    mutating func entries(of log: SlowLog, _ count: Int) {
+        let entries = log.latest(count)
+        array(entries.count)
+        for entry in entries {
+            array(6)
+            integer(entry.id)
+            integer(entry.unixSeconds)
+            integer(Int64(entry.amount))
+            array(entry.arguments.count)
+            for argument in entry.arguments { bulk(bytes: argument) }
+            bulk(bytes: entry.clientAddress)
+            bulk(bytes: entry.clientName)
+        }
     }
 }
 

@@ -13,8 +13,9 @@ let persistenceCommands: [Command] = [
         complexity: "O(N) for N keys and elements in total.",
         conflict: "writes a snapshot of this node; clients are served meanwhile", handler: save),
     Command(
-        name: "BGSAVE", arity: -1, flags: [.admin, .noScript, .noAsyncLoading], arguments: "[SCHEDULE]",
-        summary: "Starts a snapshot of this node and replies at once. SCHEDULE queues one if another is in progress.",
+        name: "BGSAVE", arity: -1, flags: [.admin, .noScript, .noAsyncLoading], arguments: "[SCHEDULE | CANCEL]",
+        summary:
+            "Starts a snapshot of this node and replies at once. SCHEDULE queues one if another is in progress, and CANCEL abandons both.",
         since: "1.0.0", group: "server",
         complexity: "O(1) for the reply. The snapshot takes O(N) for N keys and elements.",
         conflict: "writes a snapshot of this node", handler: saveInBackground),
@@ -61,6 +62,7 @@ private func save(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func saveInBackground(_ call: inout Invocation) throws(CommandError) {
+    if call.arguments.count == 2, call.arguments.isWord(1, "cancel") { return call.effect = .host(.cancelSave) }
     let isScheduled = call.arguments.count == 2 && call.arguments.isWord(1, "schedule")
     if call.arguments.count > 1, !isScheduled { throw .syntax }
     try call.checkDurable()

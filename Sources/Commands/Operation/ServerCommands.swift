@@ -24,9 +24,9 @@ let serverCommands: [Command] = [
         conflict: "every node is a master and accepts writes", categories: "@admin @dangerous", handler: role),
     Command(
         name: "SHUTDOWN", arity: -1, flags: [.admin, .noScript, .loading, .stale, .noMulti, .allowBusy],
-        arguments: "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
+        arguments: "[NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]",
         summary:
-            "Stops this node after giving its peers time to receive its writes; NOW skips that wait. SAVE and NOSAVE have no effect, because the write-ahead log holds the data.",
+            "Stops this node after giving its peers time to receive its writes; NOW skips that wait. SAFE and FAILOVER refuse if the node has peers but none is ready for its clients, unless FORCE is given. SAVE and NOSAVE have no effect, because the write-ahead log holds the data.",
         since: "1.0.0",
         group: "server", conflict: "the other nodes keep serving, and this node remains a member",
         handler: shutdown),
@@ -180,6 +180,7 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
     var mode = ShutdownMode()
     var saves = false
     var savesNot = false
+    var (isSafe, failsOver) = (false, false)
     for index in 1..<max(call.arguments.count, 1) {
         if call.arguments.isWord(index, "nosave") {
             savesNot = true
@@ -189,6 +190,10 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
             mode.isImmediate = true
         } else if call.arguments.isWord(index, "force") {
             mode.isForced = true
+        } else if call.arguments.isWord(index, "safe") {
+            isSafe = true
+        } else if call.arguments.isWord(index, "failover") {
+            failsOver = true
         } else if call.arguments.isWord(index, "abort") {
             mode.isAbort = true
         } else {
@@ -196,6 +201,12 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
         }
     }
     if saves && savesNot || mode.isAbort && call.arguments.count > 2 { throw .syntax }
+    let peers = call.node.cluster.withLock { $0.peers.filter(\.isPresent) }
+    if failsOver, peers.isEmpty { throw .fixed("ERR SHUTDOWN FAILOVER is only supported in cluster mode.") }
+    let hasSuccessor = peers.isEmpty || peers.contains { $0.reachableEntrance?.readyUnixMilliseconds ?? 0 != 0 }
+    if isSafe || failsOver, !hasSuccessor, !mode.isForced {
+        throw .fixed("ERR Errors trying to SHUTDOWN. No other node is ready for clients: see A2.PEERS, or use FORCE.")
+    }
     call.effect = .host(.shutdown(mode))
 }
 

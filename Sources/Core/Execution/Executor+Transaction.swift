@@ -130,6 +130,7 @@ extension Executor {
                 client: session.pointee.id, database: session.pointee.database, key: key, &context.pointee)
             locking.release(partition)
             session.pointee.watchedPartitions.insert(partition)
+            session.pointee.watchedBytes += key.count + Session.registrationBytes
         }
         reply.pointee.ok()
         return .none
@@ -141,6 +142,7 @@ extension Executor {
         guard session.pointee.isWatching else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }
         session.pointee.watchedPartitions = PartitionSet()
+        session.pointee.watchedBytes = 0
     }
 
     /// Whether a key that the client watches has been written since. The partitions must be locked.

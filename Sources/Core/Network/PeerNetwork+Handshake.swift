@@ -178,7 +178,6 @@ extension PeerNetwork {
         keepMembers()
         if link.isUpstream {
             link.tell(members)
-            if let entrance = settings.entrance { link.send(.entrance(entrance)) }
         } else {
             dialAtOnce(peer.identity, now)
         }

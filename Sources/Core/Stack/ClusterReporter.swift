@@ -10,6 +10,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     let kinds: [MessageKind] = []
     private let replicator: Replicator<Locking>
     private var eviction = EvictionWatch()
+    private var seniority = Seniority()
     private var dueMilliseconds: Int64 = 0
 
     init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
@@ -18,6 +19,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         switch event {
         case .statusChanged: dueMilliseconds = 0
         case .enteredCluster: publish(now)
+        case .linkEstablished(let link, _): announceEntrance(on: link)
         default: break
         }
     }
@@ -48,9 +50,34 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         for other in network.members.replicas where other != replica {
             if let entry = network.members.current(other) { report.peers.append(status(entry, now)) }
         }
-        report.entrance = settings.entrance
+        if settings.entrance != nil { updateSeniority(report.peers.filter(\.isPresent), now) }
+        report.entrance = entrance
         node.cluster.withLock { $0 = report }
         replicator.executor.publishCounters()
+    }
+
+    private var entrance: Entrance? {
+        var entrance = settings.entrance
+        entrance?.readyUnixMilliseconds = seniority.readyUnixMilliseconds
+        return entrance
+    }
+
+    private func announceEntrance(on link: PeerLink) {
+        if link.isUpstream, let entrance { link.send(.entrance(entrance)) }
+    }
+
+    private func updateSeniority(_ peers: [ClusterReport.Peer], _ now: Moment) {
+        let former = seniority.readyUnixMilliseconds
+        let side = Seniority.Side(
+            region: peers.filter { $0.region == settings.region }.map { $0.reachableEntrance != nil },
+            elsewhere: peers.filter { $0.region != settings.region }.map { $0.reachableEntrance != nil })
+        seniority.update(
+            isReady: node.isReadyForClients, side: side, clientBytes: node.process.traffic().inputBytes, now)
+        if seniority.readyUnixMilliseconds == former { return }
+        if former == 0 {
+            seniority.rank(after: peers.compactMap { $0.reachableEntrance?.readyUnixMilliseconds }.max() ?? 0)
+        }
+        for link in network.links where link.isEstablished { announceEntrance(on: link) }
     }
 
     /// A node without --name is known to its cluster by its peer address, which a user would take for the client address.

@@ -50,6 +50,14 @@ public struct ClusterReport: Sendable {
             end - min(acknowledged == 0 ? backlogStart : acknowledged, end)
         }
 
+        /// Clients are no longer sent to a peer that has been silent for this long.
+        public static let silentMillisecondsMax: Int64 = 3000
+
+        /// Its client address, while it answers.
+        public var reachableEntrance: Entrance? {
+            isPresent && outgoing == "up" && silentMilliseconds ?? .max < Self.silentMillisecondsMax ? entrance : nil
+        }
+
         /// Both links are up.
         public var isLinked: Bool { outgoing == "up" && incoming == "up" }
     }

@@ -67,6 +67,15 @@ public struct Arguments {
         return index >= count ? 0..<0 : index + 1..<index + 1 + (count - index - 1) / 2
     }
 
+    /// The keys of MIGRATE. Used for both locking and reading.
+    public var migratedKeys: Range<Int> {
+        var index = 6
+        while index < count, !isWord(index, "keys") {
+            index += isWord(index, "auth") ? 2 : isWord(index, "auth2") ? 3 : 1
+        }
+        return index < count ? index + 1..<count : min(3, count)..<min(4, count)
+    }
+
     // MARK: Reading options
 
     @inlinable

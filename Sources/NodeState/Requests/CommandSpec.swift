@@ -91,6 +91,8 @@ public struct KeySpec: Sendable {
         case patterns
         /// The first half of the arguments after STREAMS.
         case streams
+        /// The key at `first`, or if that is empty all arguments after KEYS.
+        case migrated
     }
 
     public let search: Search
@@ -125,6 +127,8 @@ public struct KeySpec: Sendable {
 
     public init(streamsFrom index: Int, _ flags: StaticString) { self.init(by: .streams, index, -1, flags) }
 
+    public init(migratedAt index: Int, _ flags: StaticString) { self.init(by: .migrated, index, -1, flags) }
+
     /// Key patterns, searched from `index`.
     public init(patternsFrom index: Int, _ flags: StaticString) { self.init(by: .patterns, index, 0, flags) }
 
@@ -143,6 +147,7 @@ public struct KeySpec: Sendable {
         switch search {
         case .range, .patterns: return first..<first
         case .streams: return arguments.streamKeys
+        case .migrated: return arguments.migratedKeys
         case .number: return first..<countedEnd(in: arguments)
         case .word(let word):
             var found = first

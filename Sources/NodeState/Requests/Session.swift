@@ -31,6 +31,7 @@ public struct Session: ~Copyable {
     private var formerTransaction: Transaction?
     /// Partitions in which this client watches a key.
     public var watchedPartitions = PartitionSet()
+    public var watchedBytes = 0
     public var replyMode = ReplyMode.on
     public var isMonitor = false
     public var isSubscribed = false
@@ -40,8 +41,15 @@ public struct Session: ~Copyable {
     public var strong = StrongSession()
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
     public var syncRequest = SyncRequest()
+    /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST, because no node redirects a client.
+    public var acceptsRedirects = false
+    /// Set between the two runs of a MIGRATE.
+    public var migration: MigrationOutcome?
     /// Commands must take the slow path, for example because of MULTI, a reply mode, a missing AUTH or MONITOR.
     public var needsSlowPath: Bool
+
+    /// The estimated memory of a watched key, a subscription or a tracked prefix, without its name.
+    public static let registrationBytes = 128
 
     public enum ReplyMode: Sendable {
         case on, off
@@ -75,7 +83,7 @@ public struct Session: ~Copyable {
     }
 
     /// The address without its port.
-    var host: ArraySlice<UInt8> { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? 0)] }
+    public var host: ArraySlice<UInt8> { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? 0)] }
 
     /// Must be called after any change to the fields it reads.
     public mutating func refreshNeedsSlowPath() {

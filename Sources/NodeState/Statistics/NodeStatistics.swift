@@ -24,6 +24,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
     public let loops: [LoopStatistics]
     public let tickRate: TickRate
     public let slowLog = SlowLog()
+    public let commandLog = CommandLog()
     public let latency = LatencyMonitor()
     public let rates = RateMeter()
     public let hotKeys = HotKeys()
@@ -49,6 +50,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         latencyTicks.store(monitored, ordering: .relaxed)
         slowTicks.store(min(logged, monitored), ordering: .relaxed)
         slowLog.trim(to: lengthMax)
+        commandLog.adopt(settings)
     }
 
     /// CONFIG RESETSTAT.
@@ -78,7 +80,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         let flags = command.pointee.flags
         if ticks > slowLogTicks.load(ordering: .relaxed), !flags.contains(.skipSlowLog) {
             slowLog.add(
-                command, arguments, session, microseconds: tickRate.microseconds(ticks),
+                command, arguments, session, amount: tickRate.microseconds(ticks),
                 nowSeconds: nowMilliseconds / 1000)
         }
         if ticks > latencyTicks.load(ordering: .relaxed) {

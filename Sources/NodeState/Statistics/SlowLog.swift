@@ -1,4 +1,4 @@
-/// The data of SLOWLOG: the latest commands that exceeded the threshold.
+/// The data of SLOWLOG, and of each log of COMMANDLOG: the latest commands that exceeded a threshold.
 import Base
 import Options
 
@@ -6,7 +6,8 @@ public final class SlowLog: Sendable {
     public struct Entry: Sendable {
         public let id: Int64
         public let unixSeconds: Int64
-        public let microseconds: UInt64
+        /// Microseconds, or bytes.
+        public let amount: UInt64
         public let arguments: [[UInt8]]
         public let clientAddress: [UInt8]
         public let clientName: [UInt8]
@@ -26,7 +27,7 @@ public final class SlowLog: Sendable {
     private let state = Guarded<State>(State())
 
     func add(
-        _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session, microseconds: UInt64,
+        _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session, amount: UInt64,
         nowSeconds: Int64
     ) {
         let arguments = Self.trimmed(command, arguments)
@@ -36,7 +37,7 @@ public final class SlowLog: Sendable {
             guard state.entriesMax > 0 else { return }
             state.entries.append(
                 Entry(
-                    id: state.nextID, unixSeconds: nowSeconds, microseconds: microseconds, arguments: arguments,
+                    id: state.nextID, unixSeconds: nowSeconds, amount: amount, arguments: arguments,
                     clientAddress: address, clientName: name))
             state.nextID += 1
             if state.entries.count > state.entriesMax { state.entries.removeFirst() }
@@ -90,6 +91,9 @@ extension CommandSpec {
         case "SET" where parent?.description == "CONFIG":
             return index > 2 && OptionTable.row(named: arguments[index - 1].string)?.isSecret == true
         case "SETUSER", "GETUSER", "DELUSER": return index > 1
+        case "MIGRATE":
+            return index > 6
+                && (arguments.isWord(index - 1, "auth") || (1...2).contains { arguments.isWord(index - $0, "auth2") })
         default: return false
         }
     }

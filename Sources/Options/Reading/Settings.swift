@@ -67,6 +67,13 @@ public struct Settings: Sendable {
         return (try? OutputLimits(changing: text, from: .standard)) ?? .standard
     }
 
+    /// `maxmemory-clients` in bytes; 0 for no limit. It is at least what a few idle clients need.
+    public var clientBytesMax: Int {
+        let text = text(.maxmemoryClients)
+        let bytes = Int(text) ?? integer(.maxmemory) / 100 * (Int(text.dropLast()) ?? 0)
+        return bytes == 0 ? 0 : max(bytes, 128 << 10)
+    }
+
     /// The name option, or one made from the node's number.
     public var nodeName: String {
         let name = text(.name)

@@ -214,6 +214,8 @@ extension OptionRow {
         case (.boolean(let on), .flag), (.boolean(let on), .choice): return try parse(on ? "yes" : "no")
         case (.integer(let number), .integer), (.integer(let number), .bytes): return try parse(String(number))
         case (.integer(let number), .percentiles), (.integer(let number), .list): return try parse(String(number))
+        case (.integer(let number), .text) where option == .maxmemoryClients || option == .unixsocketperm:
+            return try parse(String(number))
         case (.number(let number), .percentiles): return try parse("\(number)")
         case (.list(let elements), .list), (.list(let elements), .percentiles),
             (.list(let elements), .outputLimits):

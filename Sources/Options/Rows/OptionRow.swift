@@ -112,6 +112,12 @@ public struct OptionRow: Sendable {
                 throw ValueError("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
             }
             return .text(events.description)
+        case .text where option == .maxmemoryClients: return .text(try parseShareOfMemory(text))
+        case .text where option == .unixsocketperm:
+            guard let bits = UInt32(text, radix: 8), bits <= 0o777 else {
+                throw ValueError("argument must be an octal number between 0 and 777")
+            }
+            return .text(String(bits, radix: 8))
         case .text, .path: return .text(text)
         case .flag: return .flag(try parseFlag(text))
         case .integer(let range):
@@ -129,6 +135,16 @@ public struct OptionRow: Sendable {
         case .percentiles:
             return .list(try parsePercentiles(text))
         }
+    }
+
+    /// Bytes, or a percentage with its sign.
+    private func parseShareOfMemory(_ text: String) throws(ValueError) -> String {
+        if let bytes = memoryBytes(text) { return String(bytes) }
+        guard text.hasSuffix("%"), let percent = integer(String(text.dropLast())), percent >= 0 else {
+            throw ValueError("argument must be a memory or percent value")
+        }
+        guard percent <= 100 else { throw ValueError("percentage argument must be less or equal to 100") }
+        return text
     }
 
     private func parseFlag(_ text: String) throws(ValueError) -> Bool {

@@ -6,15 +6,17 @@ import Base
 
 public enum Option: Int, CaseIterable, Sendable {
     case config, nodeID, name, region, cluster, ephemeral
-    case bind, port, tcpBacklog, tcpKeepalive, timeout, maxclients, threads
+    case bind, port, tcpBacklog, tcpKeepalive, timeout, maxclients, threads, unixsocket, unixsocketperm
     case http, httpTLS, httpCommands, readyLagSeconds
     case grpc, grpcTLS, grpcRead
     case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
+    case sentinelPort, sentinelName, sentinelPassword, sentinelTLS
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
+    case maxmemoryClients
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case logSegmentBytes, repairFromPeers
     case replicaof, masteruser, masterauth, tlsReplication
@@ -24,6 +26,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
+    case largeRequestBytes, largeRequestLogLength, largeReplyBytes, largeReplyLogLength
     case logLevel, logFormat, logFile
 
     public var name: String { Self.names[rawValue] }
@@ -32,11 +35,13 @@ public enum Option: Int, CaseIterable, Sendable {
 
     private static let names = [
         "config", "node-id", "name", "region", "cluster", "ephemeral",
-        "bind", "port", "tcp-backlog", "tcp-keepalive", "timeout", "maxclients", "threads",
+        "bind", "port", "tcp-backlog", "tcp-keepalive", "timeout", "maxclients", "threads", "unixsocket",
+        "unixsocketperm",
         "http", "http-tls", "http-commands", "ready-lag-seconds",
         "grpc", "grpc-tls", "grpc-read",
         "cluster-enabled", "cluster-announce-ip", "cluster-announce-hostname",
         "cluster-announce-port", "cluster-announce-tls-port",
+        "sentinel-port", "sentinel-name", "sentinel-password", "sentinel-tls",
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
         "stability-timeout", "repair-interval",
         "protected-mode", "requirepass", "password-file", "enable-debug-command",
@@ -44,6 +49,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
         "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
+        "maxmemory-clients",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "snapshot-keep-hours",
         "snapshot-keep-disk-percent", "log-segment-bytes", "repair-from-peers",
         "replicaof", "masteruser", "masterauth", "tls-replication",
@@ -54,6 +60,8 @@ public enum Option: Int, CaseIterable, Sendable {
         "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
         "latency-tracking-info-percentiles",
+        "commandlog-request-larger-than", "commandlog-large-request-max-len", "commandlog-reply-larger-than",
+        "commandlog-large-reply-max-len",
         "log-level", "log-format", "log-file",
     ]
 }
@@ -63,7 +71,8 @@ public enum OptionTable {
 
     /// In the order of `Option`, which is also the order of help and of the generated file.
     public static let rows: [OptionRow] =
-        identityRows + networkRows + peerRows + securityRows + tlsRows + memoryRows + persistenceRows + sourceRows
+        identityRows + networkRows + sentinelRows + peerRows + securityRows + tlsRows + memoryRows + persistenceRows
+        + sourceRows
         + otherRows
 
     public static let sections = [
@@ -103,13 +112,13 @@ public enum OptionTable {
 
     private static let networkRows = [
         OptionRow(
-            .bind, section: "network", .list, "127.0.0.1 -::1",
+            .bind, section: "network", .list, "127.0.0.1 -::1", changeable: true,
             "Addresses to listen on: * for all IPv4 addresses, ::* for all IPv6 addresses. An address with "
-                + "the prefix '-' is skipped if it is unavailable."),
+                + "the prefix '-' is skipped if it is unavailable. CONFIG SET does not move the peer port."),
         OptionRow(
-            .port, section: "network", .integer(0...65535), "6379",
-            "TCP port for clients. With 0 the system picks a free port, unless tls-port is set: then no "
-                + "plaintext port is opened."),
+            .port, section: "network", .integer(0...65535), "6379", changeable: true,
+            "TCP port for clients. With 0 the system picks a free port, unless tls-port or unixsocket is set: "
+                + "then no plaintext port is opened. CONFIG SET can change it on a node without peers."),
         OptionRow(
             .tcpBacklog, section: "network", .integer(natural), "511",
             "Length of the queue of connections that have not been accepted yet."),
@@ -125,6 +134,11 @@ public enum OptionTable {
         OptionRow(
             .threads, section: "network", .integer(0...256), "0", "Number of event loop threads. 0 starts one per core."
         ),
+        OptionRow(
+            .unixsocket, section: "network", .path, "", "Unix socket for clients, in addition to the TCP ports."),
+        OptionRow(
+            .unixsocketperm, section: "network", .text, "0",
+            "Permissions of the Unix socket in octal, such as 770. With 0 the umask decides."),
         OptionRow(
             .http, section: "network", .text, "",
             "HTTP address for metrics, health probes, commands and the status page, such as 127.0.0.1:9121."),
@@ -161,6 +175,21 @@ public enum OptionTable {
         OptionRow(
             .clusterAnnounceTLSPort, section: "network", .integer(0...65535), "0",
             "Port that CLUSTER replies give to TLS clients. 0 uses the value of tls-port."),
+    ]
+
+    private static let sentinelRows = [
+        OptionRow(
+            .sentinelPort, section: "network", .integer(0...65535), "0",
+            "TCP port on which this node answers clients of Redis Sentinel, usually 26379. 0 disables it."),
+        OptionRow(
+            .sentinelName, section: "network", .text, "mymaster", "Name of the master that Sentinel clients ask for."),
+        OptionRow(
+            .sentinelPassword, section: "network", .text, "", changeable: true, secret: true,
+            "Password of the Sentinel port, which gives no access to data. Without one, any client may ask for the "
+                + "nodes' addresses."),
+        OptionRow(
+            .sentinelTLS, section: "network", .flag, "no",
+            "Serve the Sentinel port over TLS, and give its clients the nodes' TLS ports."),
     ]
 
     private static let peerRows = [
@@ -277,6 +306,10 @@ public enum OptionTable {
             .backlogBytes, section: "memory", .bytes(1 << 20...1 << 29), "64mb",
             "Size of the replication backlog, which also buffers writes for the write-ahead log. Rounded up "
                 + "to a power of two."),
+        OptionRow(
+            .maxmemoryClients, section: "memory", .text, "0", changeable: true,
+            "Memory limit for all clients together, as a size or a percentage of maxmemory, such as 5%. Above it "
+                + "the largest clients are disconnected. 0 sets no limit."),
     ]
 
     private static let persistenceRows = [
@@ -406,10 +439,12 @@ public enum OptionTable {
             .streamIDMPMaxSize, section: "server", .integer(1...10_000), "100", changeable: true,
             "Number of idempotent ids that a stream keeps for each producer, unless XCFGSET sets another."),
         OptionRow(
-            .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000", changeable: true,
+            .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000",
+            alias: "commandlog-execution-slower-than", changeable: true,
             "Record commands that take at least this many microseconds in SLOWLOG. 0 records all, and -1 none."),
         OptionRow(
-            .slowlogMaxLen, section: "monitoring", .integer(0...Int.max), "128", changeable: true,
+            .slowlogMaxLen, section: "monitoring", .integer(0...Int.max), "128",
+            alias: "commandlog-slow-execution-max-len", changeable: true,
             "Maximum number of entries in SLOWLOG."),
         OptionRow(
             .latencyMonitorThreshold, section: "monitoring", .integer(0...Int.max), "0", changeable: true,
@@ -420,6 +455,19 @@ public enum OptionTable {
         OptionRow(
             .latencyPercentiles, section: "monitoring", .percentiles, "50 99 99.9", changeable: true,
             "Percentiles that INFO latencystats reports."),
+        OptionRow(
+            .largeRequestBytes, section: "monitoring", .integer(-1...Int.max), "1048576", changeable: true,
+            "Record requests of at least this many bytes in COMMANDLOG. 0 records all, and -1 none."),
+        OptionRow(
+            .largeRequestLogLength, section: "monitoring", .integer(0...Int.max), "128", changeable: true,
+            "Maximum number of large requests in COMMANDLOG."),
+        OptionRow(
+            .largeReplyBytes, section: "monitoring", .integer(-1...Int.max), "-1", changeable: true,
+            "Record commands whose reply has at least this many bytes in COMMANDLOG. Measuring slows every "
+                + "command a little. -1 records none."),
+        OptionRow(
+            .largeReplyLogLength, section: "monitoring", .integer(0...Int.max), "128", changeable: true,
+            "Maximum number of large replies in COMMANDLOG."),
         OptionRow(
             .logLevel, section: "logging", .choice(["trace", "debug", "info", "notice", "warning", "error"]), "notice",
             alias: "loglevel", changeable: true, "Minimum severity of log messages."),

@@ -38,8 +38,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    public static let lowestProtocol: UInt8 = 12
-    public static let highestProtocol: UInt8 = 12
+    public static let lowestProtocol: UInt8 = 13
+    public static let highestProtocol: UInt8 = 13
 
     private enum State: Sendable {
         case start

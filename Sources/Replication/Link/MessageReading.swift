@@ -286,7 +286,10 @@ extension ByteReader {
 
     fileprivate mutating func entrance() -> Entrance? {
         guard let host = text(bytesMax: MessageEnvelope.nameBytesMax) else { return nil }
-        return Entrance(host: host, port: littleEndian(UInt16.self), tlsPort: littleEndian(UInt16.self))
+        var entrance = Entrance(host: host, port: littleEndian(UInt16.self), tlsPort: littleEndian(UInt16.self))
+        entrance.sentinelPort = littleEndian(UInt16.self)
+        entrance.readyUnixMilliseconds = littleEndian(UInt64.self)
+        return entrance
     }
 
     fileprivate mutating func memberEntry() -> MemberEntry? {

@@ -262,6 +262,8 @@ extension ByteBuffer {
         append(text: entrance.host, bytesMax: MessageEnvelope.nameBytesMax)
         append(littleEndian: entrance.port)
         append(littleEndian: entrance.tlsPort)
+        append(littleEndian: entrance.sentinelPort)
+        append(littleEndian: entrance.readyUnixMilliseconds)
     }
 
     private mutating func append(_ entry: MemberEntry) {

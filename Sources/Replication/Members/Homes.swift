@@ -7,6 +7,9 @@ public struct Entrance: Equatable, Sendable {
     /// 0 for none.
     public var port: UInt16
     public var tlsPort: UInt16
+    public var sentinelPort: UInt16 = 0
+    /// See `Seniority`; 0 while the node is not ready for clients.
+    public var readyUnixMilliseconds: UInt64 = 0
 
     public init(host: String, port: UInt16, tlsPort: UInt16) {
         (self.host, self.port, self.tlsPort) = (host, port, tlsPort)

@@ -9,7 +9,7 @@ import Synchronization
 struct Acceptor {
     private let shared: ProcessState
     private let loopIndex: Int
-    private let listeners: [Int32]
+    private var listeners: [Int32]
     /// The system had no descriptor for a connection.
     private var isPaused = false
     private var refusals = LogLimiter(intervalMilliseconds: 10_000)
@@ -39,10 +39,20 @@ struct Acceptor {
         isPaused = true
     }
 
+    mutating func replace(_ former: [Int32], with new: [Int32], _ poller: borrowing Poller) {
+        pause(poller)
+        for listener in former { Socket.close(listener) }
+        listeners = new + listeners.filter { !former.contains($0) }
+        resume(poller)
+    }
+
+    private mutating func resume(_ poller: borrowing Poller) {
+        guard exchange(&isPaused, with: false) else { return }
+        do throws(SystemError) { try watch(poller) } catch { pause(poller) }
+    }
+
     mutating func tick(_ poller: borrowing Poller, nowMilliseconds: Int64) {
-        if exchange(&isPaused, with: false) {
-            do throws(SystemError) { try watch(poller) } catch { pause(poller) }
-        }
+        resume(poller)
         let refused = refusals.due(nowMilliseconds: nowMilliseconds)
         if refused > 0 {
             shared.logger.warning(
@@ -60,11 +70,14 @@ struct Acceptor {
     mutating func accept(
         _ token: UInt64, _ poller: borrowing Poller, _ limits: ConnectionLimits, adopt: (Int32, UInt64) -> Void
     ) {
+        // The event may be older than `replace`.
+        guard token - Self.firstToken < listeners.count else { return }
         let (listener, counters) = (listeners[Int(token - Self.firstToken)], shared.counters[loopIndex])
         for _ in 0..<Self.acceptsPerTurnMax {
             let descriptor = Socket.accept(listener)
             if descriptor < 0 {
-                let isOrdinary = [Errno.wouldBlock, Errno.connectionAborted].contains(Int(descriptor))
+                // EINVAL: CONFIG SET has shut the listener down, and its replacement is in the mailbox.
+                let isOrdinary = [Errno.wouldBlock, Errno.connectionAborted, -22].contains(Int(descriptor))
                 if !isOrdinary {
                     reportFailure(descriptor)
                     pause(poller)

@@ -6,6 +6,7 @@ import Commands
 import Core
 import Engine
 import NodeState
+import OS
 import RESP
 import Synchronization
 
@@ -155,13 +156,31 @@ struct Batch: ~Copyable {
         locks.release(partition)
     }
 
+    /// The slow path, and the command's cost for `CommandLog`.
+    @inline(never)
+    private borrowing func runMeasured(
+        _ found: Command.Reference?, _ arguments: Arguments, _ slot: Int,
+        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) -> Bool {
+        let (bytes, start) = (connection.pointee.unsentBytes, SystemClock.monotonicNanoseconds)
+        guard loop.runSlowPath(found, arguments, slot, connection) else { return false }
+        guard let found, connection.session.pointee.isAuthenticated else { return true }
+        loop.node.statistics.commandLog.note(
+            CommandTable.shared.resolve(found, arguments), arguments, connection.session.pointee,
+            replyBytes: connection.pointee.unsentBytes - bytes, nanoseconds: SystemClock.monotonicNanoseconds - start,
+            nowMilliseconds: loop.executor.context.pointee.nowMilliseconds)
+        return true
+    }
+
     @inline(__always)
     private borrowing func run(
         _ count: Int, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) {
         let session = connection.session
         let reply = connection.reply
-        let isWatched = loop.isWatched || connection.pointee.refusal != nil
+        let unmeasuredBytesMax = loop.node.statistics.commandLog.unmeasuredBytesMax.load(ordering: .relaxed)
+        let isMeasured = connection.pointee.query.count + connection.pointee.blocks.bytes > unmeasuredBytesMax
+        let isWatched = isMeasured || loop.isWatched || connection.pointee.refusal != nil
         let database = session.pointee.database
         if count > 1 {
             for index in 0..<min(count, Self.entriesAhead) { prefetchEntry(index, database, loop) }
@@ -185,7 +204,11 @@ struct Batch: ~Copyable {
                 if case .none = effect { continue }
                 loop.carryOut(effect, command, arguments, slot, connection)
             } else {
-                guard loop.runSlowPath(item.command, arguments, slot, connection) else {
+                let hasRun =
+                    isMeasured
+                    ? runMeasured(item.command, arguments, slot, connection, loop)
+                    : loop.runSlowPath(item.command, arguments, slot, connection)
+                guard hasRun else {
                     // It has not run, and keeps its arguments until it does.
                     connection.pointee.parser.putBack(
                         item.firstArgument..<item.firstArgument + item.argumentCount,

@@ -9,23 +9,32 @@ extension Connection {
     func matches(_ filter: ClientFilter, asker: UInt64, nowMilliseconds: Int64) -> Bool {
         // It is closed at the end of this turn.
         if closesAfterReply, !output.pointee.hasOutput { return false }
-        if let ids = filter.ids, !ids.contains(session.pointee.id) { return false }
         if filter.skipsCaller, session.pointee.id == asker { return false }
-        if let type = filter.type, type != (session.pointee.isSubscribed ? .pubsub : .normal) { return false }
-        if let address = filter.address, address != Array(self.address.utf8) { return false }
-        if let local = filter.localAddress, local != Array(localAddress.utf8) { return false }
-        if let user = filter.user, user != session.pointee.user.name { return false }
-        if let age = filter.ageSecondsMin {
-            let milliseconds = nowMilliseconds - createdMilliseconds
-            if milliseconds / 1000 < age { return false }
-        }
+        for condition in filter.conditions where !meets(condition, nowMilliseconds) { return false }
         return true
     }
 
-    /// One line of CLIENT LIST, field by field as Redis 7.2 writes them.
-    func listLine(nowMilliseconds now: Int64) -> String {
-        let age = (now - createdMilliseconds) / 1000
-        let idle = (now - lastActiveMilliseconds) / 1000
+    private func meets(_ condition: ClientFilter.Condition, _ now: Int64) -> Bool {
+        switch condition {
+        case .ids(let ids): return ids.contains(session.pointee.id)
+        case .type(let type): return type == (session.pointee.isSubscribed ? .pubsub : .normal)
+        case .address(let text): return text.elementsEqual(address.utf8)
+        case .localAddress(let text): return text.elementsEqual(localAddress.utf8)
+        case .host(let text): return text == session.pointee.host.filter { !"[]".utf8.contains($0) }
+        case .user(let name): return name == session.pointee.user.name
+        case .name(let name): return name == session.pointee.name
+        case .libraryName(let name): return name == session.pointee.libraryName
+        case .libraryVersion(let text): return text == session.pointee.libraryVersion
+        case .ageSecondsMin(let seconds): return (now - createdMilliseconds) / 1000 >= seconds
+        case .idleSecondsMin(let seconds): return (now - lastActiveMilliseconds) / 1000 >= seconds
+        case .database(let number): return number == session.pointee.database
+        case .flags(let letters): return Set(letters).isSubset(of: flags.utf8)
+        case .capabilities(let letters): return letters.isEmpty || session.pointee.acceptsRedirects
+        case .not(let inverted): return !meets(inverted, now)
+        }
+    }
+
+    private var flags: String {
         var flags = ""
         if session.pointee.isMonitor { flags += "O" }
         if session.pointee.isSubscribed { flags += "P" }
@@ -35,12 +44,19 @@ extension Connection {
             flags += "t" + (tracking.isRedirectBroken ? "R" : "") + (tracking.mode == .broadcast ? "B" : "")
         }
         if closesAfterReply { flags += "c" }
+        if address.hasPrefix("/") { flags += "U" }
         if session.pointee.isNoEvict { flags += "e" }
         if session.pointee.isNoTouch { flags += "T" }
-        if flags.isEmpty { flags = "N" }
+        return flags.isEmpty ? "N" : flags
+    }
+
+    /// One line of CLIENT LIST, field by field as Redis 7.2 writes them.
+    func listLine(nowMilliseconds now: Int64) -> String {
+        let age = (now - createdMilliseconds) / 1000
+        let idle = (now - lastActiveMilliseconds) / 1000
         let queued = session.pointee.transaction?.queue.count ?? -1
-        let query = self.query.count
-        let queryFree = self.query.capacity - query
+        let query = blocks.isEmpty ? self.query.count : blocks.bytes
+        let queryFree = self.query.capacity - self.query.count
         let output = unsentBytes
         let command = lastCommand?.pointee.fullName ?? "NULL"
         let topics = subscriptions
@@ -51,12 +67,12 @@ extension Connection {
             + " multi=\(queued) qbuf=\(query) qbuf-free=\(queryFree) argv-mem=0"
             + " multi-mem=\(session.pointee.transaction?.queuedBytes ?? 0)"
             + " rbs=\(reply.pointee.buffer.capacity) rbp=0 obl=\(output) oll=0 omem=\(output > 16384 ? output : 0)"
-            + " tot-mem=\(memoryBytes) events=\(output > 0 ? "rw" : "r") cmd=\(command)"
+            + " tot-mem=\(chargedBytes) events=\(output > 0 ? "rw" : "r") cmd=\(command)"
             + " user=\(String(decoding: session.pointee.user.name, as: UTF8.self)) redir=\(session.pointee.redirection)"
             + " resp=\(reply.pointee.protocolVersion)"
             + " lib-name=\(String(decoding: session.pointee.libraryName, as: UTF8.self))"
             + " lib-ver=\(String(decoding: session.pointee.libraryVersion, as: UTF8.self))"
-            + " tot-cmds=\(commandCount)\(waitedKeys)"
+            + " tot-cmds=\(commandCount)\(session.pointee.acceptsRedirects ? " capa=r" : "")\(waitedKeys)"
     }
 
     /// An a2-specific field for a blocked client: its first keys, with characters that would break the line replaced.

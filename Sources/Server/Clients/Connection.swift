@@ -21,6 +21,8 @@ struct Connection: ~Copyable {
     private(set) var clientProtocol: (any ProtocolDriver)?
     /// Takes over the socket when the loop has dropped the connection.
     var successor: ((Int32, TLSStream?) -> Void)?
+    /// Nil unless the client came through the Sentinel port.
+    var sentinel: SentinelClient?
     /// Nil on the plain port, and once the handshake is over.
     var handshake: HandshakeStage?
     let address: String
@@ -98,6 +100,8 @@ struct Connection: ~Copyable {
         case replies
         /// The script thread runs its command.
         case script
+        /// MIGRATE waits for its target, and then runs again.
+        case migration
         /// DEBUG SLEEP.
         case timer(untilMilliseconds: Int64)
         /// Peers have not acknowledged enough.
@@ -121,7 +125,7 @@ struct Connection: ~Copyable {
             switch self {
             case .timer(let until), .tokens(_, _, let until): until
             case .peers(let wait): wait.untilMilliseconds
-            case .none, .paused, .walk, .replies, .script, .blocked, .strong: nil
+            case .none, .paused, .walk, .replies, .script, .migration, .blocked, .strong: nil
             }
         }
     }
@@ -225,7 +229,7 @@ struct Connection: ~Copyable {
     /// Whether INFO counts it as blocked. A command that merely takes several turns does not count.
     var countsAsBlocked: Bool {
         switch hold {
-        case .none, .walk, .replies, .script: false
+        case .none, .walk, .replies, .script, .migration: false
         case .paused, .timer, .peers, .blocked, .tokens: true
         case .strong(let isBlocked): isBlocked
         }
@@ -234,7 +238,7 @@ struct Connection: ~Copyable {
     /// To clients this looks like an ordinary command that takes a while.
     var awaitsAnotherThread: Bool {
         switch hold {
-        case .replies, .script, .strong(isBlocked: false): true
+        case .replies, .script, .migration, .strong(isBlocked: false): true
         default: false
         }
     }
@@ -243,7 +247,7 @@ struct Connection: ~Copyable {
     var defersPushes: Bool {
         if isWithheld || unwantedReplies != nil { return true }
         switch hold {
-        case .none, .paused, .blocked, .peers, .tokens: return false
+        case .none, .paused, .blocked, .peers, .tokens, .migration: return false
         case .walk, .replies, .script, .timer: return true
         case .strong(let isBlocked): return !isBlocked
         }

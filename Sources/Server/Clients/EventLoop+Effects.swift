@@ -22,6 +22,12 @@ extension EventLoop {
         _ connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
         let (session, reply) = (connection.session, connection.reply)
+        if let sentinel = connection.pointee.sentinel {
+            connection.pointee.lastCommand = found ?? CommandTable.shared.find(ByteView("PING"))
+            let now = executor.context.pointee.nowMilliseconds
+            if !sentinel.answer(arguments, nowMilliseconds: now) { connection.pointee.closesAfterReply = true }
+            return true
+        }
         let command = found.map { CommandTable.shared.resolve($0, arguments) }
         let flags = command?.pointee.flags ?? []
         // A listener gets the events of its own command after the reply, and before the next reply.
@@ -48,7 +54,12 @@ extension EventLoop {
             session.pointee.transaction, reply.pointee.mark, session.pointee.replyMode
         )
         let effect = strong.follow(route, command, arguments, connection, self)
+        if case .host(.migrate(let request)) = effect {
+            serve(.migrate(request), slot, connection)
+            return false
+        }
         switch (route, found) {
+        case (.reject, _): session.pointee.migration = nil
         case (.run, let found?), (.forward, let found?), (.propose, let found?):
             if monitors.isWanted {
                 monitors.publish(found, arguments, after: transaction, connection, &executor.monitoredCalls)
@@ -231,8 +242,12 @@ extension EventLoop {
             walksWait = false
             guard advance(walk) else { continue }
             kept.forEach { command, arguments in
+                let before = connection.pointee.unsentBytes
                 executor.finishWalk(
                     walk, command, arguments, reply: connection.reply, session: connection.session)
+                node.statistics.commandLog.noteReply(
+                    bytes: connection.pointee.unsentBytes - before, command, arguments, connection.session.pointee,
+                    nowMilliseconds: executor.context.pointee.nowMilliseconds)
             }
             // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
             // readers do not wait.

@@ -53,6 +53,12 @@ extension EventLoop {
             shared.log?.snapshots.ask(for: pending)
         case .shutdown(let mode): shutdown(mode, connection)
         case .serveReplica: connection.pointee.handOverToReplicaServer(shared)
+        case .cancelSave:
+            if shared.log?.snapshots.cancel() == true { return reply.pointee.simple("Background saving cancelled") }
+            reply.pointee.error("ERR Background saving is currently not in progress or scheduled")
+        case .migrate(let request):
+            hold(slot, connection, .migration)
+            shared.migrations.start(request, for: connection.session.pointee.place, shared.mailboxes[index])
         case .rewriteConfiguration: shared.requestRewrite(reserveReply(slot, connection))
         }
     }
@@ -83,6 +89,12 @@ extension EventLoop {
             case .reloadLimits:
                 limits = shared.limits
                 parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
+                if limits.clientBytesMax > 0 { ClientEviction.enforce(self, changed: connections.slots.indices) }
+            case .replaceListeners(let former, let new): acceptor.replace(former, with: new, poller)
+            case .migrated(let client, let outcome):
+                guard let connection = connections[client] else { continue }
+                connection.session.pointee.migration = outcome
+                letGo(client.slot, connection)
             case .peersAcknowledged: lookAfterHeld()
             case .logDurable: break  // Checked at the end of every loop iteration.
             case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)

@@ -22,6 +22,8 @@ extension EventLoop {
         acceptor.tick(poller, nowMilliseconds: now)
         if limits.idleSecondsMax > 0 { closeIdle(now) }
         closeUnread()
+        if limits.sentinelPort != 0 { SentinelWatch.tick(self) }
+        if index == 0 { shared.migrations.closeIdle(nowMilliseconds: now) }
         endProbation()
         closeSlowHandshakes()
         for client in timedClients { connections[client]?.pointee.clientProtocol?.tick(at: now) }

@@ -69,6 +69,8 @@ final class EventLoop {
     var isStopping = false
     var upkeep: Upkeep
     var census = ClientCensus()
+    var eviction = ClientEviction()
+    var sentinels = SentinelWatch()
     var warnings: ClientWarnings
     var handshakes = Handshakes()
     /// Clients whose protocol has timeouts of its own. Closed ones are removed at the next tick.
@@ -129,6 +131,7 @@ final class EventLoop {
             if steadyMilliseconds >= nextDeadlineMilliseconds { lookAfterHeld() }
             if steadyMilliseconds >= blocked.nextDeadlineMilliseconds { timeOutBlocked() }
             deliverClientEvents()
+            if limits.clientBytesMax > 0 { ClientEviction.enforce(self, changed: ready) }
             executeReady()
             if !walking.isEmpty { stepWalks() }
             strong.step(self)
@@ -138,7 +141,7 @@ final class EventLoop {
             }
             ringForListeners()
             if !pushed.isEmpty { schedulePushed() }
-            flushScheduled()
+            if limits.clientBytesMax > 0 { ClientEviction.flush(self) } else { flushScheduled() }
             shared.peers.bell.ringIfAsleep(node.backlog)
             if withheld.isEmpty { shared.log?.ringIfAsleep(node.backlog) } else { seeToWithheld() }
             if !doomed.isEmpty { closeDoomed() }
@@ -274,9 +277,12 @@ final class EventLoop {
         if limits.keepAliveSeconds > 0 { Socket.setKeepAlive(descriptor, seconds: limits.keepAliveSeconds) }
         let address = Socket.peerAddress(descriptor)
         var session = Session(id: client, isAuthenticated: false)
-        session.begin(on: node)
-        session.address = Array(address.utf8)
         let localAddress = Socket.localAddress(descriptor)
+        // A Unix socket has port 0, as every port that is not configured has.
+        func isOn(_ port: Int) -> Bool { port != 0 && localAddress.hasSuffix(":\(port)") }
+        let isSentinel = isOn(limits.sentinelPort)
+        if isSentinel { session.user = node.users.observer } else { session.begin(on: node) }
+        session.address = Array(address.utf8)
         session.localAddress = localAddress
         let slot = connections.insert(
             Connection(
@@ -286,19 +292,22 @@ final class EventLoop {
         let place = ClientAddress(loop: index, slot: slot, client: client)
         connections[slot]?.session.pointee.place = place
         if let connection = connections[slot] { limitReplies(of: connection) }
-        let speaksHTTP = localAddress.hasSuffix(":\(limits.httpPort)")
+        if isSentinel, let connection = connections[slot] {
+            connection.pointee.sentinel = SentinelClient(node, connection)
+        }
+        let speaksHTTP = isOn(limits.httpPort)
         if speaksHTTP, let connection = connections[slot] {
             connection.pointee.speak(
                 HTTPProtocol(connection.session, shared, servesCommands: limits.servesHTTPCommands))
             timedClients.append(place)
         }
-        let speaksGRPC = localAddress.hasSuffix(":\(limits.grpcPort)")
+        let speaksGRPC = isOn(limits.grpcPort)
         if speaksGRPC, let connection = connections[slot] {
             connection.pointee.speak(GRPCConnection(slot, connection, on: self))
             timedClients.append(place)
         }
         if speaksHTTP && limits.encryptsHTTP || speaksGRPC && limits.encryptsGRPC
-            || localAddress.hasSuffix(":\(limits.tlsPort)")
+            || isSentinel && limits.encryptsSentinel || isOn(limits.tlsPort)
         {
             connections[slot]?.pointee.handshake = .awaitsFirstBytes
             handshakes.begun.append(place)

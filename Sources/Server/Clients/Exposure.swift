@@ -21,6 +21,7 @@ struct Exposure {
     }
 
     static func isLoopback(_ address: String) -> Bool {
-        address.hasPrefix("127.") || address.hasPrefix("[::1]:") || address.hasPrefix("[::ffff:127.")
+        address.hasPrefix("127.") || address.hasPrefix("/") || address.hasPrefix("[::1]:")
+            || address.hasPrefix("[::ffff:127.")
     }
 }

@@ -16,6 +16,10 @@ enum LoopMessage: Sendable {
     case resumePaused
     /// The limits have changed: read them again.
     case reloadLimits
+    /// For the accepting loop, after CONFIG SET has moved the client port.
+    case replaceListeners([Int32], with: [Int32])
+    /// The target of a client's MIGRATE has answered, or has failed to.
+    case migrated(ClientAddress, MigrationOutcome)
     /// Peers have acknowledged more: check the clients that wait for that.
     case peersAcknowledged
     /// The log may have become more durable: send the replies that wait for that, or sync it.

@@ -13,6 +13,7 @@ struct Subscriptions {
     private var channels: Set<[UInt8]> = []
     private var patterns: Set<[UInt8]> = []
     private var shardChannels: Set<[UInt8]> = []
+    fileprivate(set) var bytes = 0
 
     subscript(kind: Topic.Kind) -> Set<[UInt8]> {
         get { kind == .channel ? channels : kind == .pattern ? patterns : shardChannels }
@@ -70,6 +71,7 @@ struct Subscribers {
             ? connection.pointee.subscriptions[topic.kind].insert(topic.name).inserted
             : connection.pointee.subscriptions[topic.kind].remove(topic.name) != nil
         guard isChange else { return }
+        connection.pointee.subscriptions.bytes += (listens ? 1 : -1) * (topic.name.count + Session.registrationBytes)
         func update(_ slots: inout [Topic: Set<Int>]) {
             if listens { slots[topic, default: []].insert(slot) } else { slots[topic]?.remove(slot) }
             if slots[topic]?.isEmpty == true { slots[topic] = nil }

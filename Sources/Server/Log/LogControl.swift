@@ -211,6 +211,9 @@ final class SnapshotRequests: Sendable {
         var isWanted = false
         var replies: [PendingReply] = []
         var isEnding = false
+        /// The thread has taken a request and has not asked for the next.
+        var isTaken = false
+        var isCancelled = false
     }
 
     let wakeUp: WakeUp
@@ -234,12 +237,23 @@ final class SnapshotRequests: Sendable {
 
     var isEnding: Bool { wanted.withLock { $0.isEnding } }
 
+    /// Whether the snapshot in progress is to be abandoned.
+    var isCancelled: Bool { wanted.withLock { $0.isEnding || $0.isCancelled } }
+
+    /// Abandons the snapshot in progress, and a requested one that no SAVE waits for. False if there was neither.
+    func cancel() -> Bool {
+        wanted.withLock { wanted in
+            defer { (wanted.isWanted, wanted.isCancelled) = (!wanted.replies.isEmpty, wanted.isTaken) }
+            return wanted.isTaken || wanted.isWanted && wanted.replies.isEmpty
+        }
+    }
+
     /// Takes all pending requests, merged into one.
     func take() -> (isWanted: Bool, replies: [PendingReply]) {
         wakeUp.clear()
         return wanted.withLock { wanted in
             let taken = (isWanted: wanted.isWanted, replies: wanted.replies)
-            wanted.isWanted = false
+            (wanted.isTaken, wanted.isWanted, wanted.isCancelled) = (wanted.isWanted, false, false)
             wanted.replies = []
             return taken
         }

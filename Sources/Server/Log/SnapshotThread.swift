@@ -98,7 +98,7 @@ final class SnapshotThread {
         shared.node.persistence.withLock {
             $0.isSaving = false
             $0.lastSaveSeconds = milliseconds / 1000
-            $0.lastSaveFailed = outcome == nil
+            $0.lastSaveFailed = !reason.isEmpty
             guard let outcome else { return }
             $0.saves &+= 1
             $0.lastSaveUnixSeconds = outcome.createdUnixMilliseconds / 1000
@@ -109,6 +109,7 @@ final class SnapshotThread {
         }
         guard let outcome else {
             if log.snapshots.isEnding { return "ERR the server is shutting down" }
+            if reason.isEmpty, log.snapshots.isCancelled { return "ERR BGSAVE CANCEL has abandoned the snapshot" }
             shared.logger.error(
                 "no snapshot was written: the write-ahead log keeps growing and restarts take longer; fix the cause, then run BGSAVE",
                 ["reason": .text(reason)])
@@ -124,7 +125,7 @@ final class SnapshotThread {
         return nil
     }
 
-    /// Returns nil if the process stops first.
+    /// Returns nil if the process stops first, or the snapshot is cancelled.
     private func write(_ now: Int64) throws(StorageError) -> SnapshotFacts? {
         let walk = SnapshotWalk(shared.node, locking: shared.locks)
         let origin = walk.origin
@@ -137,7 +138,7 @@ final class SnapshotThread {
         var writer = try store.beginSnapshot(
             number, start: start, databases: shared.node.databaseCount, replica: origin.replica, now)
         for partition in 0..<Slots.partitionCount {
-            if log.snapshots.isEnding { break }
+            if log.snapshots.isCancelled { return nil }
             yieldIfDue()
             try walk.write(partition) { (bytes, isSlice) throws(StorageError) in
                 if isSlice { try? digest.add(slice: bytes, databases: shared.node.databaseCount) }

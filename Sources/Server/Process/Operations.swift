@@ -212,8 +212,8 @@ final class Operations {
 }
 
 extension Option {
-    /// Whether a new value takes effect without a restart.
-    fileprivate var isReloadable: Bool { row.isChangeable || self == .passwordFile }
+    /// Whether SIGHUP applies a new value. The peer port follows `bind` only at a restart.
+    fileprivate var isReloadable: Bool { row.isChangeable && self != .port && self != .bind || self == .passwordFile }
 }
 
 extension Launch {

@@ -36,7 +36,8 @@ extension ProcessInterface {
     init(_ box: SharedBox, port: Int, peerPort: Int, loopCount: Int) {
         self.init()
         readings = {
-            var readings = ProcessReadings(box.counters, port: port)
+            var readings = ProcessReadings(box.counters, port: box.shared?.bound.withLock { $0?.port } ?? port)
+            readings.migrationConnections = box.shared?.migrations.idleCount ?? 0
             readings.peerPort = peerPort
             readings.certificate = box.certificate.map { ($0.fingerprint, $0.secondsLeft) }
             readings.peerInputBytes = box.peers?.inputBytes.load(ordering: .relaxed) ?? 0
@@ -71,7 +72,11 @@ extension ProcessInterface {
                 }
             }
             if changed.contains(.requirepass), let objection = box.objectionToPassword(settings) { return objection }
-            return changed.contains(.maxclients) ? budget.objection(settings.integer(.maxclients)) : nil
+            if changed.contains(.maxclients), let objection = budget.objection(settings.integer(.maxclients)) {
+                return objection
+            }
+            // Last, because it takes effect.
+            return box.moveListeners(settings, changed, hasPeerPort: peerPort != 0)
         }
         let ticks: UInt64 = 1 << 30
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
@@ -94,6 +99,14 @@ extension ProcessInterface {
 }
 
 extension SharedBox {
+    fileprivate func moveListeners(_ settings: Settings, _ changed: [Option], hasPeerPort: Bool) -> ChangeError? {
+        guard let option = changed.first(where: { $0 == .port || $0 == .bind }) else { return nil }
+        if changed.contains(.port), hasPeerPort {
+            return .refused(Option.port.name, reason: "peers give this port to clients: restart the node to change it")
+        }
+        return shared?.moveListeners(to: settings, because: option)
+    }
+
     /// A password protects nothing if peers can connect without a secret.
     fileprivate func objectionToPassword(_ settings: Settings) -> ChangeError? {
         guard !settings.text(.requirepass).isEmpty, settings.text(.peerSecretFile).isEmpty,
@@ -135,6 +148,7 @@ extension ProcessReadings {
             connectionsReceived &+= loop.connectionsReceived.load(ordering: .relaxed)
             connectionsRejected &+= loop.connectionsRejected.load(ordering: .relaxed)
             handshakesFailed &+= loop.handshakesFailed.load(ordering: .relaxed)
+            clientsEvicted &+= loop.clientsEvicted.load(ordering: .relaxed)
             inputBytes &+= loop.inputBytes.load(ordering: .relaxed)
             outputBytes &+= loop.outputBytes.load(ordering: .relaxed)
             reads &+= loop.reads.load(ordering: .relaxed)

@@ -19,6 +19,9 @@ struct ConnectionLimits: Sendable {
     /// 0: none.
     var tlsPort = 0
     var httpPort = 0
+    var sentinelPort = 0
+    var encryptsSentinel = false
+    var clientBytesMax = 0
     var encryptsHTTP = false
     var servesHTTPCommands = true
     var grpcPort = 0
@@ -51,6 +54,8 @@ final class ProcessState: Sendable {
     /// Wakes the thread that follows a Redis server.
     let followerWakeUp: WakeUp
     let certificates: CertificateWatch
+    let bound = Guarded<BoundListeners?>(nil)
+    let migrations = KeyMigrator()
     let invitations = Guarded(Invitations())
     /// Nil where nothing is kept on disk.
     let log: LogControl?
@@ -147,6 +152,10 @@ final class LoopCounters: Sendable {
     let connectionsReceived = Atomic<UInt64>(0)
     let connectionsRejected = Atomic<UInt64>(0)
     let handshakesFailed = Atomic<UInt64>(0)
+    let clientsEvicted = Atomic<UInt64>(0)
+    /// See `ClientEviction`.
+    let chargedBytes = Atomic<Int>(0)
+    let largestEvictableBytes = Atomic<Int>(-1)
     let inputBytes = Atomic<UInt64>(0)
     let outputBytes = Atomic<UInt64>(0)
     let reads = Atomic<UInt64>(0)

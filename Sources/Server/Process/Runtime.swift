@@ -16,8 +16,6 @@ import Synchronization
 
 /// The runtime's startup settings.
 struct RuntimeSettings: Sendable {
-    var addresses = ["127.0.0.1"]
-    var port: UInt16 = 6379
     var backlog = 511
     var peers = PeerOptions()
     var nodeNumber: UInt8 = 1
@@ -48,21 +46,23 @@ final class Runtime {
         signals = try Signals()
         stop = try Stop()
         poller = try Poller(capacity: 8)
-        let tlsPort = UInt16(settings.options.integer(.tlsPort))
-        var listeners = tlsPort == 0 ? [] : try Self.listen(settings.addresses, tlsPort, settings.backlog)
-        if tlsPort == 0 || settings.port != 0 {
-            listeners = try Self.listen(settings.addresses, settings.port, settings.backlog) + listeners
+        let bound = try BoundListeners(settings.options)
+        var listeners = bound.descriptors
+        if case let path = settings.options.text(.unixsocket), !path.isEmpty {
+            let permissions = UInt32(settings.options.text(.unixsocketperm), radix: 8) ?? 0
+            listeners.append(
+                try Socket.listen(path: path, permissions: permissions, backlog: settings.backlog).release())
         }
         for (host, port) in [Option.http, .grpc].compactMap(settings.options.address) {
-            listeners += try Self.listen([host], port, settings.backlog)
+            listeners += try BoundListeners.listen([host], port, settings.backlog)
         }
         self.listeners = listeners
         peerOptions = settings.peers
         store = settings.store
         peerListeners = try Self.listenForPeers(settings)
-        let port = listeners.first.map { Int(Socket.localPort($0)) } ?? 0
         let peerPort = peerListeners.first.map { Int(Socket.localPort($0)) } ?? 0
-        shared = try Self.makeShared(settings, port: port, peerPort: peerPort, stop, logger)
+        shared = try Self.makeShared(settings, port: bound.port, peerPort: peerPort, stop, logger)
+        shared.bound.withLock { $0 = bound }
         try poller.add(signals.descriptor, token: 0, for: .read)
         try poller.add(stop.wakeUp.descriptor, token: 1, for: .read)
     }
@@ -76,47 +76,11 @@ final class Runtime {
     private static func listenForPeers(_ settings: RuntimeSettings) throws(SystemError) -> [Int32] {
         if settings.peers.addresses.isEmpty { return [] }
         do throws(SystemError) {
-            return try listen(settings.peers.addresses, settings.peers.port, settings.backlog)
+            return try BoundListeners.listen(settings.peers.addresses, settings.peers.port, settings.backlog)
         } catch {
             let hint = "for peers (--peer-port N chooses another port, 0 lets the system choose)"
             throw SystemError(operation: "\(error.operation) \(hint)", errno: error.errno)
         }
-    }
-
-    private static func listen(
-        _ addresses: [String], _ port: UInt16, _ backlog: Int
-    ) throws(SystemError) -> [Int32] {
-        for attempt in 1... {
-            do throws(SystemError) {
-                let listeners = try listenOnce(addresses, port, backlog)
-                if !listeners.isEmpty { return listeners }
-            } catch {
-                // The port that the system chose for one address may be taken on the next (EADDRINUSE).
-                guard port == 0, error.errno == 98, attempt < 16 else { throw error }
-                continue
-            }
-            // EADDRNOTAVAIL: all addresses were optional, and none exists.
-            throw SystemError(operation: "listen on any of '\(addresses.joined(separator: " "))'", errno: 99)
-        }
-        return []
-    }
-
-    /// Uses the same port on every address, even if the system chooses it.
-    private static func listenOnce(
-        _ addresses: [String], _ port: UInt16, _ backlog: Int
-    ) throws(SystemError) -> [Int32] {
-        var listeners: [Int32] = []
-        for address in addresses {
-            let port = port == 0 ? listeners.first.map { Socket.localPort($0) } ?? 0 : port
-            do throws(SystemError) {
-                let listener = try Socket.listen(binding: address, port: port, backlog: backlog)
-                if let listener { listeners.append(listener) }
-            } catch {
-                for listener in listeners { Socket.close(listener) }
-                throw error
-            }
-        }
-        return listeners
     }
 
     static func makeShared(

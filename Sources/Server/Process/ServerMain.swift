@@ -42,8 +42,6 @@ public enum ServerMain {
         let loopCount = loaded.integer(.threads) == 0 ? Thread.coreCount : loaded.integer(.threads)
         let settings = try fitted(loaded, loopCount: loopCount, logger)
         var chosen = RuntimeSettings()
-        chosen.addresses = settings.list(.bind)
-        chosen.port = UInt16(settings.integer(.port))
         chosen.backlog = settings.integer(.tcpBacklog)
         chosen.nodeNumber = UInt8(max(settings.integer(.nodeID), 1))
         chosen.threads = loopCount
@@ -63,6 +61,7 @@ public enum ServerMain {
             peerAddresses: peers.access == .open ? runtime.peerAddresses : [peers.access.text], notify: SystemNotify())
         try runtime.start()
         operations.announceStart()
+        defer { if case let path = settings.text(.unixsocket), !path.isEmpty { _ = RawFile.remove(path) } }
         return runtime.waitForTheEnd(operations)
     }
 
@@ -105,6 +104,9 @@ extension ConnectionLimits {
         httpPort = Int(settings.address(.http)?.port ?? 0)
         grpcPort = Int(settings.address(.grpc)?.port ?? 0)
         encryptsGRPC = settings.flag(.grpcTLS)
+        sentinelPort = settings.integer(.sentinelPort)
+        encryptsSentinel = settings.flag(.sentinelTLS)
+        clientBytesMax = settings.clientBytesMax
         encryptsHTTP = settings.flag(.httpTLS)
         servesHTTPCommands = settings.flag(.httpCommands)
         isProtected = settings.flag(.protectedMode)

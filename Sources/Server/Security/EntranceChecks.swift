@@ -30,6 +30,15 @@ extension Launch {
             }
             if let port { taken.append(port) }
         }
+        if case let port = settings.integer(.sentinelPort), port != 0,
+            [.port, .tlsPort].map(settings.integer).contains(port)
+                || [Option.http, .grpc].contains(where: { settings.address($0)?.port == UInt16(port) })
+        {
+            throw SettingsError(place: Option.sentinelPort.name, message: "needs a port that no other option uses")
+        }
+        if settings.flag(.sentinelTLS), settings.integer(.tlsPort) == 0 {
+            throw SettingsError(place: Option.sentinelTLS.name, message: "requires tls-port and a certificate")
+        }
         let trial = UserDirectory(.shared)
         trial.adopt(settings)
         try loadUsers(into: trial)

@@ -61,7 +61,9 @@ extension EventLoop {
         guard result > 0 else { throw TLSFailure(tls.failure ?? "the client has closed the connection") }
         connection.pointee.handshake = nil
         connection.session.pointee.isEncrypted = true
-        if let certificate = tls.verifiedCertificate { logIn(connection, by: certificate) }
+        if let certificate = tls.verifiedCertificate, connection.pointee.sentinel == nil {
+            logIn(connection, by: certificate)
+        }
         receive(slot, connection)
     }
 

@@ -1,0 +1,62 @@
+/// The nodes as Sentinel clients are told of them, and which one they should use.
+import Base
+import Options
+import Replication
+
+public struct SentinelView {
+    public struct Member: Equatable, Sendable {
+        public let number: UInt8
+        public let isInRegion: Bool
+        public let entrance: Entrance
+
+        public init(number: UInt8, isInRegion: Bool, entrance: Entrance) {
+            (self.number, self.isInRegion, self.entrance) = (number, isInRegion, entrance)
+        }
+    }
+
+    /// This node first, then the reachable peers.
+    public let members: [Member]
+
+    public init(_ members: [Member]) { self.members = members }
+
+    /// `localAddress` is the address that the client has dialled.
+    public init(_ node: Node, localAddress: String) {
+        let (report, region) = (node.cluster.withLock { $0 }, node.settings.text(.region))
+        var own = node.entrance(for: localAddress, report, hasPeers: report.peers.contains(where: \.isPresent))
+        // A node without a peer port has no seniority.
+        own.readyUnixMilliseconds = report.entrance?.readyUnixMilliseconds ?? (node.isReadyForClients ? 1 : 0)
+        members =
+            [Member(number: node.replica.node, isInRegion: true, entrance: own)]
+            + report.peers.compactMap { peer in
+                peer.reachableEntrance.map {
+                    Member(number: peer.replica.node, isInRegion: peer.region == region, entrance: $0)
+                }
+            }
+    }
+
+    /// The node that has been ready longest, from another region only if this one has none.
+    public var named: Member? {
+        func rank(_ member: Member) -> (Int, UInt64, UInt8) {
+            (member.isInRegion ? 0 : 1, member.entrance.readyUnixMilliseconds, member.number)
+        }
+        return members.filter { $0.entrance.readyUnixMilliseconds != 0 && $0.entrance.port | $0.entrance.tlsPort != 0 }
+            .min { rank($0) < rank($1) }
+    }
+}
+
+extension Node {
+    /// A node that follows a Redis counts as ready, because all nodes then reject writes.
+    public var isReadyForClients: Bool { !isLoading && writeGate == nil && diskGate == nil }
+
+    /// This node's address for a client: the one that its peers give out, or without peers the one that was dialled.
+    public func entrance(for localAddress: String, _ report: ClusterReport, hasPeers: Bool) -> Entrance {
+        (hasPeers ? report.entrance : nil) ?? entrance(at: (try? PeerAddress(localAddress))?.host ?? "127.0.0.1")
+    }
+}
+
+extension Settings {
+    /// 40 hexadecimal digits, the same on every node and after a restart.
+    public func publicID(ofNode number: UInt8) -> String {
+        String("\(text(.cluster))/\(number)".withBytes(SHA256.digest).hexadecimal.prefix(40))
+    }
+}

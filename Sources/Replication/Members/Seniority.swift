@@ -1,0 +1,59 @@
+/// Since when a node has been ready for clients. Sentinel clients are sent to the node with the earliest time.
+///
+/// Nodes compare the times that they have announced to each other, so they agree whatever their clocks say. A node that
+/// has probably lost its clients to another starts again, so that it takes none back when it returns.
+import Base
+
+public struct Seniority: Sendable {
+    /// The size of a node's side of a network partition, compared with the other side.
+    public enum Side: Sendable {
+        case larger, equal, smaller
+
+        /// Each element says whether another member is reachable. The region decides, and on a tie the whole cluster.
+        public init(region: [Bool], elsewhere: [Bool]) {
+            func lead(_ others: [Bool]) -> Int { others.reduce(1) { $0 + ($1 ? 1 : -1) } }
+            let deciding = lead(region) != 0 ? lead(region) : lead(region + elsewhere)
+            self = deciding > 0 ? .larger : deciding == 0 ? .equal : .smaller
+        }
+    }
+
+    private enum Episode {
+        case none
+        /// The sides are equal. The node waits to see whether clients still reach it.
+        case undecided(sinceMilliseconds: Int64, clientBytes: UInt64)
+        case decided
+    }
+
+    /// 0 while the node is not ready.
+    public private(set) var readyUnixMilliseconds: UInt64 = 0
+    private var episode = Episode.none
+
+    private static let decisionMilliseconds: Int64 = 1000
+
+    public init() {}
+
+    /// `clientBytes` counts the node's input from clients.
+    public mutating func update(isReady: Bool, side: Side, clientBytes: UInt64, _ now: Moment) {
+        var startsAgain = readyUnixMilliseconds == 0
+        switch (side, episode) {
+        case (.larger, _): episode = .none
+        case (_, .decided): break
+        case (.smaller, _): (episode, startsAgain) = (.decided, true)
+        case (.equal, .none):
+            episode = .undecided(sinceMilliseconds: now.monotonicMilliseconds, clientBytes: clientBytes)
+        case (.equal, .undecided(let since, let bytes)):
+            guard now.monotonicMilliseconds - since >= Self.decisionMilliseconds else { break }
+            (episode, startsAgain) = (.decided, startsAgain || bytes == clientBytes)
+        }
+        if !isReady {
+            readyUnixMilliseconds = 0
+        } else if startsAgain {
+            readyUnixMilliseconds = UInt64(max(now.unixMilliseconds, 1))
+        }
+    }
+
+    /// A slow clock must not make a newcomer older than a node that was ready before it.
+    public mutating func rank(after other: UInt64) {
+        if readyUnixMilliseconds != 0, other < .max { readyUnixMilliseconds = max(readyUnixMilliseconds, other + 1) }
+    }
+}

@@ -1,0 +1,102 @@
+/// Talks to the targets of MIGRATE, on a thread for each call, and keeps a few idle connections for the next calls.
+import Base
+import Client
+import NodeState
+import OS
+import RESP
+import Synchronization
+
+final class KeyMigrator: Sendable {
+    /// Only the thread that has removed it from `idle` uses the connection.
+    private struct Idle: @unchecked Sendable {
+        let connection: Client.Connection
+        let sinceMilliseconds: Int64
+    }
+
+    private let idle = Guarded<[Idle]>([])
+    private let running = Atomic<Int>(0)
+
+    /// Both limits fit into the descriptors that `DescriptorBudget` keeps spare.
+    private static let runningMax = 64
+    private static let idleMax = 16
+    private static let idleMillisecondsMax: Int64 = 10_000
+    /// The timeout is for silence. Sending gets a millisecond more for this many bytes.
+    private static let bytesPerMillisecond = 10_000
+
+    var idleCount: Int { idle.withLock { $0.count } }
+
+    func closeIdle(nowMilliseconds now: Int64) {
+        idle.withLock { $0.removeAll { now - $0.sinceMilliseconds > Self.idleMillisecondsMax } }
+    }
+
+    func start(_ request: MigrationRequest, for client: ClientAddress, _ mailbox: Mailbox<LoopMessage>) {
+        let hasRoom = running.add(1, ordering: .relaxed).newValue <= Self.runningMax
+        let thread =
+            !hasRoom
+            ? nil
+            : try? Thread.start(name: "a2-migrate") { [self] in
+                let outcome = transfer(request)
+                running.subtract(1, ordering: .relaxed)
+                mailbox.post(.migrated(client, outcome))
+            }
+        if thread != nil { return }
+        running.subtract(1, ordering: .relaxed)
+        var outcome = MigrationOutcome(of: request)
+        outcome.failure = "TRYAGAIN too many MIGRATE commands are in progress on this node"
+        mailbox.post(.migrated(client, outcome))
+    }
+
+    private func transfer(_ request: MigrationRequest) -> MigrationOutcome {
+        var outcome = MigrationOutcome(of: request)
+        func note(_ failure: String) { outcome.failure = outcome.failure ?? failure }
+        do throws(ClientError) {
+            let connection = try connect(request)
+            let bytes = request.keys.reduce(0) { $1.command.reduce($0) { $0 + $1.count } }
+            for key in request.keys { connection.append(key.command) }
+            try connection.flush()
+            for var key in request.keys {
+                let patience = Int64(request.timeoutMilliseconds + bytes / Self.bytesPerMillisecond)
+                if let error = try connection.next(before: SystemClock.monotonicMilliseconds + patience).errorText {
+                    note("ERR Target instance replied with error: \(error)")
+                } else {
+                    key.command = []
+                    outcome.keys.append(key)
+                }
+            }
+            let kept = Idle(connection: connection, sinceMilliseconds: SystemClock.monotonicMilliseconds)
+            idle.withLock { $0 = $0.suffix(Self.idleMax - 1) + [kept] }
+        } catch {
+            switch error {
+            case .authentication(let text), .refused(let text): note("ERR Target instance replied with error: \(text)")
+            default: note("IOERR error or timeout talking to target instance: \(error)")
+            }
+        }
+        return outcome
+    }
+
+    /// A kept connection is used only if it still answers, and its password is still valid.
+    private func connect(_ request: MigrationRequest) throws(ClientError) -> Client.Connection {
+        let credentials = request.credentials
+        var endpoint = Endpoint(
+            host: request.host, port: request.port, user: credentials.count == 2 ? credentials[0] : nil,
+            password: credentials.last)
+        endpoint.scheme = .plain
+        let wanted = endpoint
+        let kept = idle.withLock { idle in
+            idle.lastIndex { $0.connection.endpoint == wanted }.map { idle.remove(at: $0) }
+        }
+        func prepare(_ connection: Client.Connection, _ commands: [[String]]) throws(ClientError) -> Client.Connection {
+            let replies = try connection.pipeline(
+                commands.map { $0.map { Array($0.utf8) } }, timeoutMilliseconds: request.timeoutMilliseconds)
+            if let error = replies.compactMap(\.errorText).first { throw .refused(error) }
+            return connection
+        }
+        let select = ["SELECT", String(request.database)]
+        if let kept, let connection = try? prepare(kept.connection, [endpoint.authCommand, select].compactMap { $0 }) {
+            return connection
+        }
+        let connection = try Client.Connection(
+            endpoint, protocolVersion: .two, timeoutMilliseconds: request.timeoutMilliseconds, replyBytesMax: 1 << 16)
+        return try prepare(connection, [select])
+    }
+}
