@@ -93,12 +93,21 @@ private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
         return ExitStatus.success
     }
     if arguments.has("generate-unit") {
+        if let line = arguments.directives.first {
+            throw UsageError(
+                "--generate-unit cannot pass on --\(line.name): put it into a .conf file, and give --config")
+        }
         Terminal.print(try ServiceUnit.text(executable: ProcessFacts.executablePath, flags: arguments.options))
         return ExitStatus.success
     }
     do {
-        let launch = try Launch(flags: arguments.options, environment: Environment.all)
-        guard arguments.has("check-config") else { return ServerMain.run(launch) }
+        let launch = try Launch(
+            flags: arguments.options, directives: arguments.directives, environment: Environment.all)
+        let needsImport = try InitialImport.isNeeded(launch.settings)
+        guard arguments.has("check-config") else {
+            let status = needsImport ? try InitialImport.run(launch.settings) : ExitStatus.success
+            return status == ExitStatus.success ? ServerMain.run(launch) : status
+        }
         _ = try launch.password()
         try launch.checkEntrances()
         let peers = try launch.peerOptions()
@@ -107,6 +116,6 @@ private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
         Terminal.print(isJSON ? launch.settings.jsonReport : launch.settings.report)
         return ExitStatus.success
     } catch {
-        return fail(error.description, ExitStatus.configuration)
+        return fail("\(error)", ExitStatus.configuration)
     }
 }

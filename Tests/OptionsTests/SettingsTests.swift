@@ -120,7 +120,7 @@ import Testing
             ("maxclients", "0", "argument must be between 1 and 4294967295 inclusive"),
             ("timeout", "-1", "argument must be between 0 and 2147483647 inclusive"),
             ("databases", "3", "can't set immutable config"),
-            ("appendonly", "no", "can't set immutable config"),
+            ("daemonize", "yes", "can't set immutable config"),
             ("protected-mode", "maybe", "argument must be 'yes' or 'no'"),
             (
                 "maxmemory-policy", "x",

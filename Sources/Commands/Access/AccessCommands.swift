@@ -162,7 +162,7 @@ private func aclSetUser(_ call: inout Invocation) throws(CommandError) {
 private func aclDeleteUser(_ call: inout Invocation) throws(CommandError) {
     let names = call.arguments.words[2...]
     if names.contains(User.standardName) { throw .fixed("ERR The 'default' user cannot be removed") }
-    if call.node.users.file == nil, let gate = call.node.systemGate { throw .built(gate.text) }
+    if !call.node.users.areLocal, let gate = call.node.systemGate { throw .built(gate.text) }
     var count = 0
     for name in names where !call.node.users.facts(of: name).isEmpty {
         if call.node.users[name] != nil { count += 1 }
@@ -269,7 +269,7 @@ extension Invocation {
 
     /// Loads the stored users into the node's directory.
     public func readUsers() {
-        guard node.users.file == nil,
+        guard !node.users.areLocal,
             node.partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database
         else { return }
         var facts: [[UInt8]: Set<UserFact>] = [:]
@@ -288,7 +288,7 @@ extension Invocation {
     func store(_ facts: [UserFact], renewing: [UserFact.Field] = [], of name: [UInt8]) throws(CommandError) {
         let life = facts == [.deleted] ? node.users.facts(of: name).life : node.users.nextLife(of: name)
         let facts = facts.map { $0.inLife(life) }
-        guard node.users.file == nil else { return node.users.set(Set(facts), of: name) }
+        guard !node.users.areLocal else { return node.users.set(Set(facts), of: name) }
         if let gate = node.systemGate { throw .built(gate.text) }
         let former = node.users.facts(of: name)
         let gone = former.subtracting(facts).map { $0.member(of: name) }.sorted { $0.lexicographicallyPrecedes($1) }

@@ -10,6 +10,7 @@ public final class UserDirectory: Sendable {
         /// The hash of `requirepass`: a password of the default user on this node only.
         var ownPassword: [UInt8]?
         var file: String?
+        var areLocal = false
         var allChannels = false
         var mapsCertificates = false
     }
@@ -42,7 +43,9 @@ public final class UserDirectory: Sendable {
 
     public var all: [User] { state.withLock { $0.users.values }.sorted { $0.name.lexicographicallyPrecedes($1.name) } }
 
-    /// The ACL file; nil if users are replicated across the cluster.
+    /// The users come from an ACL file or from `user` directives, and are not replicated across the cluster.
+    public var areLocal: Bool { state.withLock { $0.areLocal } }
+
     public var file: String? { state.withLock { $0.file } }
 
     public func facts(of name: [UInt8]) -> Set<UserFact> { state.withLock { $0.facts[name] ?? [] } }
@@ -107,6 +110,7 @@ public final class UserDirectory: Sendable {
         let hash = password.isEmpty ? nil : password.withBytes(UserRules.hash)
         state.withLock { state in
             state.file = file.isEmpty ? nil : file
+            state.areLocal = !file.isEmpty || !settings.redis.users.isEmpty
             state.allChannels = settings.text(.aclPubsubDefault) == "allchannels"
             state.mapsCertificates = settings.text(.tlsAuthClientsUser) != "off"
             if exchange(&state.ownPassword, with: hash) != hash { compile(User.standardName, &state) }

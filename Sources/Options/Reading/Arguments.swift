@@ -16,6 +16,8 @@ public struct Arguments: Sendable {
     public private(set) var verb: Subcommand?
     /// Options of the server.
     public private(set) var options: [FlagValue] = []
+    /// Flags of redis-server that are no options of a2.
+    public private(set) var directives: [RedisConfiguration.Line] = []
     /// The names of all flags given, with a value or without.
     public private(set) var flags: Set<String> = []
     public private(set) var operands: [String] = []
@@ -40,6 +42,10 @@ public struct Arguments: Sendable {
         self.subcommand = subcommand
         var rest = words[...]
         try readVerb(&rest)
+        // As redis-server takes it.
+        if subcommand.takesOptions, let path = rest.first, path.hasSuffix(".conf"), !path.hasPrefix("-") {
+            options.append(FlagValue(option: .config, value: rest.removeFirst(), spelling: "--config"))
+        }
         while let argument = rest.popFirst() { try read(argument, &rest) }
         try checkOperands()
     }
@@ -163,16 +169,31 @@ public struct Arguments: Sendable {
         if let flag = invoked.flag(named: name) { return try take(flag, spelled: "--" + name, value, &rest) }
         if try takeForeign("--" + name, value, &rest) { return }
         if invoked.takesOptions, let row = OptionTable.row(named: name) {
-            let text: String
+            var text: String
             if let value { text = value } else { text = try nextValue(of: row, &rest) }
+            if ["bind", "replicaof", "client-output-buffer-limit"].contains(row.name) {
+                text = ([text] + Self.takeWords(&rest)).joined(separator: " ")
+            }
             options.append(FlagValue(option: row.option, value: text, spelling: "--" + name))
         } else if invoked.takesOptions, name.hasPrefix("no-"), value == nil,
             let row = OptionTable.row(named: String(name.dropFirst(3))), row.kind == .flag
         {
             options.append(FlagValue(option: row.option, value: "no", spelling: "--" + name))
+        } else if invoked.takesOptions, RedisDirective(named: name) != nil {
+            let words = value.map { [$0] } ?? Self.takeWords(&rest)
+            directives.append(RedisConfiguration.Line(name: name, words: words, source: .flag("--" + name)))
         } else {
             throw unknownFlag("--" + name)
         }
+    }
+
+    /// A flag of redis-server takes all words up to the next flag. Some, such as -2 and -::1, begin with a dash.
+    private static func takeWords(_ rest: inout ArraySlice<String>) -> [String] {
+        let words = rest.prefix {
+            !$0.hasPrefix("--") && !($0.count == 2 && $0.first == "-" && $0.last?.isLetter == true)
+        }
+        rest = rest.dropFirst(words.count)
+        return Array(words)
     }
 
     /// False unless this is a flag of an earlier system.

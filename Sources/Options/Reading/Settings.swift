@@ -22,8 +22,7 @@ public enum OptionSource: Sendable, Equatable {
 public struct Settings: Sendable {
     private var values: [OptionValue]
     private var sources: [OptionSource]
-    /// The `CompatibilityOptions` changed by CONFIG SET, under their current names.
-    private var changedThresholds: [String: String] = [:]
+    public internal(set) var redis = RedisSettings()
 
     /// Every option at its default.
     public init() {
@@ -74,6 +73,15 @@ public struct Settings: Sendable {
         return bytes == 0 ? 0 : max(bytes, 128 << 10)
     }
 
+    /// Takes over what CONFIG SET has changed in a running node's settings, for CONFIG REWRITE.
+    public mutating func adoptChanges(of running: Settings) {
+        for option in Option.allCases where running.source(of: option) == .configSet {
+            set(option, running[option], from: .configSet)
+        }
+        for name in running.redis.changed { redis.values[name] = running.redis.values[name] }
+        redis.changed = running.redis.changed
+    }
+
     /// The name option, or one made from the node's number.
     public var nodeName: String {
         let name = text(.name)
@@ -101,17 +109,19 @@ public enum ChangeError: Error, Equatable {
 }
 
 extension Settings {
-    /// Redis' other parameters: constants, and values derived from a2's options.
+    /// Redis' other parameters: those that were set, defaults, and values derived from a2's options.
     private var compatibility: [(name: String, value: String)] {
-        CompatibilityOptions.values.map { ($0.name, changedThresholds[Self.nameOfToday($0.name)] ?? $0.value) }
+        let known = CompatibilityOptions.values.map(\.name) + ["appendonly"]
+        return CompatibilityOptions.values.map {
+            ($0.name, redis.values[RedisSettings.nameOfToday($0.name)] ?? $0.value)
+        }
             + [("appendonly", flag(.ephemeral) ? "no" : "yes")]
+            + redis.values.filter { !known.contains($0.key) }.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
-
-    private static func nameOfToday(_ name: String) -> String { name.replacing("ziplist", with: "listpack") }
 
     /// The size up to which a set or hash reports a compact encoding.
     public func threshold(_ name: String) -> Int {
-        let value = changedThresholds[name] ?? CompatibilityOptions.values.first { $0.name == name }?.value
+        let value = redis.values[name] ?? CompatibilityOptions.values.first { $0.name == name }?.value
         return value.flatMap { Int($0) } ?? 0
     }
 
@@ -133,8 +143,9 @@ extension Settings {
     ) throws(ChangeError) -> (settings: Settings, options: [Option]) {
         var (result, options, seen) = (self, [Option](), Set<String>())
         for change in changes {
-            let known = OptionTable.row(named: change.name)
-            if let row = known, !row.isCommandLineOnly {
+            guard let directive = RedisDirective(named: change.name) else { throw .unknown(change.name) }
+            if case .option(let option) = directive {
+                let row = option.row
                 if !seen.insert(row.name).inserted { throw .refused(change.name, reason: "duplicate parameter") }
                 let value = try result.value(of: change, for: row)
                 if value != self[row.option] {
@@ -143,20 +154,11 @@ extension Settings {
                 }
                 continue
             }
-            let constant = compatibility.first { $0.name == change.name.lowercased() }
-            guard let constant else { throw .unknown(change.name) }
-            if !seen.insert(constant.name).inserted { throw .refused(change.name, reason: "duplicate parameter") }
-            if constant.value == change.value {
-                result.changedThresholds[Self.nameOfToday(constant.name)] = nil
-                continue
+            let name = change.name.lowercased()
+            if !seen.insert(name).inserted { throw .refused(change.name, reason: "duplicate parameter") }
+            do { try result.change(name, to: change.value, directive) } catch {
+                throw .refused(change.name, reason: error.description)
             }
-            guard CompatibilityOptions.isThreshold(constant.name) else {
-                throw .refused(change.name, reason: "can't set immutable config")
-            }
-            guard let number = Int(change.value), number >= 0 || constant.name.hasPrefix("list-max") else {
-                throw .refused(change.name, reason: "argument couldn't be parsed into an integer")
-            }
-            result.changedThresholds[Self.nameOfToday(constant.name)] = "\(number)"
         }
         return (result, options)
     }

@@ -50,6 +50,11 @@ public struct ConfigurationFile: Sendable {
 
     public var format: ConfigurationFormat { ConfigurationFormat(path: path) }
 
+    /// `RedisConfiguration` reads such a file, and `Settings.load` does not.
+    public var isOfRedis: Bool {
+        path.lowercased().hasSuffix(".conf") || path.split(separator: "/").last?.hasPrefix("redis.conf") == true
+    }
+
     /// The paths to try. An explicitly named file must exist; otherwise the first existing one is used.
     public static func candidates(
         flag: String?, environment: [String: String]

@@ -102,6 +102,7 @@ extension ConfigurationFile {
     /// The file after CONFIG REWRITE. Existing keys get the values of `settings`, missing keys set by CONFIG SET are
     /// added to their tables, and everything else is preserved.
     public func rewritten(with settings: Settings) throws(SettingsError) -> String {
+        if isOfRedis { return rewrittenAsRedis(with: settings) }
         if format != .toml { throw SettingsError(place: path, message: "only a TOML file can be rewritten") }
         let document: TOMLDocument
         do { document = try TOMLDocument.read(text) } catch {

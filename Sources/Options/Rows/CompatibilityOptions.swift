@@ -1,8 +1,7 @@
-/// Redis parameters that tools query and a2 answers with a constant.
+/// The defaults of the Redis parameters that tools query and that are no options of a2.
 ///
-/// Each value describes a2 accurately (no RDB, no AOF, not a replica), or is Redis' default where the parameter has no
-/// effect. CONFIG SET accepts only the current value. The exception is the encoding thresholds, which OBJECT ENCODING
-/// uses.
+/// Each value describes a2 (no RDB, no AOF), or is Redis' default where the parameter has no effect. `RedisDirective` says
+/// which can be set. Only the encoding thresholds have a use, in OBJECT ENCODING.
 
 public enum CompatibilityOptions {
     /// Whether it is a size limit for a compact encoding. Older releases say ziplist for listpack.

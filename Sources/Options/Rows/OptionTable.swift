@@ -27,7 +27,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
     case largeRequestBytes, largeRequestLogLength, largeReplyBytes, largeReplyLogLength
-    case logLevel, logFormat, logFile
+    case logLevel, logFormat, logFile, pidfile
 
     public var name: String { Self.names[rawValue] }
 
@@ -62,7 +62,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "latency-tracking-info-percentiles",
         "commandlog-request-larger-than", "commandlog-large-request-max-len", "commandlog-reply-larger-than",
         "commandlog-large-reply-max-len",
-        "log-level", "log-format", "log-file",
+        "log-level", "log-format", "log-file", "pidfile",
     ]
 }
 
@@ -90,7 +90,7 @@ public enum OptionTable {
         OptionRow(
             .config, section: "identity", .path, "", commandLineOnly: true,
             "Configuration file in TOML, or in JSON or YAML if its name ends in .json, .yaml or .yml. Also read "
-                + "from A2_CONFIG."),
+                + "from A2_CONFIG. A name that ends in .conf means the syntax of Redis."),
         OptionRow(
             .nodeID, section: "identity", .integer(0...255), "0",
             "Id of this node, unique in its cluster. With 0 the cluster assigns one."),
@@ -477,5 +477,6 @@ public enum OptionTable {
         OptionRow(
             .logFile, section: "logging", .path, "", alias: "logfile",
             "File to append log messages to, instead of standard error. Reopened on SIGUSR1."),
+        OptionRow(.pidfile, section: "logging", .path, "", "File that holds the process id while the node runs."),
     ]
 }

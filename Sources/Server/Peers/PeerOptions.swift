@@ -77,9 +77,8 @@ public struct PeerOptions: Sendable {
     /// Any peer option opens the port: --peer-secret-file, --peer, --peer-port or --advertise.
     private static func access(_ settings: Settings, _ seeds: [PeerAddress]) throws(SettingsError) -> Access {
         if !settings.text(.peerSecretFile).isEmpty { return .open }
-        if [.requirepass, .passwordFile, .aclfile, .tlsCACertFile, .tlsCACertDir].contains(where: {
-            !settings.text($0).isEmpty
-        }) {
+        let guards: [Option] = [.requirepass, .passwordFile, .aclfile, .tlsCACertFile, .tlsCACertDir]
+        if guards.contains(where: { !settings.text($0).isEmpty }) || !settings.redis.users.isEmpty {
             if seeds.isEmpty { return .unguarded }
             throw unguarded(settings.source(of: .peer).description, "this node is to link with \(seeds[0])")
         }

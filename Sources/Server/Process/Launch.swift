@@ -11,17 +11,24 @@ public struct Launch: Sendable {
     /// The file read, nil when there was none.
     public let configurationPath: String?
     private let flags: [FlagValue]
+    private let directives: [RedisConfiguration.Line]
     private let environment: [String: String]
 
     /// Reads the file that flags or variables name, or the first of the usual ones that exists.
-    public init(flags: [FlagValue], environment: [String: String]) throws(SettingsError) {
+    public init(flags: [FlagValue], directives: [RedisConfiguration.Line] = [], environment: [String: String])
+        throws(SettingsError)
+    {
         let named = flags.last { $0.option == .config }?.value
         let candidates = ConfigurationFile.candidates(flag: named, environment: environment)
         var file: ConfigurationFile?
         for path in candidates.paths where file == nil {
             file = try Self.read(path, mustExist: candidates.mustExist)
         }
-        let loaded = try Settings.load(flags: flags, environment: environment, file: file)
+        let redisFile = file?.isOfRedis == true ? file : nil
+        var loaded = try Settings.load(flags: flags, environment: environment, file: redisFile == nil ? file : nil)
+        let lines = try redisFile.map { (file) throws(SettingsError) in try RedisFileReader.lines(of: file) }
+        loaded.notes += try RedisConfiguration(file: lines, flags: directives).apply(to: &loaded.settings)
+        self.directives = directives
         settings = loaded.settings
         warnings = loaded.warnings
         notes = loaded.notes
@@ -30,7 +37,7 @@ public struct Launch: Sendable {
         self.environment = environment
     }
 
-    private static func read(_ path: String, mustExist: Bool) throws(SettingsError) -> ConfigurationFile? {
+    static func read(_ path: String, mustExist: Bool) throws(SettingsError) -> ConfigurationFile? {
         let contents: [UInt8]
         do { contents = try Files.read(path) } catch {
             // No such file, or a directory that cannot hold one.
@@ -44,7 +51,9 @@ public struct Launch: Sendable {
     }
 
     /// Reads the same sources again, for SIGHUP.
-    public func reloaded() throws(SettingsError) -> Launch { try Launch(flags: flags, environment: environment) }
+    public func reloaded() throws(SettingsError) -> Launch {
+        try Launch(flags: flags, directives: directives, environment: environment)
+    }
 
     /// The password clients must give, nil for none: requirepass, or the first line of password-file.
     public func password() throws(SettingsError) -> String? {

@@ -142,9 +142,7 @@ final class Operations {
         guard let path = launch.configurationPath else { return "ERR The server is running without a config file" }
         let running = shared.node.settings
         var settings = launch.settings
-        for option in Option.allCases where running.source(of: option) == .configSet {
-            settings.set(option, running[option], from: .configSet)
-        }
+        settings.adoptChanges(of: running)
         do {
             try launch.rewriteConfiguration(with: settings)
         } catch {

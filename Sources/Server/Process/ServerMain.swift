@@ -59,10 +59,23 @@ public enum ServerMain {
         let operations = Operations(
             launch, loaded: loaded, shared: runtime.shared, addresses: runtime.addresses,
             peerAddresses: peers.access == .open ? runtime.peerAddresses : [peers.access.text], notify: SystemNotify())
+        writeProcessID(to: settings.text(.pidfile), logger)
+        defer {
+            for path in [.pidfile, .unixsocket].map(settings.text) where !path.isEmpty { _ = RawFile.remove(path) }
+        }
         try runtime.start()
         operations.announceStart()
-        defer { if case let path = settings.text(.unixsocket), !path.isEmpty { _ = RawFile.remove(path) } }
         return runtime.waitForTheEnd(operations)
+    }
+
+    /// As in Redis, a failure does not stop the node.
+    private static func writeProcessID(to path: String, _ logger: Logger) {
+        guard !path.isEmpty else { return }
+        do throws(SystemError) { try Files.replace(path, with: Array("\(ProcessFacts.id)\n".utf8)) } catch {
+            logger.warning(
+                "pidfile was not written: scripts that read it will not find this node; check its directory",
+                ["reason": .text(error.description)])
+        }
     }
 
     /// The settings with as many clients as the limit of open files allows.

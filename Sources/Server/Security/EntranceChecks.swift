@@ -30,10 +30,7 @@ extension Launch {
             }
             if let port { taken.append(port) }
         }
-        if case let port = settings.integer(.sentinelPort), port != 0,
-            [.port, .tlsPort].map(settings.integer).contains(port)
-                || [Option.http, .grpc].contains(where: { settings.address($0)?.port == UInt16(port) })
-        {
+        if settings.integer(.sentinelPort) != 0, taken.contains(settings.integer(.sentinelPort)) {
             throw SettingsError(place: Option.sentinelPort.name, message: "needs a port that no other option uses")
         }
         if settings.flag(.sentinelTLS), settings.integer(.tlsPort) == 0 {
@@ -46,9 +43,12 @@ extension Launch {
 
     func loadUsers(into users: UserDirectory) throws(SettingsError) {
         let path = settings.text(.aclfile)
-        if path.isEmpty { return }
-        do { try users.load(Files.read(path), named: path) } catch {
-            throw SettingsError(place: Option.aclfile.name, message: "\(error)")
+        guard users.areLocal else { return }
+        do {
+            let lines = path.isEmpty ? Array(settings.redis.users.joined(separator: "\n").utf8) : try Files.read(path)
+            try users.load(lines, named: path.isEmpty ? "directive" : path)
+        } catch {
+            throw SettingsError(place: path.isEmpty ? "user" : Option.aclfile.name, message: "\(error)")
         }
     }
 }

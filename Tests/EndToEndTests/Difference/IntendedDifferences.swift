@@ -121,10 +121,24 @@ struct IntendedDifference: Sendable {
         IntendedDifference(
             commands: "SWAPDB", difference: "Refused.", reason: "Other nodes write to both databases meanwhile."),
         IntendedDifference(
-            commands: "CONFIG SET save, appendonly, proc-title-template", difference: "Refused.",
+            commands: "CONFIG SET save, appendonly, proc-title-template",
+            difference: "Accepted without effect. A node with --ephemeral refuses to turn the first two on.",
             reason:
                 "a2 has a log and snapshots of its own in place of RDB and AOF files, and does not set its process title."
         ),
+        IntendedDifference(
+            commands: "MIGRATE",
+            difference: "Refused in MULTI and in scripts. Other clients are served while it waits for the target.",
+            reason: "One slow target would stop the node. A key that changes meanwhile is sent again."),
+        IntendedDifference(
+            commands: "XINFO STREAM",
+            difference:
+                "The fields on idempotent IDs and released entries appear only once a stream uses those features.",
+            reason: "a2 reports the version of Redis 7.4, whose clients may read the reply by position."),
+        IntendedDifference(
+            commands: "XREADGROUP with CLAIM",
+            difference: "Entries that XNACK has released come in the order of their IDs.",
+            reason: "Releases in different regions have no common order."),
         IntendedDifference(
             commands: "Commands of two connections, sent at the same moment", difference: "Either may run first.",
             reason: "Several threads serve connections."),
