@@ -115,6 +115,10 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
+    func overlapsStrongKeyspace(_ prefix: ByteView) -> Bool {
+        !node.cluster.keyspaces.map.keyspaces(overlapping: prefix, database: session.database).isEmpty
+    }
+
     /// Passes on a strong keyspace's reply to SCAN, with a cursor that names the keyspace.
     fileprivate func replyScan(_ inner: [UInt8], from start: KeyspaceCursor, thenAt following: UInt64) {
         let lines = inner.split(separator: 10, maxSplits: 3)
@@ -131,6 +135,10 @@ extension Invocation {
 @Sendable
 private func scanCluster(_ call: inout Invocation) throws(CommandError) {
     let options = try ScanOptions(call.arguments, from: 2, of: nil, takesSlot: true)
+    if options.pattern.withView({ call.overlapsStrongKeyspace($0.literalPrefix) }) {
+        throw .fixed(
+            "ERR CLUSTERSCAN cannot list the keys of a strong keyspace: use SCAN, or a MATCH that excludes them")
+    }
     let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
     let process = String(call.node.identity.runID.prefix(8))
     walk.process = process

@@ -105,6 +105,9 @@ private final class PopulateWalk: Walk {
         prefix = (call.arguments.count > 3 ? call.arguments[3].array : Array("key".utf8)) + [UInt8(ascii: ":")]
         valueBytes = call.arguments.count > 4 ? try call.arguments.positiveInteger(4) : 0
         guard Limits.admitsValue(bytes: valueBytes), prefix.count <= 1 << 16 else { throw .stringTooLong }
+        if prefix.withView({ call.overlapsStrongKeyspace($0) }) {
+            throw .fixed("ERR DEBUG POPULATE cannot write to a strong keyspace: choose another prefix")
+        }
         try call.requireMemory(valueBytes: valueBytes)
         super.init()
         choosePartition()
