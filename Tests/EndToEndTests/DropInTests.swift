@@ -11,5 +11,12 @@ extension EndToEnd {
                 "client_eviction", "migrate", "monitoring", "two_regions",
             ])
         func steps(name: String) throws { try runSteps(name, of: "dropin.py") }
+
+        @Test("HELP lists the subcommands") func help() throws {
+            let server = try startSubject()
+            let client = try server.connect()
+            #expect(try client.texts("COMMANDLOG HELP").contains { $0.hasPrefix("LEN") })
+            #expect(try client.texts("HOTKEYS HELP").contains { $0.hasPrefix("START") })
+        }
     }
 }

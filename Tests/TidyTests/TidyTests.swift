@@ -82,6 +82,7 @@ import Testing
             "Sources/Commands/Dispatch/Invocation.swift":
                 "the node outlives every call; counting references would cost each",
             "Sources/NodeState/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
+            "Sources/Server/Clients/KeyMigrator.swift": "only the thread that has taken an idle connection uses it",
             "Sources/NodeState/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
             "Sources/NodeState/Statistics/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",

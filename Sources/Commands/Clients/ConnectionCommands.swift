@@ -81,8 +81,8 @@ extension Invocation {
             && node.users.log.withLock { $0.hasGuessedEnough(session, nowMilliseconds: nowMilliseconds) }
         guard !isBraked, let user = node.users.user(name, password: password) else {
             let event = AccessLog.Event(
-                reason: .auth, place: isInTransaction ? .exec : .topLevel, object: Array("AUTH".utf8),
-                user: Array(name.raw.prefix(AccessLog.textBytesMax)))
+                wrongPasswordOf: Array(name.raw.prefix(AccessLog.textBytesMax)),
+                place: isInTransaction ? .exec : .topLevel)
             node.users.log.withLock { $0.add(event, session, command, nowMilliseconds: nowMilliseconds) }
             throw .wrongPassword
         }

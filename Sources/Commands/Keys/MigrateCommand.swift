@@ -45,7 +45,7 @@ private struct MigrateOptions {
         }
         let timeout = try arguments.integer(5)
         request.timeoutMilliseconds = timeout <= 0 ? 1000 : Int(min(timeout, 86_400_000))
-        request.database = try arguments.integer(4)
+        request.selection = ["SELECT", String(try arguments.integer(4))]
         request.host = arguments[1].string
         request.port = arguments[2].canonicalInteger.flatMap { UInt16(exactly: $0) } ?? 0
     }

@@ -19,6 +19,10 @@ public struct AccessLog: Sendable {
         let object: [UInt8]
         let user: [UInt8]
 
+        public init(wrongPasswordOf user: [UInt8], place: Place) {
+            self.init(reason: .auth, place: place, object: Array("AUTH".utf8), user: user)
+        }
+
         public init(reason: Reason, place: Place, object: [UInt8], user: [UInt8]) {
             (self.reason, self.place, self.object, self.user) = (reason, place, object, user)
         }

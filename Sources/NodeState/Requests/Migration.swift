@@ -17,7 +17,8 @@ public struct MigrationRequest: Sendable {
     public var port: UInt16 = 0
     /// The arguments of AUTH, if any.
     public var credentials: [String] = []
-    public var database: Int64 = 0
+    /// The command that chooses the target's database.
+    public var selection: [String] = []
     public var timeoutMilliseconds = 1000
     public var keys: [Key] = []
     /// A key that changes while it is sent is sent again in the next round.

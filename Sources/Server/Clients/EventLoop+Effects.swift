@@ -23,9 +23,8 @@ extension EventLoop {
     ) -> Bool {
         let (session, reply) = (connection.session, connection.reply)
         if let sentinel = connection.pointee.sentinel {
-            connection.pointee.lastCommand = found ?? CommandTable.shared.find(ByteView("PING"))
             let now = executor.context.pointee.nowMilliseconds
-            if !sentinel.answer(arguments, nowMilliseconds: now) { connection.pointee.closesAfterReply = true }
+            if !sentinel.answer(found, arguments, nowMilliseconds: now) { connection.pointee.closesAfterReply = true }
             return true
         }
         let command = found.map { CommandTable.shared.resolve($0, arguments) }

@@ -91,7 +91,7 @@ final class KeyMigrator: Sendable {
             if let error = replies.compactMap(\.errorText).first { throw .refused(error) }
             return connection
         }
-        let select = ["SELECT", String(request.database)]
+        let select = request.selection
         if let kept, let connection = try? prepare(kept.connection, [endpoint.authCommand, select].compactMap { $0 }) {
             return connection
         }

@@ -14,6 +14,8 @@ final class SentinelClient {
     private let session: UnsafeMutablePointer<Session>
     private let reply: UnsafeMutablePointer<ReplyWriter>
     private var hasGivenPassword = false
+    /// The row of the current command in the table, for ACL LOG.
+    private var row: Command.Reference?
     private var channels: [[UInt8]] = []
     private var patterns: [[UInt8]] = []
 
@@ -26,7 +28,8 @@ final class SentinelClient {
     }
 
     /// Returns whether the connection stays open.
-    func answer(_ arguments: NodeState.Arguments, nowMilliseconds: Int64) -> Bool {
+    func answer(_ row: Command.Reference?, _ arguments: NodeState.Arguments, nowMilliseconds: Int64) -> Bool {
+        self.row = row
         let name = arguments[0].string.lowercased()
         if name == "post" || name == "host:" { return false }
         do { try run(name, arguments, nowMilliseconds) } catch { error.text.withView { reply.pointee.error($0) } }
@@ -77,9 +80,8 @@ final class SentinelClient {
         let isBraked = node.users.log.withLock { $0.hasGuessedEnough(session.pointee, nowMilliseconds: now) }
         let isRight = HMAC.areEqual(wanted.withBytes(SHA256.digest), SHA256.digest(password))
         if !isBraked, isRight, user == ByteView("default") { return hasGivenPassword = true }
-        let event = AccessLog.Event(
-            reason: .auth, place: .topLevel, object: Array("AUTH".utf8), user: Array("(sentinel)".utf8))
-        if let row = CommandTable.shared.find(ByteView("AUTH")) {
+        let event = AccessLog.Event(wrongPasswordOf: Array("(sentinel)".utf8), place: .topLevel)
+        if let row {
             node.users.log.withLock { $0.add(event, session.pointee, row, nowMilliseconds: now) }
         }
         throw .wrongPassword
