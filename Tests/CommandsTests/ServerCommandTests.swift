@@ -134,7 +134,7 @@ struct ServerCommandTests {
             Issue.record("no request")
             return
         }
-        #expect(filter.ids == [9] && !filter.skipsCaller)
+        #expect(filter.conditions == [.ids([9])] && !filter.skipsCaller)
         #expect(harness("CLIENT", "PAUSE", "9223372036854775807") == "")
         guard case .clientPause(.max, false) = harness.requests.last else {
             Issue.record("the pause overflowed")

@@ -90,7 +90,7 @@ public struct ShutdownMode: Sendable {
 
 /// Selects the clients that meet all conditions, for CLIENT LIST or KILL.
 public struct ClientFilter: Sendable {
-    public enum Condition: Sendable {
+    public enum Condition: Sendable, Equatable {
         case ids([UInt64])
         case type(ClientType)
         case address([UInt8]), localAddress([UInt8]), host([UInt8])

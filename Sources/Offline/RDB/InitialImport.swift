@@ -10,8 +10,7 @@ public enum InitialImport {
     /// Throws if Redis has left data that this node cannot import by itself.
     public static func isNeeded(_ settings: Settings) throws(SettingsError) -> Bool {
         let (directory, isEphemeral) = (settings.text(.dataDir), settings.flag(.ephemeral))
-        let followsSource = settings.parameters { $0 == "replicaof" }.contains { !$0.value.isEmpty }
-        guard isEphemeral || !exists(directory + "/identity"), !followsSource else { return false }
+        guard isEphemeral || !exists(directory + "/identity"), settings.text(.replicaof).isEmpty else { return false }
         let advice = "import it into a running node with a2 snapshot import-rdb FILE --into URI"
         if !isEphemeral, case let inside = directory + "/dump.rdb", exists(inside) {
             throw SettingsError(
