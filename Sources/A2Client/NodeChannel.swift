@@ -35,7 +35,8 @@ final class NodeChannel {
     private let isPoolClosed: () -> Bool
     private var connection: Connection?
     private var nodeIndex = 0
-    private var readMode = ReadMode.consistent
+    /// Nil after a command that may have changed it.
+    private var readMode: ReadMode? = .consistent
     private var hasConnected = false
     private var request: Request?
 
@@ -91,6 +92,7 @@ final class NodeChannel {
             let replies = try connection.pipeline(request.commands, timeoutMilliseconds: request.millisecondsLeft)
             if let refusal = refusal(in: replies), !isDedicated { return .failed(reason: refusal) }
             if let listener = request.listener, !replies.contains(where: \.isError) { try listen(connection, listener) }
+            if names.contains("A2.READ") || names.contains("RESET") { readMode = nil }
             if !isDedicated, changesState { self.connection = nil }
             return .done(replies.map(Reply.init))
         } catch {

@@ -20,7 +20,7 @@ public struct CallStatus: Error, Equatable, Sendable {
     private static let codes: KeyValuePairs<String, Code> = [
         "NOAUTH": .unauthenticated, "WRONGPASS": .unauthenticated, "NOPERM": .permissionDenied,
         "WRONGTYPE": .failedPrecondition, "CROSSKEYSPACE": .failedPrecondition,
-        "ERR the key is not in a strong keyspace": .failedPrecondition,
+        "NOTSTRONG": .failedPrecondition,
         "ERR value is not an integer": .failedPrecondition, "ERR increment or decrement would overflow": .outOfRange,
         "LOADING": .unavailable, "NOQUORUM": .unavailable, "TRYAGAIN": .unavailable, "BUSY ": .unavailable,
         "READONLY": .unavailable, "MISCONF": .unavailable, "OOM": .resourceExhausted, "VERMISMATCH": .aborted,

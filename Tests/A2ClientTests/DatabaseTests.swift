@@ -52,6 +52,34 @@ import Testing
         try wait(for: "connected_clients:1", on: server)
     }
 
+    @Test("Strong keys have versions, order and atomic batches") func strongKeys() async throws {
+        let server = try start([("strong", "0:s")])
+        let database = try connect(server.port)
+        let first = try await database.put("s", "1", ifVersion: 0)
+        await #expect(throws: DatabaseError.versionMismatch(current: first)) {
+            try await database.put("s", "2", ifVersion: 0)
+        }
+        for mode in [ReadMode.local, .nearest, .consistent] {
+            let entry = try await database.get("s", mode: mode)
+            #expect(entry?.value == "1" && entry?.version == first)
+        }
+        await #expect(throws: DatabaseError.versionMismatch(current: first)) {
+            try await database.batch([.put("s1", "x"), .delete("s", ifVersion: first + 1)])
+        }
+        #expect(try await database.batch([.get("s1"), .delete("s")]) == [.read(nil), .deleted(existed: true)])
+        #expect(try await !database.delete("s"))
+        let keys = (1000..<2100).map { Bytes("s\($0)") }
+        try await database.batch(keys.map { .put($0, $0) })
+        try await database.command("HSET", "s1500+", "f", "v")
+        #expect(try await database.scan(from: "s", limit: .max).map(\.value) == keys)
+        #expect(
+            try await database.scan(from: "s", to: "s2050", limit: 1010, reversed: true).map(\.key)
+                == keys[40..<1050].reversed())
+        await #expect(throws: DatabaseError.self) { try await database.batch([.put("crdt", "x")]) }
+        #expect(try await database.command("EXISTS", "crdt") == .integer(0))
+        withExtendedLifetime(server) {}
+    }
+
     @Test("Calls move to another node, but a write that may have run is not repeated") func failover() async throws {
         let (first, second, third) = (try start(), try start(), try start())
         let waiting = try start([("peer", "127.0.0.1:\(try ServerProcess.freePort())")])

@@ -13,7 +13,10 @@ extension EndToEnd {
 
         @Test(
             "The clients of the earlier systems work unchanged",
-            arguments: ["methods", "methods_with_tls", "reflection", "users", "certificates", "slow_calls"])
+            arguments: [
+                "methods", "methods_with_tls", "reflection", "users", "certificates", "slow_calls", "three_voters",
+                "durable_responses",
+            ])
         func calls(name: String) throws { try run(name, of: "calls.py") }
 
         @Test(

@@ -231,7 +231,7 @@ public enum ForeignOptionTable {
     // MARK: Atlas
 
     private static func atlasDefaults(_ settings: Settings) -> [Row.Assignment] {
-        [(.grpc, "127.0.0.1:8080")]
+        [(.strong, "0:"), (.grpc, "127.0.0.1:8080")]
     }
 
     private static let atlas = ForeignSystem(

@@ -27,7 +27,7 @@ struct CallLogins {
     ) throws(CallStatus) -> Verdict {
         let current = users.generation
         if exchange(&generation, with: current) != current { accepted = [] }
-        for known in accepted where known.authorization == authorization { return .user(known.user) }
+        for known in accepted where Self.areEqual(known.authorization, authorization) { return .user(known.user) }
         guard let authorization else {
             let name = certified()
             guard let user = users[name ?? User.standardName], name == nil ? user.admitsAll : user.isOn else {
@@ -51,6 +51,12 @@ struct CallLogins {
     private mutating func remember(_ user: User, for authorization: [UInt8]?) {
         if accepted.count == Self.acceptedMax { accepted.removeFirst() }
         accepted.append((authorization, user))
+    }
+
+    /// In constant time, because a proxy may send the calls of different clients over one connection.
+    private static func areEqual(_ left: [UInt8]?, _ right: [UInt8]?) -> Bool {
+        guard let left, let right else { return left == right }
+        return HMAC.areEqual(left, right)
     }
 
     private static let noPassword = CallStatus(

@@ -61,13 +61,14 @@ final class CallRunner: ClientProtocol {
     var user: User? { client?.session.pointee.user }
 
     /// `user` is nil for a login.
-    func start(_ commands: [[[UInt8]]], as user: User?, on loop: EventLoop) {
+    func start(_ commands: [[[UInt8]]], as user: User?, readMode: ReadMode, on loop: EventLoop) {
         guard let client else { return }
         assert(repliesAwaited == 0 && !client.pointee.isHeld, "a runner is started twice")
         let user = user ?? loop.node.users.observer
         if client.session.pointee.user !== user || !client.session.pointee.isAuthenticated {
             client.session.pointee.logIn(as: user, on: loop.node)
         }
+        client.session.pointee.strong.readMode = readMode
         client.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
         (self.commands, repliesAwaited, isStarting) = (commands[...], commands.count, true)
         loop.execute(slot, client)

@@ -15,6 +15,7 @@ final class GRPCConnection: ProtocolDriver {
     private let slot: Int
     private let connection: UnsafeMutablePointer<Connection>
     private let context: CallContext
+    private let staleReadMode: ReadMode
     private lazy var session = HTTP2Session { [unowned self] in GRPCCall(self) }
     private var logins = CallLogins()
     private var hasAuthenticated = false
@@ -40,7 +41,9 @@ final class GRPCConnection: ProtocolDriver {
 
     init(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
         (self.loop, self.slot, self.connection) = (loop, slot, connection)
-        context = CallContext(nodeName: loop.node.settings.nodeName) { Gateway.isSelfContained($0) }
+        let settings = loop.node.settings
+        staleReadMode = ["local": .local, "nearest": .nearest][settings.text(.grpcRead)] ?? .consistent
+        context = CallContext(nodeName: settings.nodeName) { Gateway.isSelfContained($0) }
         output.initialize(to: ReplyWriter(capacity: 256))
         // From here on only a client certificate authenticates the connection itself.
         connection.session.pointee.logIn(as: loop.node.users.observer, on: loop.node)
@@ -219,7 +222,7 @@ final class GRPCConnection: ProtocolDriver {
         else { return false }
         guard memory.responseBytes < backlogBytesMax, let runner = takeRunner(for: call) else { return wait(call) }
         call.stage = .runs(method, plan)
-        runner.start(plan.commands, as: user, on: loop)
+        runner.start(plan.commands, as: user, readMode: plan.allowsStaleReads ? staleReadMode : .consistent, on: loop)
         return true
     }
 
@@ -237,7 +240,7 @@ final class GRPCConnection: ProtocolDriver {
         case .needsCheck(let command):
             if !logins.isChecking, let runner = takeRunner(for: call) {
                 logins.beginCheck()
-                runner.start([command], as: nil, on: loop)
+                runner.start([command], as: nil, readMode: .consistent, on: loop)
             } else {
                 wait(call)
             }

@@ -1,5 +1,5 @@
 """The steps of GRPCServerTests that use generated clients: calls.py BINARY NAME."""
-import glob, importlib, json, os, subprocess, sys, time
+import contextlib, glob, importlib, json, os, signal, subprocess, sys, time
 import grpc
 from google.protobuf import descriptor_pb2
 from grpc_tools import protoc
@@ -133,7 +133,8 @@ def check_atlas(node, other):
 
 
 def methods(tls=False):
-    node = Served("", tls)
+    node = Served("--strong 0:a", tls)
+    check_atlas(node, node)
     check_counters(node)
     check_strings(node)
     check_commands(node)
@@ -146,6 +147,29 @@ def methods(tls=False):
 def methods_with_tls():
     methods(tls=True)
     assert "TLS handshake failed" not in open("log1").read()
+
+
+def three_voters():
+    """Without a quorum, strong calls wait, while other calls on their connection are answered."""
+    first = Served("--strong-timeout 600000")
+    others = [Served(f"--peer 127.0.0.1:{first.peer_port}", number=number) for number in (2, 3)]
+    until(lambda: first.call("A2.KEYSPACE CREATE atlas PREFIX a VOTERS 1 2 3") == b"OK")
+    check_atlas(first, others[0])
+    until(lambda: first.atlas.Get(atlas_pb.Read(key="a001")).found)
+    for other in others:
+        other.process.send_signal(signal.SIGSTOP)
+    writes = [first.atlas.Put.future(atlas_pb.Write(key=f"a{number}")) for number in range(8)]
+    read = first.atlas.Get.future(atlas_pb.Read(key="a001", consistent_read=True))
+    until(lambda: first.call("CLIENT LIST").count(b"cmd=a2.set") == 8)
+    assert first.counter.IncrBy(counter_pb.Increment(key="n", amount=1)).value == 1
+    assert first.atlas.Get(atlas_pb.Read(key="a001"), timeout=40).found
+    assert status(first.atlas.Put, atlas_pb.Write(key="a"), timeout=0.1) == Code.DEADLINE_EXCEEDED
+    assert not any(call.done() for call in [read, *writes])
+    assert first.call("CONFIG SET strong-timeout 50") == b"OK"
+    assert status(first.atlas.Get, atlas_pb.Read(key="a001", consistent_read=True)) == Code.UNAVAILABLE
+    for other in others:
+        other.process.send_signal(signal.SIGCONT)
+    assert len({write.result(40).version for write in writes}) == 8 and read.result(40).found
 
 
 def reflection():
@@ -215,6 +239,30 @@ def slow_calls():
     blocked(1)
     node.process.terminate()
     assert node.process.wait(40) == 0 and last.code() == Code.UNAVAILABLE
+
+
+def durable_responses():
+    """With fsync always, a response waits for the disk, whether its command ran at once or after a wait."""
+    shim = os.path.join(EARLIER, "../../Shims/still_disk.c")
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "still.so", shim, "-ldl"], check=True)
+    os.environ.update(LD_PRELOAD=os.path.abspath("still.so"), STILL_SYNC_WHILE="still")
+    node = Served("--fsync always")
+    log = lambda: b"".join(open(path, "rb").read(1 << 16) for path in glob.glob("data1/log/*"))
+    for key in "prompt", "delayed":
+        if key == "delayed":
+            node.call("CLIENT PAUSE 600000 WRITE")
+        else:
+            write("still", "")
+        call = node.start_call(f"SET {key} v")
+        if key == "delayed":
+            until(lambda: b"blocked_clients:1\r" in node.call("INFO clients"))
+            write("still", "")
+            node.call.send("CLIENT UNPAUSE")
+        until(lambda: key.encode() in log())
+        with contextlib.suppress(grpc.FutureTimeoutError):
+            assert not call.result(0.2), "answered before the sync"
+        os.remove("still")
+        assert call.result(40).status == "OK"
 
 
 def grpcurl():
