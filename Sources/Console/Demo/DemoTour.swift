@@ -77,19 +77,16 @@ struct DemoTour {
             try demo.cluster.waitForReplication()
             for (number, step) in Self.steps.enumerated() {
                 if number > 0, !goesOn() { return ExitStatus.success }
-                say([
-                    ViewLine(""), ViewLine("\(number + 1)/\(Self.steps.count)  \(step.title)", .strong),
-                    ViewLine(step.text),
-                ])
+                say("")
+                say("\(number + 1)/\(Self.steps.count)  \(step.title)", .strong)
+                say(step.text)
                 for action in step.actions {
                     let status = try perform(action)
                     if status != ExitStatus.success { return status }
                 }
             }
-            say([
-                ViewLine(""),
-                ViewLine("That is the tour. Try :top, :kill us and :start. For real machines: a2 help first-cluster"),
-            ])
+            say("")
+            say("That is the tour. Try :top, :kill us and :start. For real machines: a2 help first-cluster")
             return ExitStatus.success
         }
     }
@@ -99,15 +96,17 @@ struct DemoTour {
         return ask("\nPress Return to continue, or type q to stop: ")?.isEmpty == true
     }
 
-    private func say(_ lines: [ViewLine]) {
-        session.output.append(painted: lines.wrapped(session.viewStyle).written(session.viewStyle))
+    private func say(_ text: String, _ tone: ViewTone = .plain) {
+        let lines = HelpText.wrapped(text, indent: 0, width: max(session.style.width - 1, 40)).split(separator: "\n")
+        session.output.append(
+            painted: lines.map { session.style.paint(String($0), tone) }.joined(separator: "\n") + "\n")
         session.finishOutput()
     }
 
     private func perform(_ action: Action) throws -> Int32 {
         switch action {
         case .line(let line):
-            say([ViewLine("> " + line, .name)])
+            say("> " + line, .name)
             let status = session.run(line: line)
             // A view that finds the difference has done what the tour wants to show.
             return status == ExitStatus.negative && line.hasPrefix(":") ? ExitStatus.success : status
@@ -120,7 +119,7 @@ struct DemoTour {
                 "snapshot", "restore", "--until", "flush", "--into", ":\(demo.cluster.endpoint(1).port)", "--limit",
                 "2",
             ]
-            say([ViewLine("$ a2 " + words.joined(separator: " "), .name)])
+            say("$ a2 " + words.joined(separator: " "), .name)
             return try Subprocess(ProcessFacts.executablePath, words, environment: DemoCluster.environment, output: 1)
                 .wait()
         }

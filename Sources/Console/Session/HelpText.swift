@@ -73,7 +73,7 @@ enum HelpText {
         "Groups: " + catalog.groups.map { "@" + $0 }.joined(separator: " ")
     }
 
-    private static func wrapped(_ text: String, indent: Int, width: Int) -> String {
+    static func wrapped(_ text: String, indent: Int, width: Int) -> String {
         let margin = String(repeating: " ", count: indent)
         var (lines, line) = ("", margin)
         for word in ControlCharacters.escaped(text).split(separator: " ") {
