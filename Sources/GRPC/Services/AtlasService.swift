@@ -43,7 +43,7 @@ enum AtlasService {
 
         init(_ reply: ReplyValue) throws(CallStatus) {
             switch reply {
-            case .null: break
+            case .null, .nullArray: break
             case .integer(let number): version = number
             case .error(let text) where text.starts(with: "VERMISMATCH ".utf8):
                 version = text.withView { $0.dropFirst(12).canonicalInteger } ?? 0
