@@ -37,7 +37,7 @@ struct KeyspaceHealth {
 extension ClusterReading {
     /// The open keyspaces, by name.
     var keyspaces: [KeyspaceHealth] {
-        let all = answering.flatMap { node in
+        let all = nodes.filter(\.isAnswering).flatMap { node in
             (0..<min(max(node.number("strong_keyspaces"), 0), 64)).compactMap { node.information["keyspace\($0)"] }
         }
         return Dictionary(grouping: all.map(KeyspaceHealth.init).filter(\.isOpen), by: \.name).values
