@@ -18,7 +18,7 @@ private final class CountingCluster {
 
     init(nodes: Int, secret: [String]? = nil) throws {
         directory = try TemporaryDirectory()
-        let file = try directory.write(String(repeating: "secret ", count: 6), to: "secret")
+        let file = try directory.write(UUID().uuidString + UUID().uuidString, to: "secret")
         chmod(file, 0o600)
         extra = secret.map { ["--peer-secret-file", file] + $0 } ?? []
         for node in 1...nodes { try start(node) }
