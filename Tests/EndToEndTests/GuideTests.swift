@@ -19,7 +19,8 @@ extension EndToEnd {
         @Test(
             "The tools hold up where the guides do not go",
             arguments: [
-                "tokens", "expulsion", "named_connections", "lost_volume", "strong_voters", "leaving", "readme", "demo",
+                "tokens", "expulsion", "named_connections", "lost_volume", "strong_voters", "pending_after_restart",
+                "leaving", "readme", "demo",
                 "demo_killed",
             ])
         func steps(name: String) throws { try runSteps(name, of: "toolkit.py") }

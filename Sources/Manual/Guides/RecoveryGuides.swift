@@ -4,8 +4,8 @@ extension Guide {
     static let backup = Guide(
         name: "backup", summary: "back up a cluster, and restore it",
         text: #"""
-            Every node holds all data, so a snapshot of one node is a backup of the cluster. It includes users and
-            functions, but not the files in /etc/a2. The node keeps serving while it is saved.
+            Every node holds all data, so a snapshot of one node is a backup of the cluster. It includes users,
+            functions and strong keyspaces, but not the files in /etc/a2. The node keeps serving while it is saved.
 
             # Back up
 
@@ -177,7 +177,8 @@ extension Guide {
                 us$ a2 console GET price:1
                 19.90
 
-            Keys that clients have written since the flush keep their new values.
+            Keys that clients have written since the flush keep their new values. Strong keyspaces have no history:
+            restore them from a backup.
 
             # Undo wrong writes
 

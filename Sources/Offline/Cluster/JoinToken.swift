@@ -60,12 +60,14 @@ extension JoinBundle {
 }
 
 extension OptionRow {
-    /// Whether a joiner copies the option from the inviting node. Addresses and paths belong to one machine.
+    /// Whether a joiner copies the option from the inviting node. Addresses and paths belong to one machine, and a
+    /// second node that followed the same Redis would apply its writes twice.
     var isClusterWide: Bool {
         if [.cluster, .stabilityTimeout, .repairInterval, .peerBufferBytes, .clusterEnabled].contains(option) {
             return true
         }
-        return !["identity", "network", "peers", "tls"].contains(section) && kind != .path && !isSecret
+        return ["security", "memory", "persistence", "server", "monitoring", "logging"].contains(section)
+            && kind != .path && !isSecret
             && !isCommandLineOnly
     }
 }

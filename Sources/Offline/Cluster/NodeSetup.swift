@@ -33,6 +33,11 @@ struct NodeSetup {
         do {
             settings = try Settings.load(flags: tool.arguments.options, environment: environment, file: nil).settings
         } catch { throw UsageError(error.description) }
+        if let row = OptionTable.rows.first(where: { $0.isSecret && settings[$0.option] != $0.defaultValue }) {
+            throw UsageError(
+                "\(settings.source(of: row.option)): every user may read the new a2.toml, so it gets no password. Use "
+                    + "--no-start, then add \(row.name) to the file and restrict its permissions")
+        }
         // There is no plaintext port, so --port means the one for TLS.
         if case .flag = settings.source(of: .port), settings.integer(.port) != 0 { set(.tlsPort, settings[.port]) }
         if settings.integer(.tlsPort) == 0 { set(.tlsPort, .integer(Int(Endpoint.portDefault))) }

@@ -23,12 +23,7 @@ enum SetupVerbs {
         if password == "" { throw UsageError("--password-file: the first line must be a password") }
         if let backup = tool.value("from") { try restore(backup, &setup) }
         try setup.write(NodeSetup.newSecrets(password: password), addresses: addresses(tool, or: SocketAddress.outside))
-        let status = try finish(setup, tool, next: "To add a node: a2 cluster add NAME")
-        if !tool.has("no-start") {
-            try Files.replace(
-                FoundingMark.path(besideConfiguration: setup.configurationPath), with: Array(FoundingMark.text.utf8))
-        }
-        return status
+        return try finish(setup, tool, next: "To add a node: a2 cluster add NAME")
     }
 
     static func join(_ tool: Tool) throws -> Int32 {
@@ -95,10 +90,24 @@ enum SetupVerbs {
         setup.set(.cluster, .text(clusterName))
     }
 
+    /// The voters of a restored keyspace belong to the old cluster, so they can never answer in this one.
+    private static func recoverKeyspaces(_ setup: NodeSetup, _ tool: Tool) throws {
+        let connection = try NodeAccess.connect(setup.localEndpoint(), tool: "cluster")
+        for name in (try connection.ask("A2.KEYSPACE", "LIST").elements ?? []).compactMap({ $0["name"]?.text }) {
+            _ = try connection.ask("A2.KEYSPACE", "RECOVER", name, "FORCE")
+            tool.note("strong keyspace \(name): done, this node is its first voter")
+        }
+    }
+
     // MARK: Starting
 
     private static func finish(_ setup: NodeSetup, _ tool: Tool, next: String) throws -> Int32 {
         let process = tool.has("no-start") ? nil : try start(setup, tool)
+        if process != nil, tool.verb == "init" {
+            let mark = FoundingMark.path(besideConfiguration: setup.configurationPath)
+            try Files.replace(mark, with: Array(FoundingMark.text.utf8))
+            if tool.has("from") { try recoverKeyspaces(setup, tool) }
+        }
         let settings = setup.settings
         let address = Endpoint(
             host: try Endpoint(uri: settings.text(.advertise)).host, port: try setup.localEndpoint().port)

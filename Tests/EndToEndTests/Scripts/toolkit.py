@@ -6,6 +6,8 @@ from machines import *
 def tokens():
     (eu,), us, thief = cluster("eu"), machine("us"), machine("thief")
     eu("a2 console CONFIG SET slowlog-log-slower-than 0")
+    with open(eu.files + "/a2.toml", "a") as file:
+        file.write('[source]\nreplicaof = "127.0.0.1 1"\n')
     stale, command = eu("a2 cluster add us -q"), eu("a2 cluster add us -q")
     secret, fingerprint = command.split()[-1].split(".")
     assert "no such invitation" in thief(stale, 4)
@@ -20,6 +22,9 @@ def tokens():
     us(f"echo {secret}.{fingerprint} | {command.rpartition(' ')[0]} -")
     assert "no such invitation" in thief(command, 4)
     assert "exists already" in us(command, 1) and "member already" in us("a2 cluster add eu", 1)
+    settings = open(us.files + "/a2.toml").read()
+    assert "replicaof" not in settings and "window-bytes" in settings
+    assert "gets no password" in thief("a2 cluster init --region x --masterauth secret", 2)
     for name in "password", "peer-secret", "ca.key", "node.key":
         assert stat.S_IMODE(os.stat(f"{us.files}/{name}").st_mode) == 0o600, name
     kept = eu("a2 console SLOWLOG GET 128").encode() + b"".join(path.read_bytes() for path in pathlib.Path(eu.state).rglob("*") if path.is_file())
@@ -93,7 +98,9 @@ def strong_voters():
     until(lambda: "--yes" in us.run("a2 cluster remove eu")[1])
     us("a2 cluster remove eu --yes")
     until(lambda: us.run("a2 console GET lock:a") == (0, "1\n"))
-    us("a2 cluster status --wait 60s")
+    us("a2 cluster status --wait 60s"), us("a2 snapshot save -o all.a2s")
+    machine("new")(f"a2 cluster init --region new --address 127.0.0.1 --from {us.root}/all.a2s")
+    until(lambda: machine("new").run("a2 console GET lock:a") == (0, "1\n"))
 
 
 def readme():
@@ -103,6 +110,18 @@ def readme():
     typed = [line[4:] for line in session if line.startswith("eu> ")]
     done = subprocess.run([BINARY, "demo"], input="\n".join([":set typed", *typed]), capture_output=True, text=True, timeout=100)
     assert done.stdout.splitlines() == [line for line in session if not line.startswith("eu> ")], done
+
+
+def pending_after_restart():
+    first = Node()
+    second = Node(f"--peer 127.0.0.1:{first.peer_port}", 2)
+    until(lambda: second.call("A2.READY") == b"OK")
+    for node in first, second:
+        node.process.terminate(), node.process.wait()
+    second.start()
+    until(lambda: second.call("A2.PEERS"))
+    (peer,) = second.call("A2.PEERS")
+    assert peer[peer.index(b"pending-bytes") + 1] < 1 << 20, peer
 
 
 def leaving():
