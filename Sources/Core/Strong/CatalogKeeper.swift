@@ -87,7 +87,8 @@ public final class CatalogKeeper {
             }
             let new = creator.makeID(scanTag: id.scanTag)
             recoveries.append((ticket, old, new, nil))
-            inputs.append(.recover(id, as: new))
+            // Just after a start, the folder of the keyspace is not open yet.
+            changes.append((id, .recover(id, as: new), now + node.cluster.keyspaces.timeoutMilliseconds))
         }
     }
 
@@ -100,7 +101,8 @@ public final class CatalogKeeper {
             guard let index = recoveries.firstIndex(where: { $0.new == id }) else { return }
             let recovery = recoveries.remove(at: index)
             guard let first, let definition = recovery.old.definition else {
-                return answers.append((recovery.ticket, "-ERR this node holds no copy of the keyspace; try a voter"))
+                answers.append((recovery.ticket, "-ERR this node holds no copy of the keyspace; try a voter"))
+                break
             }
             edits.append(
                 .setCatalogFields([
