@@ -17,7 +17,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
 
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
-        case .statusChanged: dueMilliseconds = 0
+        case .statusChanged: dueMilliseconds = min(dueMilliseconds, now.monotonicMilliseconds)
         case .enteredCluster: publish(now)
         case .linkEstablished(let link, _): announceEntrance(on: link)
         default: break
@@ -31,6 +31,9 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func publish(_ now: Moment) {
+        // A process that was stopped may never see a silent peer, but its peers have sent its clients elsewhere.
+        let gapMilliseconds = now.monotonicMilliseconds - (dueMilliseconds - reportMilliseconds)
+        if gapMilliseconds >= ClusterReport.Peer.silentMillisecondsMax { seniority = Seniority() }
         dueMilliseconds = now.monotonicMilliseconds + reportMilliseconds
         let stability = replicator.stability
         var report = network.counters
