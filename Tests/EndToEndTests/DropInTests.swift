@@ -7,7 +7,8 @@ extension EndToEnd {
         @Test(
             "What was set up for Redis works with a2",
             arguments: [
-                "sentinel_clients", "sentinel_port", "debian_file", "directives", "dump_at_start", "unix_socket",
+                "sentinel_clients", "sentinel_pair", "sentinel_port", "debian_file", "directives", "dump_at_start",
+                "unix_socket",
                 "client_eviction", "migrate", "monitoring", "two_regions",
             ])
         func steps(name: String) throws { try runSteps(name, of: "dropin.py") }

@@ -58,7 +58,7 @@ extension EventLoop {
             reply.pointee.error("ERR Background saving is currently not in progress or scheduled")
         case .migrate(let request):
             hold(slot, connection, .migration)
-            shared.migrations.start(request, for: connection.session.pointee.place, shared.mailboxes[index])
+            shared.migrations.start(request, for: connection.session.pointee, on: node, shared.mailboxes[index])
         case .rewriteConfiguration: shared.requestRewrite(reserveReply(slot, connection))
         }
     }

@@ -1,6 +1,7 @@
 /// Talks to the targets of MIGRATE, on a thread for each call, and keeps a few idle connections for the next calls.
 import Base
 import Client
+import Migration
 import NodeState
 import OS
 import RESP
@@ -29,13 +30,19 @@ final class KeyMigrator: Sendable {
         idle.withLock { $0.removeAll { now - $0.sinceMilliseconds > Self.idleMillisecondsMax } }
     }
 
-    func start(_ request: MigrationRequest, for client: ClientAddress, _ mailbox: Mailbox<LoopMessage>) {
+    func start(
+        _ request: MigrationRequest, for session: borrowing Session, on node: Node, _ mailbox: Mailbox<LoopMessage>
+    ) {
+        let (client, database) = (session.place, session.database)
+        let ownLines =
+            ["run_id:\(node.identity.runID)"]
+            + node.cluster.withLock { $0.clusterID.map { ["a2_cluster_id:\($0)"] } ?? [] }
         let hasRoom = running.add(1, ordering: .relaxed).newValue <= Self.runningMax
         let thread =
             !hasRoom
             ? nil
             : try? Thread.start(name: "a2-migrate") { [self] in
-                let outcome = transfer(request)
+                let outcome = transfer(request, from: database, ownLines: ownLines)
                 running.subtract(1, ordering: .relaxed)
                 mailbox.post(.migrated(client, outcome))
             }
@@ -46,11 +53,19 @@ final class KeyMigrator: Sendable {
         mailbox.post(.migrated(client, outcome))
     }
 
-    private func transfer(_ request: MigrationRequest) -> MigrationOutcome {
+    /// `ownLines` are the lines of INFO by which a target shows that it has the same data as this node.
+    private func transfer(_ request: MigrationRequest, from database: Int, ownLines: [String]) -> MigrationOutcome {
         var outcome = MigrationOutcome(of: request)
         func note(_ failure: String) { outcome.failure = outcome.failure ?? failure }
         do throws(ClientError) {
             let connection = try connect(request)
+            // The deletion here would remove the only copy.
+            if request.selection.last == String(database), request.round == 1,
+                try connection.reportsAny(of: ownLines, timeoutMilliseconds: request.timeoutMilliseconds)
+            {
+                note("ERR The target is this node, or another of its cluster, and has these keys already")
+                return outcome
+            }
             let bytes = request.keys.reduce(0) { $1.command.reduce($0) { $0 + $1.count } }
             for key in request.keys { connection.append(key.command) }
             try connection.flush()

@@ -124,6 +124,18 @@ def sentinel_clients():
     until(lambda: all(int(count) >= 4 for count in Client(third.port)("MGET python ruby php")))
 
 
+def sentinel_pair():
+    """Neither node is the majority, and the stopped one finds its peer's heartbeats waiting."""
+    nodes = cluster("aa")
+    first = named(nodes)
+    second, stranded = nodes[1 - nodes.index(first)], Client(first.port)
+    assert stranded("PING") == b"PONG"
+    first.process.send_signal(signal.SIGSTOP)
+    named([second])
+    first.process.send_signal(signal.SIGCONT)
+    until(lambda: second.call("PING") and stranded("PING") == "closed")
+
+
 def sentinel_port():
     port = free_port()
     node = alone("--sentinel-port", port, "--sentinel-name", "cache", "--requirepass", "data")
@@ -258,6 +270,7 @@ def migrate():
     assert node.call("KEYS *") == [b"c"] and target("HGET b f") == b"v" and target("TTL a") > 0
     assert node.call(f"MIGRATE 127.0.0.1 {port} c 0 40000 COPY REPLACE") == b"OK" and node.call("GET c") == target("GET c")
     assert "IOERR" in node.call(f"MIGRATE 127.0.0.1 {free_port()} c 0 100") and node.call("EXISTS c") == 1
+    assert "this node" in node.call(f"MIGRATE 127.0.0.1 {node.port} c 0 40000 REPLACE") and node.call("EXISTS c") == 1
     # The target waits, the node serves others, and their write is not lost.
     assert target("CLIENT PAUSE 40000 WRITE") == b"OK"
     mover = Client(node.port)
@@ -316,6 +329,7 @@ def two_regions():
     converge()
     assert b("XADD i IDMP p one * f v") == first and [named([node]) for node in nodes] == nodes
     converge()
+    assert "of its cluster" in a(f"MIGRATE 127.0.0.1 {nodes[1].port} lock 0 40000 REPLACE")
     for number in 2, 3:
         a(f"A2.LINK {number} DOWN")
     until(lambda: "b'up'" not in str(a("A2.PEERS")))
