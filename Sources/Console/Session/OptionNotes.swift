@@ -21,6 +21,9 @@ enum OptionNotes {
         "ASYNC": "free the memory in the background", "SYNC": "free the memory before replying",
         "WITHSCORES": "return each member's score too", "WITHSCORE": "return the member's score too",
         "LIMIT": "skip offset results, then return at most count", "COUNT": "return at most this many",
+        "IFEQ": "only if the current value equals this one", "IFNE": "only if the current value differs from this one",
+        "IFDEQ": "only if DIGEST of the key equals this one",
+        "IFDNE": "only if DIGEST of the key differs from this one",
         "ON": "turn it on", "OFF": "turn it off",
     ]
 
