@@ -19,7 +19,7 @@ import Testing
             node-3           3  127.0.0.1:7003  —       down       —       —        —         —        —        —  —
             127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5       0        1  878.9 KB   30.0 s        —  Redis 7.0.15
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
+            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client address with --node
 
             """#)
@@ -37,7 +37,7 @@ import Testing
             node-3           3  127.0.0.1:7003  —       down       —       —         —
             127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5       0  878.9 KB
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
+            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client
               address with --node
 
@@ -58,7 +58,7 @@ import Testing
             node-3 (127.0.0.1:7003): cannot connect:
               Connection refused
             127.0.0.1:6379 is Redis 7.0.15, not an
-              a2 node: it has no peers to tell of
+              a2 node: it has no peers
             node 9 (node-9) is known at
               127.0.0.1:17009 only, its peer port:
               name its client address with --node
@@ -72,10 +72,10 @@ import Testing
             text,
             #"""
 
-            ↓ lag from →  node-1            node-2       node-3
-            node-1             ·           1 ms +3       210 ms
-            node-2          2 ms                 ·  down 12.3 s
-            node-3        212 ms  down 12.3 s +840            ·
+            NODE    behind node-1            behind node-2  behind node-3
+            node-1              ·           1 ms, 3 writes         210 ms
+            node-2           2 ms                        ·    down 12.3 s
+            node-3         212 ms  down 12.3 s, 840 writes              ·
             node-2 has no link with node-3 for 12.3 s
 
             """#)
@@ -87,12 +87,12 @@ import Testing
             text,
             #"""
 
-            to \ from           node-1            node-2        node-3
-            node-1                   .           1 ms +3  down 1 m 5 s
-            node-2                2 ms                 .   down 12.3 s
-            node-3     down 1 m 5 s +4  down 12.3 s +840             .
+            NODE             behind node-1            behind node-2  behind node-3
+            node-1                       .           1 ms, 3 writes   down 1 m 5 s
+            node-2                    2 ms                        .    down 12.3 s
+            node-3  down 1 m 5 s, 4 writes  down 12.3 s, 840 writes              .
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
+            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client
               address with --node
 
@@ -105,13 +105,13 @@ import Testing
             text,
             #"""
 
-            READER  WRITER               LAG
-            node-2  node-3       down 12.3 s
-            node-3  node-2  down 12.3 s +840
-            node-3  node-1            212 ms
-            node-1  node-3            210 ms
-            node-2  node-1              2 ms
-            node-1  node-2           1 ms +3
+            NODE    BEHIND                       BY
+            node-2  node-3              down 12.3 s
+            node-3  node-2  down 12.3 s, 840 writes
+            node-3  node-1                   212 ms
+            node-1  node-3                   210 ms
+            node-2  node-1                     2 ms
+            node-1  node-2           1 ms, 3 writes
             node-2 has no link with node-3 for
               12.3 s
 
@@ -128,8 +128,8 @@ import Testing
             ├──▶  node-2  up    2 ms behind
             └──▶  node-3  up  212 ms behind
             ● node-2  us  127.0.0.1:7002  up
-            ├──▶  node-1  up      1 ms behind  3 frames, 132 B wait
-            └─╳─  node-3  down  12.3 s silent  840 frames, 36.1 KB wait
+            ├──▶  node-1  up      1 ms behind  3 writes, 132 B unsent
+            └─╳─  node-3  down  12.3 s silent  840 writes, 36.1 KB unsent
             ● node-3  ap  127.0.0.1:7003  up
             ├──▶  node-1  up    210 ms behind
             └─╳─  node-2  down  12.3 s silent
@@ -157,7 +157,7 @@ import Testing
             node-3 (127.0.0.1:7003): cannot connect:
               Connection refused
             127.0.0.1:6379 is Redis 7.0.15, not an
-              a2 node: it has no peers to tell of
+              a2 node: it has no peers
             node 9 (node-9) is known at
               127.0.0.1:17009 only, its peer port:
               name its client address with --node
@@ -176,12 +176,12 @@ import Testing
               "node-1" [label="node-1\neu", color=black];
               "node-2" [label="node-2\nus", color=black];
               "node-3" [label="node-3\nap", color=black];
-              "node-2" -> "node-1" [label="1 ms +3", color=black];
+              "node-2" -> "node-1" [label="1 ms, 3 writes", color=black];
               "node-3" -> "node-1" [label="210 ms", color=black];
               "node-1" -> "node-2" [label="2 ms", color=black];
               "node-3" -> "node-2" [label="down 12.3 s", color=red, style=dashed];
               "node-1" -> "node-3" [label="212 ms", color=black];
-              "node-2" -> "node-3" [label="down 12.3 s +840", color=red, style=dashed];
+              "node-2" -> "node-3" [label="down 12.3 s, 840 writes", color=red, style=dashed];
             }
 
             """#)
@@ -313,14 +313,14 @@ import Testing
             text,
             #"""
 
-            written ↓ seen →   node-1   node-2        node-3
-            node-1                  ·  0.13 ms        failed
-            node-2            12.4 ms        ·  not in 5.0 s
-            node-1            refused        —             —
+            WRITTEN ON  seen on node-1  seen on node-2  seen on node-3
+            node-1                   ·         0.13 ms          failed
+            node-2             12.4 ms               ·    not in 5.0 s
+            node-1             refused               —               —
             node-3 did not show it: connection closed
-            node-1 took no write: LOADING
+            node-1 rejected the write: LOADING
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
+            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client
               address with --node
 
@@ -334,29 +334,29 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z                                                                                  1 diverged
-            ! node-2 has no link with node-3 for 12.3 s; press 7 for events
-            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or r now
+            ! node-2 has no link with node-3 for 12.3 s; both sides accept writes and merge them later; check the network between
+              them
+            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or press r
 
-              NODE       STATE  CMDS/S  1 min         APPLY/S                BEHIND   UNSENT  MEMORY  KEYS  DIGEST  CLIENTS     UNDO
-            > node-1.eu  up        340    ▁▁▁▁▅▅▁▁▇▇      170    ▁▁▁▁▅▅▁▁▇▇  210 ms      0 B  2.1 MB  1200  =            12  2 h 0 m
-              node-2.us  up      12.4k          ▁▁▇▇     6200          ▁▁▇▇    2 ms  36.1 KB  2.1 MB  1200  =            12
-              node-3.ap  up          0        ▁▁▁▁▁▁        0        ▁▁▁▁▁▁  212 ms      0 B  2.1 MB  1200  1≠ 3~        12
+              NODE       STATE  CMDS/S  LAST 1 MIN       P50    P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS  DATA
+            > node-1.eu  up        340    ▁▁▁▁▅▅▁▁▇▇  1.5 µs  48 µs       0.4  210 ms  2.1 MB (52%)    30.0 GB  1200  equal
+              node-2.us  up      12.4k          ▁▁▇▇       —      —         —    2 ms        2.1 MB             1200  equal
+              node-3.ap  up        340        ▁▁▁▁▁▁       —      —         —  212 ms        2.1 MB             1200  DIVERGED
 
-            node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
-            lag from     NOW  1 min → now                       PEAK  LINK
-            node-2      1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  up
-            node-3    210 ms       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  340 ms  up
+            node-1: a2 0.1.0, up 3 h 5 m, errors: WRONGTYPE, undo reaches back 2 h 0 m
+            memory ██████████░░░░░░░░░░ 52% of 4.0 MB limit  disk ██████████████░░░░░░ 30.0 GB of 100.0 GB free
 
+                                  NOW  LAST 1 MIN                                                      PEAK  AT
+            commands/s            340            ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▅▅▅▅▁▁▁▁▁▁▁▁▁▁▇▇▇▇▇▇▇▇▇▇     340  16:00:00
+            lag behind node-2    1 ms            ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  15:59:20
+            lag behind node-3  210 ms            ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▅▅▅▅▁▁▁▁▁▁▁▁▁▁▇▇▇▇▇▇▇▇▇▇  340 ms  16:00:00
 
-
-
-
-
-
-
-
-
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  r repair  q quit  ↵ open  / filter  t time  w save  ? help
+            commands/s, all nodes, peak 12.7k
+                                                            ██████████
+                                                            ██████████
+                                                            ██████████
+                     ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁██████████
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  ↵ open  q quit  r repair  / filter  t time  w save  ? help
 
             """#)
     }
@@ -369,28 +369,28 @@ import Testing
 
             a2 top · Redis 7.0.15 · 4 nodes · 16:00:00Z                   1 down, 1 diverged
             ! node-3 (127.0.0.1:7003) is down for 12.3 s: cannot connect: Connection
-              refused; press 7 for events
+              refused; start it again or, if its machine is lost, run a2 cluster replace
+              node-3
             ! cart:17 differs on node-3 after the same writes; the next comparison repairs
-              it, or r now
+              it, or press r
             ! node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its
               client address with --node
 
-              NODE            STATE   CMDS/S  1 min   APPLY/S          BEHIND    MEMORY
-            > node-1.eu       up         340   ▁▁▅▁▇      170   ▁▁▅▁▇    1 ms    2.1 MB
-              node-2.us       up       12.4k      ▁▇     6200      ▁▇    2 ms    2.1 MB
-              node-3          DOWN         —     ▁▁▁              ▁▁▁  12.3 s
-              127.0.0.1:6379  not a2       0                                   878.9 KB
+              NODE            STATE   CMDS/S    P99  ERRORS/S     LAG        MEMORY
+            > node-1.eu       up         340  48 µs       0.4    1 ms  2.1 MB (52%)
+              node-2.us       up       12.4k      —         —    2 ms        2.1 MB
+              node-3          DOWN         —                   12.3 s
+              127.0.0.1:6379  not a2       0                —              878.9 KB
 
-            node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
-            lag from      NOW  1 min → now                        PEAK  LINK
-            node-2       1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁     1 ms  up
-            node-3    1 m 5 s       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  1 m 5 s  cut 15:58:55
+            node-1: a2 0.1.0, up 3 h 5 m, errors: WRONGTYPE, undo reaches back 2 h 0 m
+            memory ████░░░░ 52% of 4.0 MB limit  disk ██████░░ 30.0 GB of 100.0 GB free
 
+                                        NOW  LAST 1 MIN                           PEAK
+            commands/s                  340       ▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇▇     340
+            lag behind node-2          1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms
+            lag behind node-3  down 1 m 5 s       ▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇▇  340 ms
 
-
-
-
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  r repair  q quit  ? help
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  ↵ open  q quit  ? help
 
             """#)
     }
@@ -405,27 +405,27 @@ import Testing
             a2 top · 3 nodes · 16:00:00Z                                                   1 cut off, 1 diverged
             ! node-3 is cut off from node-1 and node-2 for 12.3 s: A2.LINK has disabled the link; to end it:
               @node-3 A2.LINK 1 UP, @node-3 A2.LINK 2 UP
-            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or r now
+            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or press r
 
-              NODE       STATE    CMDS/S  1 min         APPLY/S                BEHIND   UNSENT  MEMORY  KEYS
-            > node-1.eu  up          340    ▁▁▁▁▅▅▁▁▇▇      170    ▁▁▁▁▅▅▁▁▇▇    1 ms    176 B  2.1 MB  1200
-              node-2.us  up        12.4k          ▁▁▇▇     6200          ▁▁▇▇    2 ms  36.1 KB  2.1 MB  1200
-              node-3.ap  CUT OFF       0        ▁▁▁▁▁▁        0        ▁▁▁▁▁▁  12.3 s      0 B  2.1 MB  1200
+              NODE       STATE    CMDS/S  LAST 1 MIN      P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS
+            > node-1.eu  up          340    ▁▁▁▁▅▅▁▁▇▇  48 µs       0.4    1 ms  2.1 MB (52%)    30.0 GB  1200
+              node-2.us  up        12.4k          ▁▁▇▇      —         —    2 ms        2.1 MB             1200
+              node-3.ap  CUT OFF     340        ▁▁▁▁▁▁      —         —  12.3 s        2.1 MB             1200
 
-            node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
-            lag from     NOW  1 min → now                       PEAK  LINK
-            node-2      1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  up
-            node-3    13.0 s       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  13.0 s  cut 15:59:47
+            node-1: a2 0.1.0, up 3 h 5 m, errors: WRONGTYPE, undo reaches back 2 h 0 m
+            memory ██████████░░░░░░░░░░ 52% of 4.0 MB limit  disk ██████████████░░░░░░ 30.0 GB of 100.0 GB free
 
+                                       NOW  LAST 1 MIN                                     PEAK  AT
+            commands/s                 340         ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▅▅▁▁▁▁▁▁▇▇▇▇▇▇▇▇     340  16:00:00
+            lag behind node-2         1 ms         ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  15:59:20
+            lag behind node-3  down 13.0 s         ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▅▅▁▁▁▁▁▁▇▇▇▇▇▇▇▇  340 ms  16:00:00
 
-
-
-
-
-
-
-
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  r repair  q quit  ↵ open  / filter  ? help
+            commands/s, all nodes, peak 12.7k
+                                                    ████████
+                                                    ████████
+                                                    ████████
+                    ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁████████
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  ↵ open  q quit  r repair  / filter  ? help
 
             """#)
         let style = ViewStyle(width: 160, usesColour: true)
@@ -465,15 +465,15 @@ import Testing
             a2 top · 3 nodes · 16:00:00Z  1 diverged
             ! node-2 has no link with node-3 for 12…
             ! cart:17 differs on node-3 after the s…
-              NODE       STATE  CMDS/S  BEHIND
+              NODE       STATE  CMDS/S     LAG
             > node-1.eu  up        340  210 ms
               node-2.us  up      12.4k    2 ms
-              node-3.ap  up          0  212 ms
+              node-3.ap  up        340  212 ms
 
-            node-1: a2 0.1.0, up 3 h 5 m, undo
-              reaches back 2 h 0 m
-            lag from     NOW  1 min → now    PEAK  …
-            1 nodes 2 3 4 5 6 7  r repair  ? help
+
+
+
+            1 nodes 2 3 4 5 6 7  ↵ open  ? help
 
             """#)
     }
@@ -487,7 +487,7 @@ import Testing
             a2 top    1 diverged
             ! node-2 has no lin>
               and 1 more: ':top>
-              NODE    STATE  BE>
+              NODE    STATE    >
             1 nodes 2 3 4 5 6 7
 
             """#)
