@@ -96,10 +96,10 @@ import Testing
         #expect(hint("GET") == "key")
         #expect(hint("get ") == "key")
         #expect(hint("GET k") == "")
-        #expect(hint("SET k ").hasPrefix("value [NX | XX]"))
+        #expect(hint("SET k ").hasPrefix("value [NX | XX |"))
         #expect(!hint("SET k v NX ").contains("NX"))
         #expect(!hint("SET k v EX 10 ").contains("EX seconds"))
-        #expect(hint("SET k v EX 10 ").contains("[NX | XX]"))
+        #expect(hint("SET k v EX 10 ").contains("[NX | XX |"))
         #expect(hint("@nyc GET ") == "key")
         #expect(hint("NOSUCH ") == "")
         #expect(hint("GET 'open") == "")
@@ -126,7 +126,8 @@ import Testing
     @Test("Help breaks between words, however narrow the terminal")
     func help() {
         let texts = Catalog.builtIn.entries.values.map {
-            [$0.name, $0.syntax, $0.summary, $0.complexity, $0.conflict].joined(separator: " ")
+            ([$0.name, $0.syntax, $0.summary, $0.complexity, $0.conflict]
+                + OptionNotes.all(of: $0).flatMap { [$0.option, $0.text] }).joined(separator: " ")
         }
         let words = Set(texts.flatMap { $0.split(separator: " ") })
         for topic in [["SET"], ["@string"], ["CLIENT"]] {

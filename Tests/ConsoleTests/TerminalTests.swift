@@ -9,7 +9,7 @@ import Testing
         let stage = try TerminalStage()
         try stage.terminal.type("SET ")
         // At the cursor, which goes back to where it was.
-        try stage.terminal.wait(for: " \u{1B}[2mkey value [NX | XX]")
+        try stage.terminal.wait(for: " \u{1B}[2mkey value [NX | XX")
         try stage.terminal.wait(for: "…\u{1B}[0m\u{1B}[58D")
         try stage.run("greeting 'schön'", shows: "OK\r\n")
         try stage.run("GET greeting", shows: #""schön""#)

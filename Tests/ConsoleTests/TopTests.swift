@@ -116,10 +116,10 @@ import Testing
         _ = try trio.call(0, "WAITAOF", "1", "0", "30000")
         let terminal = try PseudoTerminal(
             try TestEnvironment.a2Binary(), ["top", "-p", "\(trio.nodes[0].port)", "--timeout", "60s"], columns: 100,
-            environment: ["NO_COLOR": "1", "LC_ALL": "C", "HOME": root.path])
+            environment: ["NO_COLOR": "1", "LC_ALL": "C.UTF-8", "HOME": root.path])
         let steps = [
             ("", "DISK FREE"), ("3", "all measured"), ("/cart\r\r", "6 keys; the largest first"),
-            ("\r", "memory > cart:* > cart:4"), ("", "apples  4"), ("\r", "equal on 3 nodes"),
+            ("\r", "memory › cart:* › cart:4"), ("", "apples  4"), ("\r", "equal on 3 nodes"),
             ("\r", "2 versions from the log of node-1"), ("", "node-2      hset \"note\""),
             ("\u{1B}", "equal on 3 nodes"),
             ("1\r", "Esc back  c its clients"), ("b", "run @node-1 BGSAVE? (y/n)"), ("y", "Background saving started"),
@@ -141,10 +141,10 @@ import Testing
         _ = try client.call("HSET", "user", "nickname", "kim", "age", "3")
         _ = try client.call("EVAL", "for i = 1, 3000 do redis.call('SET', 'many:' .. i, i) end", "0")
         try stage.terminal.type("HGET user nic")
-        try stage.terminal.press("\t", until: "nickname ")
+        try stage.terminal.press("\t", until: "kname ")
         try stage.run("", shows: "\"kim\"")
         try stage.terminal.type("CONFIG GET maxmemory-pol")
-        try stage.terminal.press("\t", until: "maxmemory-policy ")
+        try stage.terminal.press("\t", until: "icy ")
         try stage.run("", shows: "noeviction")
         try stage.terminal.type("GET man")
         try stage.terminal.press("\t", until: "more keys match: type more of the name")

@@ -57,14 +57,15 @@ import Testing
         }
         let other = try trio.nodes[1].connect()
         _ = try other.call("SELECT", "3")
-        _ = try other.call("SETRANGE", "large", "\(17 << 20)", "x")
+        _ = try other.call("SETRANGE", "large", "\(1 << 17)", "x")
         _ = try call("SELECT 3")
         let replies = try call("A2.RELAY 2 2 STRLEN large 2 LLEN large 2 INFO a2")
         guard case .array(let parts) = replies, parts.count == 3 else { throw TestSupportError("\(replies)") }
-        #expect(parts[0] == .integer(17 << 20 + 1) && parts[1].isError)
+        #expect(parts[0] == .integer(1 << 17 + 1) && parts[1].isError)
         #expect(parts[2].string?.contains("a2_node_id:2\r\n") == true)
         let refusals = [
-            ("2 4 GETRANGE large 0 -1", "ERR the reply is too large"), ("2 2 DEL large", "ERR 'DEL' cannot be relayed"),
+            ("2" + String(repeating: " 4 GETRANGE large 0 -1", count: 130), "ERR the reply is too large"),
+            ("2 2 DEL large", "ERR 'DEL' cannot be relayed"),
             ("2 1 INFO 1 FLUSHALL", "ERR 'FLUSHALL' cannot"), ("2 2 SLOWLOG RESET", "ERR 'SLOWLOG' cannot"),
             ("2 4 A2.RELAY 3 1 INFO", "ERR 'A2.RELAY' cannot"), ("2 1 TYPE", "ERR wrong number"),
             ("2 0 INFO", "ERR numwords"), ("2 2 INFO", "ERR numwords"), ("2 9223372036854775807 INFO", "ERR numwords"),

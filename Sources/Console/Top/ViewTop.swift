@@ -145,7 +145,10 @@ struct ViewTop: ClusterView {
     }
 
     private func keys(_ style: ViewStyle) -> ViewLine {
-        if let keys = keysOfLevel(style) { return ViewLine(keys.joined(separator: "  "), .dim) }
+        if var keys = keysOfLevel(style) {
+            while ViewText.width(keys.joined(separator: "  ")) > style.width, keys.count > 1 { keys.removeLast() }
+            return ViewLine(keys.joined(separator: "  "), .dim)
+        }
         let panes = TopChoices.Pane.allCases.enumerated().flatMap { number, pane in
             let isShown = pane == choices.pane
             return [
