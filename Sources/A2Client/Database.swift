@@ -6,6 +6,9 @@
 /// that cannot apply a write twice; otherwise it throws `DatabaseError.outcomeUnknown`.
 ///
 /// `get`, `put`, `delete`, `scan` and `batch` work on strong keyspaces. `command` and `pipeline` work on all keys.
+///
+/// Every error is a `DatabaseError`. The signatures do not say so, because Swift 6.3 crashes on a caller that catches
+/// one case of a typed error.
 public final class Database: Sendable {
     private let pool: ConnectionPool
     private let timeout: Duration
@@ -13,13 +16,13 @@ public final class Database: Sendable {
     private static let scanPageKeysMax = 1000
 
     /// Checks the addresses and reads the certificates, but does not connect.
-    public convenience init(_ configuration: Configuration) throws(DatabaseError) {
+    public convenience init(_ configuration: Configuration) throws {
         let pool = ConnectionPool(try NodeList(configuration), threadsMax: configuration.connectionsMax)
         self.init(pool, timeout: configuration.timeout)
     }
 
     /// A client with the default settings. Each node is `host:port` or a `redis://` URI.
-    public convenience init(nodes: [String]) throws(DatabaseError) { try self.init(Configuration(nodes: nodes)) }
+    public convenience init(nodes: [String]) throws { try self.init(Configuration(nodes: nodes)) }
 
     private init(_ pool: ConnectionPool, timeout: Duration) { (self.pool, self.timeout) = (pool, timeout) }
 
@@ -35,20 +38,20 @@ public final class Database: Sendable {
     /// A blocking command needs a `timeout` longer than its own. Commands that change their connection, such as SELECT
     /// and WATCH, affect only their own pipeline; see `withConnection`.
     @discardableResult
-    public func command(_ arguments: Bytes..., timeout: Duration? = nil) async throws(DatabaseError) -> Reply {
+    public func command(_ arguments: Bytes..., timeout: Duration? = nil) async throws -> Reply {
         try await command(arguments, timeout: timeout)
     }
 
     /// Runs a command whose arguments are in an array.
     @discardableResult
-    public func command(_ arguments: [Bytes], timeout: Duration? = nil) async throws(DatabaseError) -> Reply {
+    public func command(_ arguments: [Bytes], timeout: Duration? = nil) async throws -> Reply {
         try await (pipeline([arguments], timeout: timeout).last ?? .null).successful()
     }
 
     /// Sends the commands at once on one connection, and returns their replies, errors among them. This is not atomic
     /// unless the commands are enclosed in MULTI and EXEC.
-    public func pipeline(_ commands: [[Bytes]], timeout: Duration? = nil) async throws(DatabaseError) -> [Reply] {
-        guard !commands.contains(where: \.isEmpty) else { throw .invalidArgument("a command is empty") }
+    public func pipeline(_ commands: [[Bytes]], timeout: Duration? = nil) async throws -> [Reply] {
+        guard !commands.contains(where: \.isEmpty) else { throw DatabaseError.invalidArgument("a command is empty") }
         return commands.isEmpty ? [] : try await pool.run(Request(commands, timeout: timeout ?? self.timeout))
     }
 
@@ -68,8 +71,8 @@ public final class Database: Sendable {
     /// `bufferedMax` unread messages. Ending the iteration ends the subscription.
     public func subscribe(
         to channels: [Bytes], bufferedMax: Int = 10_000
-    ) async throws(DatabaseError) -> AsyncThrowingStream<Message, any Error> {
-        guard !channels.isEmpty else { throw .invalidArgument("a channel is needed") }
+    ) async throws -> AsyncThrowingStream<Message, any Error> {
+        guard !channels.isEmpty else { throw DatabaseError.invalidArgument("a channel is needed") }
         let (messages, sink) = AsyncThrowingStream<Message, any Error>.makeStream(
             bufferingPolicy: .bufferingNewest(bufferedMax))
         let (outcomes, outcomeSink) = AsyncStream<DatabaseError?>.makeStream()
@@ -91,13 +94,13 @@ public final class Database: Sendable {
             return messages
         }
         task.cancel()
-        throw .cancelled
+        throw DatabaseError.cancelled
     }
 
     // MARK: Strong keyspaces
 
     /// Reads a key with its version; nil if it does not exist.
-    public func get(_ key: Bytes, mode: ReadMode = .consistent) async throws(DatabaseError) -> Entry? {
+    public func get(_ key: Bytes, mode: ReadMode = .consistent) async throws -> Entry? {
         try Self.entry(key, await read(["A2.GET", key], mode))
     }
 
@@ -106,14 +109,14 @@ public final class Database: Sendable {
     @discardableResult
     public func put(
         _ key: Bytes, _ value: Bytes, ifVersion: Int64? = nil, expiresAfter: Duration? = nil
-    ) async throws(DatabaseError) -> Int64 {
+    ) async throws -> Int64 {
         let lifetime: [Bytes] = expiresAfter.map { ["PX", Bytes($0.milliseconds)] } ?? []
         return try await Self.integer(command(Self.words(.put(key, value, ifVersion: ifVersion)) + lifetime))
     }
 
     /// Deletes a key, with `ifVersion` only if it has that version. Returns whether it existed.
     @discardableResult
-    public func delete(_ key: Bytes, ifVersion: Int64? = nil) async throws(DatabaseError) -> Bool {
+    public func delete(_ key: Bytes, ifVersion: Int64? = nil) async throws -> Bool {
         try await Self.integer(command(Self.words(.delete(key, ifVersion: ifVersion)))) == 1
     }
 
@@ -121,7 +124,7 @@ public final class Database: Sendable {
     /// keyspace of `start`. Without `end` it continues to the end of that keyspace. Each thousand keys are one read.
     public func scan(
         from start: Bytes, to end: Bytes? = nil, limit: Int = 100, reversed: Bool = false, mode: ReadMode = .consistent
-    ) async throws(DatabaseError) -> [Entry] {
+    ) async throws -> [Entry] {
         var (start, end, entries) = (start, end ?? "", [Entry]())
         while entries.count < limit {
             let count = Bytes(min(limit - entries.count, Self.scanPageKeysMax))
@@ -143,7 +146,7 @@ public final class Database: Sendable {
 
     /// Applies operations on one keyspace atomically. If a version does not match, it throws and applies none.
     @discardableResult
-    public func batch(_ operations: [Operation]) async throws(DatabaseError) -> [OperationResult] {
+    public func batch(_ operations: [Operation]) async throws -> [OperationResult] {
         if operations.isEmpty { return [] }
         let replies = try await pipeline([["MULTI"]] + operations.map(Self.words) + [["EXEC"]])
         for reply in replies { _ = try reply.successful() }
