@@ -107,10 +107,21 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
 private func push(_ call: inout Invocation, _ end: ListEnd, needsList: Bool) throws(CommandError) {
     if needsList, try call.collectionToChange(1, .list) == nil { return call.reply.integer(0) }
     try call.requireShortName(at: 1, writes: call.arguments.count - 2)
-    let list = try call.collectionToFill(1, .list)
-    for index in list.batch(2..<call.arguments.count) { list.push(call.arguments.value(index), end) }
+    let list: CollectionHandle
+    if call.arguments.count == 3 {
+        list = try pushOne(call, end)
+    } else {
+        list = try call.collectionToFill(1, .list)
+        for index in list.batch(2..<call.arguments.count) { list.push(call.arguments.value(index), end) }
+    }
     list.notifyPush(end)
     call.reply.integer(list.count)
+}
+
+private func pushOne(_ call: borrowing Invocation, _ end: ListEnd) throws(CommandError) -> CollectionHandle {
+    let arguments = call.arguments
+    guard let list = CollectionHandle(pushing: { arguments.value(2) }, end, to: call.key(1)) else { throw .wrongType }
+    return list
 }
 
 private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) {

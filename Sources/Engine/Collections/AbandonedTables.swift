@@ -97,8 +97,7 @@ extension UnsafeMutablePointer<Collection> {
         pointee.order?.deinitialize(count: 1)
         pointee.order?.deallocate()
         forgetLatestWrites()
-        deinitialize(count: 1)
-        deallocate()
+        BlockMemory.free(deinitialize(count: 1), Collection.bytes)
         return cells
     }
 }

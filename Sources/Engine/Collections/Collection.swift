@@ -26,7 +26,7 @@ struct Collection: ~Copyable {
     var flaggedHorizon: Int64 = 0
     /// This node has written to the collection.
     var isWrittenHere = false
-    /// The current frame has added the first element without a clear.
+    /// The current frame has added the first element without setting a table aside.
     var isRefilled = false
     /// There may be a cell with lifetime marks.
     var mayHaveMarks = false
@@ -97,7 +97,8 @@ extension UnsafeMutablePointer<Collection> {
     static func allocate(_ type: ValueType, _ database: Int, _ owner: Entry, _ partition: inout Partition) -> Self {
         // Readers of the system databases expect an entry for every cell.
         let packing = database < Limits.databasesMax ? partition.collections.packing : .off
-        let collection = allocate(capacity: 1)
+        // `allocate(capacity:)` would take the slower path of aligned allocations.
+        let collection = BlockMemory.allocate(Collection.bytes).bindMemory(to: Collection.self, capacity: 1)
         collection.initialize(
             to: Collection(
                 storage: CollectionStorage(type, packing, hashSeed: partition.hashSeed), type: type, database: database,

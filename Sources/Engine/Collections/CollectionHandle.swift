@@ -125,9 +125,12 @@ public struct CollectionHandle {
 
     /// Adds a member to a set. Returns whether it is new.
     public func add(_ name: ByteView) -> Bool {
-        let isNew = !element(name).exists
+        let packed = key.drafts ? nil : PackedElement(name, in: collection, key.partition)
+        let isNew = packed.map { $0.stamp == nil } ?? !element(name).exists
         // With peers an existing member is written again, so that the add wins over a concurrent remove.
-        if isNew || !key.isStandalone { set(name, to: .bytes(.empty), isNews: isNew) }
+        if !isNew, key.isStandalone { return false }
+        noteWrite(isNews: isNew)
+        if packed?.write(.empty, key.context) != true { elementToChange(name, isNews: isNew).set(.bytes(.empty)) }
         return isNew
     }
 
@@ -143,11 +146,13 @@ public struct CollectionHandle {
             if packed.stamp == nil { return false }
             if packed.write(nil, key.context) { return true }
         }
-        guard element(name).exists else { return false }
+        let element = element(name)
+        guard element.exists else { return false }
         if collection.count == 1, !collection.emptiesCellByCell {
             key.partitionDraft.flush(collection)
         } else {
-            elementToChange(name).delete()
+            collection.willChange(name, element.hash, &key.partition.pointee)
+            element.delete()
         }
         return true
     }

@@ -71,9 +71,7 @@ public enum ListName {
         name.removeAll()
         name.append(prefix)
         name.reserve(SequenceName.bytesMax)
-        // Among inserts before an element, the later sorts first.
-        let mask: UInt64 = side == before ? .max : 0
-        name.commit(write(Step(side, stamp.rawValue ^ mask, number ^ mask), to: name.writable))
+        name.commit(write(Step(toward: side == before ? .left : .right, stamp, number: number), to: name.writable))
     }
 
     /// The stamp and number are inverted on the side `before`, so that steps sort as these three numbers.
@@ -84,6 +82,12 @@ public enum ListName {
 
         init(_ side: UInt8, _ stamp: UInt64, _ number: UInt64) {
             (self.side, self.stamp, self.number) = (side, stamp, number)
+        }
+
+        /// Among inserts before an element, the later sorts first.
+        @inline(__always)
+        init(toward end: ListEnd, _ stamp: Stamp, number: UInt64) {
+            self = end == .left ? Step(before, ~stamp.rawValue, ~number) : Step(behind, stamp.rawValue, number)
         }
     }
 

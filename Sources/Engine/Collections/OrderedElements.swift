@@ -127,7 +127,10 @@ extension CollectionHandle {
         set(key.context.pointee.elementText.view, to: value)
     }
 
-    public func push(_ value: NewValue, _ end: ListEnd) { insert(value, at: end == .left ? 0 : count, from: end) }
+    public func push(_ value: NewValue, _ end: ListEnd) {
+        if case .bytes(let text) = value, PackedEnds(self)?.push(text, end) == true { return }
+        insert(value, at: end == .left ? 0 : count, from: end)
+    }
 
     /// LSET.
     public func replace(at place: Int, with value: NewValue) {
@@ -146,7 +149,13 @@ extension CollectionHandle {
     /// Removes the elements at these positions. Removing the last element removes the whole key.
     public func remove(_ places: Range<Int>) {
         if places.isEmpty { return }
+        let count = count
         if places.count == count, count > 1 { return key.partitionDraft.flush(collection) }
+        if places.count == 1, count > 1, places.lowerBound == 0 || places.upperBound == count,
+            PackedEnds(self)?.pop(places.lowerBound == 0 ? .left : .right) == true
+        {
+            return
+        }
         for _ in batch(places) { withName(at: places.lowerBound) { _ = remove($0) } }
     }
 

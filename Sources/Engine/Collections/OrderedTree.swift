@@ -128,13 +128,15 @@ struct OrderedTree: ~Copyable {
     }
 
     private mutating func remove(_ item: OrderedItem, below node: TreeNode) -> Bool {
+        // A pop of the lowest item needs no search.
+        let isFirst = node.first.entry.address == item.entry.address
         if node.isLeaf {
-            let index = node.items.countBefore(node.count) { $0 < item }
+            let index = isFirst ? 0 : node.items.countBefore(node.count) { $0 < item }
             guard index < node.count, node.items[index].entry.address == item.entry.address else { return false }
             node.removeElement(at: index, as: OrderedItem.self)
             return true
         }
-        let index = node.branchIndex { !(item < $0) }
+        let index = isFirst ? 0 : node.branchIndex { !(item < $0) }
         let branch = node.branches + index
         let child = branch.pointee.node
         guard remove(item, below: child) else { return false }

@@ -148,6 +148,26 @@ struct CellSequence {
         return true
     }
 
+    /// There must be a cell.
+    @inline(__always)
+    func cursor(at end: ListEnd) -> SequenceBlock.Cursor {
+        end == .left ? blocks[blocks.low].first : blocks[blocks.high - 1].last
+    }
+
+    /// Adds an element to a list that has one. Returns false, and changes nothing, unless its name is regular and sorts
+    /// beyond that end.
+    @inline(__always)
+    mutating func push(_ cell: PackedCell, _ end: ListEnd) -> Bool {
+        let (name, outermost) = (SequenceName(cell.name, isOfStream: false), cursor(at: end))
+        guard name.prefix != 0, outermost.compare(to: name) == (end == .left ? 1 : -1) else { return false }
+        var head = name.head(stamp: cell.stamp)
+        head.bodyBytes = UInt32(truncatingIfNeeded: cell.text.count)
+        return insert(head, cell.text, end == .left ? blocks.low : blocks.high, before: end == .left ? outermost : nil)
+    }
+
+    @inline(__always)
+    mutating func pop(_ end: ListEnd) { remove(cursor(at: end), in: end == .left ? blocks.low : blocks.high - 1) }
+
     /// The lanes of a stream share no block, so that an entry is always added at the end of one.
     @inline(__always)
     private func hasRoom(_ slot: Int, _ head: CellHead) -> Bool {
@@ -193,15 +213,18 @@ struct CellSequence {
 
     /// Removes the cell, if there is one.
     mutating func remove(at spot: Spot) {
-        guard spot.stamp != nil, let cursor = spot.cursor else { return }
-        guard blocks[spot.slot].count > 1 else {
-            blocks.remove(at: spot.slot).free()
+        if spot.stamp != nil, let cursor = spot.cursor { remove(cursor, in: spot.slot) }
+    }
+
+    private mutating func remove(_ cursor: SequenceBlock.Cursor, in slot: Int) {
+        guard blocks[slot].count > 1 else {
+            blocks.remove(at: slot).free()
             if blocks.isEmpty { templates.removeAll() }
             return
         }
-        blocks.change(spot.slot) { $0.remove(cursor) }
-        guard blocks[spot.slot].count * 2 < packing.blockCellsMax else { return }
-        if !joinIfSparse(spot.slot) { _ = joinIfSparse(spot.slot - 1) }
+        blocks.change(slot) { $0.remove(cursor) }
+        guard blocks[slot].count * 2 < packing.blockCellsMax else { return }
+        if !joinIfSparse(slot) { _ = joinIfSparse(slot - 1) }
     }
 
     /// Joins the block with the next one if they fill at most three quarters of one.

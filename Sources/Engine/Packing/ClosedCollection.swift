@@ -209,7 +209,6 @@ extension UnsafeMutablePointer<Collection> {
         pointee.storage.freeBlocksAndBuckets(&partition)
         forgetLatestWrites()
         forgetClearIndex()
-        deinitialize(count: 1)
-        deallocate()
+        BlockMemory.free(deinitialize(count: 1), Collection.bytes)
     }
 }

@@ -33,6 +33,11 @@ struct NamedCells {
 
     /// Returns whether nothing is left. Nothing else may be called afterwards.
     mutating func free(blocksMax: Int) -> Bool {
+        if isSmall {
+            small.take()?.free()
+            footprintBytes = 0
+            return true
+        }
         for _ in 0..<min(blocksMax, bucketCount) {
             bucketCount -= 1
             change(bucketCount) { $0.take()?.free() }

@@ -99,6 +99,20 @@ struct PackedCells: ~Copyable {
         if !latest.isEmpty { noteStamps(added: nil, removed: spot.stamp) }
     }
 
+    /// See `CellSequence.push`.
+    @inline(__always)
+    mutating func push(_ cell: PackedCell, _ end: ListEnd) -> Bool {
+        guard cell.name.count &+ cell.text.count <= packing.cellBytesMax, sequence.push(cell, end) else { return false }
+        if !latest.isEmpty { noteStamps(added: cell.stamp, removed: nil) }
+        return true
+    }
+
+    @inline(__always)
+    mutating func pop(_ end: ListEnd) {
+        if !latest.isEmpty { noteStamps(added: nil, removed: Stamp(rawValue: sequence.cursor(at: end).head.stamp)) }
+        sequence.pop(end)
+    }
+
     /// Makes way for a loose cell of that name.
     mutating func vacate(_ name: ByteView, at spot: Spot) {
         guard case .named(let place) = spot, named.keepsPlaces else { return remove(at: spot) }

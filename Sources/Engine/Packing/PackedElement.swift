@@ -50,30 +50,35 @@ struct PackedElement {
         return true
     }
 
-    /// Like `KeyHandle.announceChange`.
     @inline(__always)
     func announce(isThere: Bool, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        let database = collection.pointee.database
-        guard partition.pointee.isListenedTo(database, &context.pointee),
-            !isThere || collection.pointee.writes != .renewals
-        else { return }
-        partition.pointee.announce(
-            database, collection.pointee.owner.key, removing: isThere ? nil : collection.pointee.type, &context.pointee)
+        collection.announceElement(isThere: isThere, partition, context)
     }
 
     /// A client's SET of the cell, or its DEL for nil. Returns false, and changes nothing, if that needs an entry.
     @inline(__always)
     func write(_ value: ByteView?, _ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
-        var record = PlainRecord(
-            CellPlace(
-                database: collection.pointee.database, key: collection.pointee.owner.key, type: collection.pointee.type,
-                part: .element, element: name))
+        var record = PlainRecord(collection.place(ofElement: name))
         if let value { record.set(value, deadline: nil) } else { record.clears = true }
         guard partition.writesPlainRecords, apply(record, partition.pointee.stampForWrite(&context.pointee), SeenAll())
         else { return false }
         announce(isThere: value != nil, context)
         record.append(to: &context.pointee.records)
         return true
+    }
+}
+
+extension UnsafeMutablePointer<Collection> {
+    /// Like `KeyHandle.announceChange`, for an element without a handle.
+    @inline(__always)
+    func announceElement(
+        isThere: Bool, _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
+    ) {
+        guard partition.pointee.isListenedTo(pointee.database, &context.pointee),
+            !isThere || pointee.writes != .renewals
+        else { return }
+        partition.pointee.announce(
+            pointee.database, pointee.owner.key, removing: isThere ? nil : pointee.type, &context.pointee)
     }
 }
 

@@ -81,7 +81,7 @@ struct WaitingCounters {
         let place = line[head]
         head += 1
         if head == line.count {
-            if line.capacity > 1024 { line = [] } else { line.removeAll(keepingCapacity: true) }
+            if line.capacity > 32 { line = [] } else { line.removeAll(keepingCapacity: true) }
             head = 0
         }
         return place
