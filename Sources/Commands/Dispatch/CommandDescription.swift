@@ -4,12 +4,12 @@ import NodeState
 import RESP
 
 extension CommandFlags {
-    /// In the order in which Redis lists them.
+    /// In the order in which Redis lists them. It never lists `mayReplicate`.
     static let names: [(flag: CommandFlags, name: StaticString)] = [
         (.write, "write"), (.readOnly, "readonly"), (.denyOutOfMemory, "denyoom"), (.admin, "admin"),
         (.pubsub, "pubsub"), (.noScript, "noscript"), (.blocking, "blocking"), (.loading, "loading"),
         (.stale, "stale"), (.skipMonitor, "skip_monitor"), (.skipSlowLog, "skip_slowlog"), (.fast, "fast"),
-        (.noAuth, "no_auth"), (.mayReplicate, "may_replicate"), (.sentinelOnly, "only_sentinel"),
+        (.noAuth, "no_auth"), (.sentinelOnly, "only_sentinel"),
         (.noAsyncLoading, "no_async_loading"), (.noMulti, "no_multi"), (.movableKeys, "movablekeys"),
         (.noMandatoryKeys, "no_mandatory_keys"),
         (.allowBusy, "allow_busy"),
