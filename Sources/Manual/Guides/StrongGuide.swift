@@ -13,7 +13,7 @@ extension Guide {
             # Which data belongs where
 
             Use CRDT keys for caches, sessions, carts, counters, presence and feeds: data that has to stay writable in
-            a region that is cut off, and for which a merge is the right result. Use a quota for a limit that must hold
+            an isolated region, and for which a merge is the right result. Use a quota for a limit that must hold
             across regions without a round trip.
 
             Use a strong keyspace when a client acts on a reply that no other client may get: locks, leader election,
