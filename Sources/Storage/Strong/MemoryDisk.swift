@@ -5,7 +5,7 @@ public final class MemoryDisk: Disk {
     private final class File {
         var bytes: [UInt8] = []
 
-        func grow(to length: Int) { bytes += repeatElement(0, count: max(length - bytes.count, 0)) }
+        func grow(to length: Int) { bytes += [UInt8](repeating: 0, count: max(length - bytes.count, 0)) }
     }
 
     /// A directory is an empty file.
