@@ -13,6 +13,15 @@ import Testing
         #expect(try cluster.write(at: 2) < 2500)
     }
 
+    @Test("Voters whose syncs outlast the election timeout still elect an owner") func slowDisks() throws {
+        var plan = ToyCluster.plan([5])
+        (plan.namedNodes, plan.diskMicroseconds) = ([1, 2, 3, 4, 5], 6_000_000)
+        let application = ToyApplication(plan, seed: 1, hasClients: false)
+        for machine in application.world.machines { machine.start() }
+        #expect(application.world.run(milliseconds: 120_000) { application.isReady })
+        #expect(try #require(application.world.machine(1).status(application.keyspaces[0])).ballot.counter <= 5)
+    }
+
     @Test("A hand-over pauses for at most four round trips, and needs no reload") func handOver() throws {
         let cluster = try ToyCluster(ToyCluster.plan([1, 1, 1]))
         let usual = try cluster.write(at: 3)

@@ -92,8 +92,9 @@ extension Participant {
         case .follower: break
         case .probing: sendProbes()
         case .candidate(let candidacy):
-            // A slow disk is no reason to try again with yet another write.
-            let patience = context.patienceMilliseconds(log.configuration)
+            // Each attempt makes all voters sync, so on slow disks a fixed timeout would fail again and again.
+            let failedCount = max(candidacy.ballot.counter - log.last.ballot.counter - 1, 0)
+            let patience = context.patienceMilliseconds(log.configuration) << min(failedCount, 3)
             if context.now - candidacy.progressMilliseconds > patience, log.durablePromise == log.promised {
                 stepDown(because: "its election has timed out")
             } else {
