@@ -86,14 +86,16 @@ enum ClusterKey {
         // Each node drops merge metadata independently, once every member has the write.
         let settled = Set(replies.compactMap { $0?["settled"]?.boolean })
         let isComparable = settled.count <= 1
+        // The elements of a collection have replicated stamps. Its own tells when this node last changed or loaded it.
+        let isReplicated = replies.allSatisfy { $0?["type"]?.text ?? "string" == "string" }
         var rows = [
             row("type") { reply in reply.isNull ? SideCell("absent", .null) : reply["type"]?.text.map { SideCell($0) }
             },
-            row("stamp") { $0["stamp"]?.text.map { SideCell($0) } },
-            row("written") { reply in
+            row("stamp", isShared: isReplicated) { $0["stamp"]?.text.map { SideCell($0) } },
+            row("written", isShared: isReplicated) { reply in
                 reply.number("written-ms").map { SideCell(ViewNumber.moment(unixMilliseconds: $0), .integer($0)) }
             },
-            row("by replica") { $0["replica"]?.text.map { SideCell($0) } },
+            row("by replica", isShared: isReplicated) { $0["replica"]?.text.map { SideCell($0) } },
             row("expires") { reply in
                 reply["deadline-ms"].map { deadlineCell(unixMilliseconds: $0.number ?? -1, now: now) }
             },

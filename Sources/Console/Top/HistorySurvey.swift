@@ -84,7 +84,7 @@ final class HistorySurvey: Survey {
             for base in meta["bases"]?.elements ?? [] {
                 note(base, "set a value of " + ViewNumber.count(base.amount("value-bytes"), "byte"))
             }
-            note(meta, "write")
+            if meta.text("replica") != "0" { note(meta, "write") }
         }
         let rows = changes.sorted { $0.key > $1.key }.map { stamp, change in
             Self.row(

@@ -169,7 +169,8 @@ final class ValueSurvey: Survey {
         let reply = try replies[0].checked()
         switch step {
         case nil:
-            let meta = replies.count > 2 ? replies[2] : nil
+            // Replica 0 is no writer: the node has loaded this collection.
+            let meta = replies.count > 2 && replies[2].text("replica") != "0" ? replies[2] : nil
             let copy = KeyCopy(
                 type: reply.text ?? "none", millisecondsToLive: replies[1].number.flatMap { $0 < 0 ? nil : $0 },
                 writer: meta?["replica"]?.text, writtenMilliseconds: meta?["written-ms"]?.amount)

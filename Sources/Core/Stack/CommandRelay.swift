@@ -107,10 +107,12 @@ final class CommandRelay<Locking: PartitionLocking>: PeerProtocol {
         let isWhole = !job.client.reply.pointee.hasOverflowed
         // Taking the output copies it, which must not count against the limit.
         job.client.reply.pointee.admits = nil
-        let reply =
-            isWhole
-            ? job.client.reply.pointee.takeAll()
-            : Self.error("ERR the reply is too large to relay: connect to that node")
+        // The buffer asks only when it grows, so its contents may still be beyond the limit.
+        guard isWhole, case let reply = job.client.reply.pointee.takeAll(), reply.count <= RelayRequest.replyBytesMax
+        else {
+            return answer(
+                job.number, on: job.link, with: Self.error("ERR the reply is too large to relay: connect to that node"))
+        }
         answer(job.number, on: job.link, with: reply)
     }
 
