@@ -291,8 +291,12 @@ public final class Origin {
         else { return }
         var completion = Completion()
         var token = WatchToken.unknown
+        // The optimizer of Swift 6.3 crashes on a closure that captures two constant views.
+        @_optimize(none)
         func repeating(_ write: [UInt8], _ read: [UInt8]) -> [UInt8] {
-            write.withView { write in read.withView { read in plan.output { $0.mayWrite ? write : read } } }
+            (write + read).withView { both in
+                plan.output { $0.mayWrite ? both.slice(0, write.count) : both.dropFirst(write.count) }
+            }
         }
         switch outcome {
         case .done(let replies, let watch, _):
