@@ -143,11 +143,11 @@ final class StrongHarness {
 
     func deliverRequests() throws {
         let parcels = exchange(&requests, with: [])
-        for parcel in parcels {
+        for parcel in parcels where ParcelReceiver(parcel.bytes) == .runner {
             let voter = Int(parcel.node) - 1
             try voters[voter].runner.handle(.received(parcel.bytes, from: LinkEnd(node: 1)), now(at: voter))
         }
-        for voter in Set(parcels.map { Int($0.node) - 1 }).sorted() { step(voter) }
+        for voter in Set(parcels.map { Int($0.node) - 1 }).filter(voters.indices.contains).sorted() { step(voter) }
     }
 
     func deliverReplies() {

@@ -79,7 +79,8 @@ extension EndToEnd {
 
         @Test("Through a node that is not the owner: scripts, permissions, messages, tracking and blocked clients")
         func forwarding() throws {
-            let mesh = try Mesh(3, settings: [("strong-timeout", "40000")], isDurable: true)
+            let mesh = try Mesh(
+                3, settings: [("strong-timeout", "40000"), ("script-time-limit", "0")], isDurable: true)
             try mesh.waitUntilAllWritable()
             let (owner, client, other) = (try mesh.connect(0), try mesh.connect(1), try mesh.connect(1))
             // Both wishes are the same, so whichever wins answers both.
@@ -94,6 +95,11 @@ extension EndToEnd {
             let library = "#!lua name=l\nredis.register_function('f', function(k) return redis.call('incr', k[1]) end)"
             #expect(try client.call("FUNCTION", "LOAD", library) == .text("l"))
             #expect(try client.run("FCALL f 1 s:a") == .integer(2))
+            let endless = "redis.call('incr', KEYS[1]) while true do end"
+            other.enqueue(["EVAL", endless, "1", "s:a"].map(bytes))
+            try other.flush()
+            try #require(try poll(forSeconds: 40) { try client.run("SCRIPT KILL") == .ok })
+            #expect(try other.receive().string?.contains("killed") == true)
             try other.run("ACL SETUSER app on >secret ~s:a* +@all")
             try other.run("AUTH app secret")
             #expect(try other.run("EVALSHA \(hash) 1 s:a s:hidden").string?.contains("ACL") == true)

@@ -19,8 +19,11 @@ public enum CommandReach: Sendable {
     /// It reads the whole database, and is content with the CRDT keys unless all keys are strong.
     case database
     case flushDatabase, flushAll, digest, export, drop
+    /// It stops a script here, or else at the owner of any keyspace.
+    case kill
 
     private static let named: [String: CommandReach] = [
+        "script|kill": .kill, "function|kill": .kill,
         "watch": .watch, "move": .move, "copy": .copy, "sort": .sort, "sort_ro": .sort, "multi": .multi,
         "select": .select, "ping": .anyNode, "echo": .anyNode, "time": .anyNode, "publish": .anyNode,
         "spublish": .anyNode, "unwatch": .anyNode, "keys": .keysMatching, "scan": .scan, "a2.scan": .range,
@@ -129,7 +132,7 @@ public struct KeyPlacement {
         case .database: note(map.keyspace(of: .empty, database: database))
         case .keysMatching: addAll(under: arguments[1].literalPrefix)
         case .flushDatabase: addAll(under: .empty)
-        case .flushAll: span(map.keyspaces)
+        case .flushAll, .kill: span(map.keyspaces)
         case .scan: addScan(arguments)
         case .digest where arguments.count == 1: span(map.keyspaces)
         case .digest where arguments.count == 3 && arguments.isWord(1, "keyspace"): spanNamed(arguments[2])

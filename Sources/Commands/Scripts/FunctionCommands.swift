@@ -248,7 +248,7 @@ private func statistics(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func kill(_ call: inout Invocation) throws(CommandError) {
-    try call.node.scripts.kill(.function)
+    try call.killScript(.function)
     call.reply.ok()
 }
 

@@ -140,7 +140,7 @@ private func flush(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func kill(_ call: inout Invocation) throws(CommandError) {
-    try call.node.scripts.kill(.script)
+    try call.killScript(.script)
     call.reply.ok()
 }
 
@@ -159,6 +159,12 @@ private func help(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
+    /// The owners of strong keyspaces may have been asked first; see `CommandReach.kill`.
+    func killScript(_ kind: ScriptKind) throws(CommandError) {
+        if session.strong.gathered?.contains(where: { $0.first == UInt8(ascii: "+") }) == true { return }
+        try node.scripts.kill(kind)
+    }
+
     /// The caller holds `StoredCode.partition`.
     func key(_ code: StoredCode) -> KeyHandle { systemKey(named: code.key, database: StoredCode.database) }
 

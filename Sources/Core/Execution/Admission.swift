@@ -181,7 +181,7 @@ struct Admission {
         for index in 0..<arguments.count where !Limits.admitsValue(bytes: arguments[index].count) {
             throw .stringTooLong
         }
-        guard flags.contains(.write), !node.admitsPlainly(flags) else { return }
+        guard flags.contains(.write), isShortOfMemory || !node.admitsPlainly(flags) else { return }
         if !session.pointee.strong.isHosted, let gate = node.shutGate { throw .built(gate.text) }
         if isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
     }
@@ -199,6 +199,8 @@ struct Admission {
             return .wait(.earlierReplies)
         }
         if case .local = placement { return nil }
+        // A script on this node has to be killable without a quorum.
+        if CommandReach(command) == .kill, node.scripts.isAnyLong { return nil }
         if case .spanning = placement, isQueued || !canWait && !flags.mayWrite { return nil }
         try checkClient(protocolVersion)
         if node.isLoading { throw .loading }

@@ -142,7 +142,7 @@ extension Executor {
     ) throws(CommandError) {
         let isHosted = call.session.strong.isHosted
         let isShort =
-            (isHosted ? node.memory.isFullForStrongKeys : node.memory.isOverLimit)
+            (isHosted ? call.session.strong.isShortOfMemory : node.memory.isOverLimit)
             && !code.rules.contains(.allowOutOfMemory)
         if code.rules.contains(.isDeclared), !code.rules.contains(.noWrites) {
             if !isHosted, !node.admitsPlainly(.write), let gate = node.shutGate { throw .built(gate.text) }

@@ -179,9 +179,7 @@ extension Executor {
         interruption = keyspaces.interruption(command, arguments, caller.session, hasKeys: !held.isEmpty, on: node)
         if interruption != nil { return false }
         // Once a script has written, it runs to its end however full memory is.
-        if caller.isShortOfMemory, command.pointee.flags.contains(.write), !node.admitsPlainly(.write) {
-            caller.isShortOfMemory = false
-        }
+        if caller.isShortOfMemory, command.pointee.flags.contains(.write) { caller.isShortOfMemory = false }
         guard take(command.pointee.flags.contains(.walks) ? .all : partitions(of: command, arguments)) else {
             return false
         }

@@ -158,7 +158,7 @@ final class KeyspaceOwner {
     /// Nil if the client is blocked.
     private func outcome(of request: StrongRequest, _ client: inout Client, failure: CommandError?) -> Outcome? {
         switch request.intent {
-        case .cancel, .release: return .cancelled
+        case .cancel, .release, .killScript, .killFunction: return .cancelled
         case .close:
             state.isClosed = true
             return .done(replies: [5] + "+OK\r\n".utf8)

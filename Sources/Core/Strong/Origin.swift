@@ -139,7 +139,10 @@ public final class Origin {
         (request.mayWrite, request.intent) = (command.pointee.flags.mayWrite, reach == .drop ? .close : .run)
         // A digest compares copies, so each node asks for its own.
         let mode = reach == .digest ? .nearest : session.pointee.strong.readMode
-        request.allowsStaleState = mode != .consistent && !request.mayWrite
+        if reach == .kill {
+            request.intent = command.pointee.flags.contains(.managesFunctions) ? .killFunction : .killScript
+        }
+        request.allowsStaleState = mode != .consistent && !request.mayWrite && request.intent == .run
         client.task = .gathering(request, mode, rest: keyspaces.map(\.id)[...], replies: [], watch: watch)
         continueGathering(client, after: nil, now: now)
     }
@@ -151,7 +154,7 @@ public final class Origin {
         var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
         (request.database, request.protocolVersion) = (session.pointee.database, reply.pointee.protocolVersion)
         (request.isNoTouch, request.events) = (session.pointee.isNoTouch, node.listeners.audience.events)
-        request.minimumIndex = client.seenIndexes[id] ?? 0
+        (request.minimumIndex, request.isOriginFull) = (client.seenIndexes[id] ?? 0, node.memory.isFullForStrongKeys)
         if let watch = session.pointee.strong.watch, watch.keyspace == id { request.watch = watch.token }
         return request
     }
@@ -217,15 +220,24 @@ public final class Origin {
         switch event {
         case .route(let id, let route): tracker.setRoute(route, of: id, now: now)
         case .received(let bytes, let sender):
-            bytes.withView { bytes in
-                if bytes.raw.first == ParcelKind.publications.rawValue {
-                    return HeldPublications.publish(bytes, on: node)
-                }
-                if let reply = StrongReply(decoding: bytes) { tracker.receive(reply, from: sender.node, now: now) }
-            }
+            bytes.withView { receive($0, from: sender.node, now: now) }
         default: return
         }
         followProgress(now: now)
+    }
+
+    private func receive(_ bytes: ByteView, from sender: UInt8, now: Int64) {
+        switch bytes.raw.first.flatMap(ParcelKind.init(rawValue:)) {
+        case .reply: if let reply = StrongReply(decoding: bytes) { tracker.receive(reply, from: sender, now: now) }
+        case .publications: HeldPublications.publish(bytes, on: node)
+        case .kill:
+            guard let request = StrongRequest(decoding: bytes), let kind = request.intent.killedKind else { return }
+            let reply = Array((node.scripts.killStrong(kind) ? "+OK\r\n" : ":0\r\n").utf8)
+            let id = RequestID(node: sender, lane: request.lane, number: request.number)
+            let outcome = Outcome.done(replies: [UInt8(reply.count)] + reply)
+            tracker.parcels.append(StrongReply.parcel(id, index: 0, keyCount: 0, outcome: outcome.encoded))
+        case .request, nil: break
+        }
     }
 
     public func tick(now: Int64) {
@@ -234,8 +246,7 @@ public final class Origin {
     }
 
     private func followProgress(now: Int64) {
-        while !tracker.progress.isEmpty {
-            let (lane, id, progress) = tracker.progress.removeFirst()
+        for (lane, id, progress) in exchange(&tracker.progress, with: []) {
             guard let client = lanes[lane] else { preconditionFailure("a request without a client") }
             switch progress {
             case .blocked: if let address = client.address { events.append(.blocked(address)) }

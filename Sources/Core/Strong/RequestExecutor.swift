@@ -80,6 +80,7 @@ final class RequestExecutor {
         session.pointee = Session(id: id.laneKey, isAuthenticated: true)
         session.pointee.database = request.database
         session.pointee.strong.isHosted = true
+        session.pointee.strong.isShortOfMemory = request.isOriginFull || node.memory.isFullForStrongKeys
         if !request.user.isEmpty {
             guard let user = user(request.user) else {
                 return .finished(.refused(Array("NOPERM the keyspace's owner cannot read this user's rules".utf8)))
@@ -180,6 +181,8 @@ final class RequestExecutor {
         case .block(let waiter): run.waiter = waiter
         default: break
         }
+        // A2.SCAN names no key, so the executor has not closed the collections that it has read.
+        if !command.pointee.hasKeys { executor.partitions[0].pointee.closeEmptyDraft() }
         session.pointee.watchedPartitions = PartitionSet()
         serveChangedKeys()
     }

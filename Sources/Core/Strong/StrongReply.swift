@@ -9,7 +9,7 @@ import Replication
 
 enum ParcelKind: UInt8 {
     case request = 1
-    case reply, publications
+    case reply, publications, kill
 }
 
 /// The thread that handles a parcel.
@@ -21,7 +21,7 @@ public enum ParcelReceiver: Equatable {
     public init?(_ bytes: [UInt8]) {
         switch bytes.first.flatMap(ParcelKind.init) {
         case .request: self = .runner
-        case .publications: self = .loop(0)
+        case .publications, .kill: self = .loop(0)
         case .reply:
             self = bytes.withView {
                 var reader = ByteReader($0.dropFirst(1))

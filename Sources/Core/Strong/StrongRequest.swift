@@ -41,6 +41,10 @@ struct StrongRequest {
         case release
         /// Commit the keyspace's last entry.
         case close
+        /// For a loop of the owner's node, since its runner is busy with the script.
+        case killScript, killFunction
+
+        var killedKind: ScriptKind? { self == .killScript ? .script : self == .killFunction ? .function : nil }
     }
 
     var keyspace: KeyspaceID
@@ -52,6 +56,8 @@ struct StrongRequest {
     /// Any voter may answer from a committed state with at least `minimumIndex` entries.
     var allowsStaleState = false
     var isNoTouch = false
+    /// The origin is at its maxmemory, which applies to the commands that a script calls as to any other.
+    var isOriginFull = false
     var minimumIndex = 0
     var database = 0
     var protocolVersion: UInt8 = 2
@@ -71,12 +77,13 @@ struct StrongRequest {
 
     var encoded: [UInt8] {
         var bytes = ByteBuffer(capacity: 64 + body.count)
-        bytes.append(ParcelKind.request.rawValue)
+        bytes.append((intent.killedKind == nil ? ParcelKind.request : .kill).rawValue)
         bytes.append(littleEndian: keyspace.rawValue)
         lane.write(to: &bytes)
         bytes.append(littleEndian: number)
         bytes.append(intent.rawValue)
-        bytes.append(UInt8(mayWrite ? 1 : 0) | (allowsStaleState ? 2 : 0) | (isNoTouch ? 4 : 0))
+        let flags: UInt8 = (mayWrite ? 1 : 0) | (allowsStaleState ? 2 : 0)
+        bytes.append(flags | (isNoTouch ? 4 : 0) | (isOriginFull ? 8 : 0))
         bytes.append(UInt8(database))
         bytes.append(protocolVersion)
         bytes.append(littleEndian: events.rawValue)
@@ -93,7 +100,8 @@ struct StrongRequest {
 
     init?(decoding bytes: ByteView) {
         var reader = ByteReader(bytes)
-        guard reader.byte() == ParcelKind.request.rawValue else { return nil }
+        let kind = ParcelKind(rawValue: reader.byte())
+        guard kind == .request || kind == .kill else { return nil }
         keyspace = KeyspaceID(rawValue: reader.littleEndian(UInt64.self))
         lane = Lane(reading: &reader)
         number = reader.littleEndian(UInt64.self)
@@ -101,6 +109,7 @@ struct StrongRequest {
         self.intent = intent
         let flags = reader.byte()
         (mayWrite, allowsStaleState, isNoTouch) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+        isOriginFull = flags & 8 != 0
         (database, protocolVersion) = (Int(reader.byte()), reader.byte())
         events = KeyEvents(rawValue: reader.littleEndian(UInt16.self))
         minimumIndex = reader.figure()

@@ -118,13 +118,19 @@ public final class ScriptStore: Sendable {
         long.withLock { if let user = $0?.user, names.contains(user) { isKilled.store(true, ordering: .relaxed) } }
     }
 
-    /// SCRIPT KILL and FUNCTION KILL.
-    public func kill(_ kind: ScriptKind) throws(CommandError) {
-        let hasKilledStrong = strong.withLock { script in
+    public var isAnyLong: Bool { long.withLock { $0 != nil } || strong.withLock { $0 != nil } }
+
+    /// Returns whether a script of this kind was running on a strong keyspace.
+    public func killStrong(_ kind: ScriptKind) -> Bool {
+        strong.withLock { script in
             if script?.kind == kind { script?.isKilled = true }
             return script?.kind == kind
         }
-        if hasKilledStrong { return }
+    }
+
+    /// SCRIPT KILL and FUNCTION KILL.
+    public func kill(_ kind: ScriptKind) throws(CommandError) {
+        if killStrong(kind) { return }
         try long.withLock { (long) throws(CommandError) in
             guard let running = long?.kind else { throw .fixed("NOTBUSY No scripts in execution right now.") }
             guard running == kind else { throw running.busy }

@@ -42,6 +42,8 @@ public struct StrongSession: Sendable {
     public var redirect = Redirect.refused
     /// The session stands for a client at a keyspace's voter, where the reasons to reject CRDT writes do not apply.
     public var isHosted = false
+    /// For such a session: the voter or the client's own node is at its maxmemory.
+    public var isShortOfMemory = false
 
     public init() {}
 }

@@ -154,7 +154,7 @@ final class StrongClients {
         var (local, inputs) = ([ConsensusEvent](), [ConsensusInput]())
         let own = loop.node.replica.node
         for parcel in origin.takeParcels() {
-            if parcel.node == own {
+            if parcel.node == own, ParcelReceiver(parcel.bytes) == .runner {
                 local.append(.received(parcel.bytes, from: LinkEnd(node: own)))
             } else {
                 inputs.append(.send(parcel))
