@@ -93,6 +93,19 @@ import Testing
         #expect(member.harness("EXEC").contains("TRYAGAIN"))
     }
 
+    @Test("RECOVER on a node without a copy is answered") func recoverWithoutCopy() {
+        let member = Member()
+        member.create("s", prefix: "s:")
+        member.run()
+        member.keeper.handle(.route(member.opened[0], KeyspaceRoute()), now: 200)
+        member.keeper.submit(.recover(member.opened[0]), ticket: 2, now: 200)
+        member.keeper.step(&member.harness.executor, adoptedGeneration: .max, mayWrite: true, now: 200)
+        guard case .recover(_, let new)? = member.keeper.inputs.last else { return #expect(Bool(false)) }
+        member.run()
+        member.keeper.handle(.recovered(new, nil), now: 400)
+        #expect(member.keeper.isDue(now: 400) && member.keeper.answers.last?.reply.hasPrefix("-ERR") == true)
+    }
+
     @Test("A wish is dropped when a member does not vote, and its keys are CRDT keys again") func silence() {
         let member = Member()
         var peer = ClusterReport.Peer(replica: Replica(node: 2, generation: 0))

@@ -107,7 +107,8 @@ extension EndToEnd {
             #expect(try other.run("A2.SCAN s: s;").elements?.first?.elements?.count == 1)
 
             let listener = try mesh.node(1).connect(protocolVersion: 3)
-            try listener.run("CLIENT TRACKING ON")
+            #expect(try listener.errorCode("CLIENT TRACKING ON BCAST") == "ERR")
+            for line in ["CLIENT TRACKING ON OPTOUT", "CLIENT CACHING NO", "GET s:hidden"] { try listener.run(line) }
             #expect(try listener.run("GET s:a") == .text("2"))
             #expect(try listener.receive().elements == [.text("invalidate"), .array([.text("s:a")])])
             try listener.run("SUBSCRIBE news")

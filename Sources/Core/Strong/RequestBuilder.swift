@@ -89,6 +89,8 @@ final class RequestBuilder {
             appendCommand(command, arguments, session, &executor)
         }
         if mayWrite { request?.mayWrite = true }
+        // CLIENT CACHING applies to one command or transaction.
+        session.pointee.tracking?.hasException = false
         let localEnd = reply.pointee.outputBytes - (start?.outputBytes ?? 0)
         plan.items.append(ReplyPlan.Item(localEnd: localEnd, mayWrite: mayWrite, isAnswered: isAnswered))
     }
@@ -99,7 +101,8 @@ final class RequestBuilder {
     ) {
         let flags = command.pointee.flags
         if !command.pointee.hasKeys || flags.contains(.runsScript) { needsUser = true }
-        if session.pointee.tracking != nil, flags.contains(.readOnly) || flags.contains(.runsScript) {
+        let caches = session.pointee.tracking.map { $0.remembersReads || $0.mode == .broadcast } == true
+        if caches, flags.contains(.readOnly) || flags.contains(.runsScript) {
             command.pointee.forEachKey(arguments) { index, _ in plan.trackedKeys.append(arguments[index].array) }
         }
         guard flags.contains(.runsScript), let call = try? ScriptCall(command, arguments) else {
