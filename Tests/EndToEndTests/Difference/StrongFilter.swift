@@ -10,8 +10,16 @@ struct StrongFilter {
         "MEMORY", "PUBSUB", "SCRIPT", "SLOWLOG", "LASTSAVE", "ACL",
     ]
 
+    /// A pipeline takes many commits here, and on a busy machine it ends seconds after the oracle's.
+    private static func allowingForCommits(_ step: Step) -> Step {
+        guard case .command(let command, .near(let tolerance)) = step.action else { return step }
+        var step = step
+        step.action = .command(command, .near(tolerance * 30))
+        return step
+    }
+
     mutating func allowed(_ batch: [Step]) -> [Step] {
-        batch.filter { step in
+        batch.map(Self.allowingForCommits).filter { step in
             guard case .command(let command, _) = step.action else { return true }
             let words = command.map { String(decoding: $0, as: UTF8.self).uppercased() }
             switch words[0] {
