@@ -52,7 +52,7 @@ struct PackedElement {
 
     @inline(__always)
     func announce(isThere: Bool, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        collection.announceElement(isThere: isThere, partition, context)
+        collection.announceElement(name, isThere: isThere, partition, context)
     }
 
     /// A client's SET of the cell, or its DEL for nil. Returns false, and changes nothing, if that needs an entry.
@@ -72,13 +72,15 @@ extension UnsafeMutablePointer<Collection> {
     /// Like `KeyHandle.announceChange`, for an element without a handle.
     @inline(__always)
     func announceElement(
-        isThere: Bool, _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
+        _ name: ByteView, isThere: Bool, _ partition: UnsafeMutablePointer<Partition>,
+        _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         guard partition.pointee.isListenedTo(pointee.database, &context.pointee),
             !isThere || pointee.writes != .renewals
         else { return }
         partition.pointee.announce(
-            pointee.database, pointee.owner.key, removing: isThere ? nil : pointee.type, &context.pointee)
+            pointee.database, pointee.owner.key, removing: isThere ? nil : pointee.type, cell: place(ofElement: name),
+            &context.pointee)
     }
 }
 

@@ -55,7 +55,7 @@ struct PackedEnds {
     @inline(__always)
     private func finish(_ record: PlainRecord) {
         collection.pointee.writes = .changes
-        collection.announceElement(isThere: record.setsBase, partition, context)
+        collection.announceElement(record.place.element, isThere: record.setsBase, partition, context)
         record.append(to: &context.pointee.records)
     }
 }

@@ -66,8 +66,8 @@ struct CollectionUpdate {
 
     /// The names of a list's elements sort in the order of the list.
     private func sendListEnds(since outline: Outline) -> Bool {
-        let start = outline.first.withView { collection.count(before: $0, includingEqual: false) }
-        let end = outline.last.withView { collection.count(before: $0, includingEqual: true) }
+        let start = outline.first.withView { first in countElements { $0 < first } }
+        let end = outline.last.withView { last in countElements { $0 <= last } }
         guard start < end else { return false }
         let (firstKept, lastKept) = (
             collection.element(at: start).name.array, collection.element(at: end - 1).name.array
@@ -96,6 +96,16 @@ struct CollectionUpdate {
             }
         }
         return true
+    }
+
+    /// The number of a list's leading elements whose names meet the condition.
+    private func countElements(while isLeading: (ByteView) -> Bool) -> Int {
+        var (low, high) = (0, collection.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if isLeading(collection.element(at: middle).name) { low = middle + 1 } else { high = middle }
+        }
+        return low
     }
 
     // MARK: Streams
