@@ -2,6 +2,7 @@
 ///
 ///     type u8, the value as in an RDB file, RDB version u16, CRC-64 of all that u64
 import Base
+import CRDT
 
 public enum DumpPayload {
     public static let typeString: UInt8 = 0
@@ -9,6 +10,9 @@ public enum DumpPayload {
     public static let versionWritten: UInt16 = 10
     /// The version written for a hash with field deadlines.
     public static let versionOfFieldDeadlines: UInt16 = 12
+    /// The version written for a stream with the state of XNACK or idempotent XADD, and the type of such a stream.
+    public static let versionOfReleasedEntries: UInt16 = 14
+    static let typeStreamOfRedis8: UInt8 = 27
     /// From here on, a version means Valkey's numbering of the types.
     public static let versionOfValkey: UInt16 = 80
     public static let footerBytes = 10
@@ -18,6 +22,14 @@ public enum DumpPayload {
         payload.append(typeString)
         RDBString.append(value, to: &payload)
         finish(&payload)
+        return payload
+    }
+
+    /// The payload of a collection without field deadlines, in the oldest version that holds all of it.
+    public static func make(_ type: ValueType, parts count: Int, _ parts: ((ByteView) -> Void) -> Void) -> ByteBuffer {
+        var payload = ByteBuffer(capacity: 256)
+        RDBCollectionForm.append(type, parts: count, version: Int(versionOfReleasedEntries), to: &payload, parts)
+        finish(&payload, version: payload.view[0] == typeStreamOfRedis8 ? versionOfReleasedEntries : versionWritten)
         return payload
     }
 
@@ -33,12 +45,13 @@ public enum DumpPayload {
         return footer.littleEndian(UInt16.self) >= versionOfValkey
     }
 
-    /// The payload without its footer; nil if the checksum is wrong. Any version is tried, because a new one usually
-    /// only adds types, and the reader refuses a type that it does not know.
+    /// The payload without its footer; nil if the checksum is wrong. Any plausible version is tried, because a new one
+    /// usually only adds types, and the reader refuses a type that it does not know.
     public static func body(of payload: ByteView) -> ByteView? {
         guard payload.count >= footerBytes else { return nil }
         let bodyBytes = payload.count - footerBytes
-        var footer = ByteReader(payload.dropFirst(bodyBytes + 2))
+        var footer = ByteReader(payload.dropFirst(bodyBytes))
+        guard footer.littleEndian(UInt16.self) < 256 else { return nil }
         return footer.littleEndian(UInt64.self) == crc64(payload.slice(0, bodyBytes + 2))
             ? payload.slice(0, bodyBytes) : nil
     }

@@ -56,10 +56,7 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
     private mutating func readIdempotence(_ cells: inout NameList) throws(Failure) {
         let limits = IdempotenceLimits(
             durationSeconds: Int(clamping: try number()), recordsMax: Int(clamping: try number()))
-        // Redis' defaults need no cell.
-        if limits != IdempotenceLimits(durationSeconds: 100, recordsMax: 100) {
-            append(limits, as: IdempotenceLimits.name, &cells)
-        }
+        if limits != .ofRedis { append(limits, as: IdempotenceLimits.name, &cells) }
         var names: Set<[UInt8]> = []
         for _ in 0..<(try number()) {
             let producer = try string()
@@ -188,4 +185,9 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
             $0 << 8 | UInt64($1)
         }
     }
+}
+
+extension IdempotenceLimits {
+    /// Redis' defaults, which need no cell.
+    static let ofRedis = IdempotenceLimits(durationSeconds: 100, recordsMax: 100)
 }

@@ -32,9 +32,11 @@ struct RDBStreamWriter {
         others.filter { $0.name.starts(with: prefix) }.map { (Array($0.name.dropFirst(prefix.count)), Value($0.value)) }
     }
 
-    /// Appends the type byte and the stream. RDB versions before 10 have no stream counters.
+    /// Appends the type byte and the stream. RDB versions before 10 have no stream counters. Only version 14 has
+    /// the state of XNACK and idempotent XADD; in the others a released entry belongs to a consumer without a name.
     func append(version: Int, to output: inout ByteBuffer) {
-        output.append(UInt8(version >= 10 ? 19 : 15))
+        let isWhole = version == DumpPayload.versionOfReleasedEntries && hasStateOfRedis8
+        output.append(isWhole ? DumpPayload.typeStreamOfRedis8 : version >= 10 ? 19 : 15)
         // No two listpack nodes may begin with the same id.
         let starts = stride(from: 0, to: entries.count, by: Self.nodeEntriesMax).filter {
             $0 == 0 || entries[$0].id != entries[$0 - 1].id
@@ -57,8 +59,43 @@ struct RDBStreamWriter {
             let (last, read) = position(of: name, start)
             output.append(rdb: last)
             if version >= 10 { output.append(rdb: read) }
-            appendPending(of: name, to: &output)
+            appendPending(of: name, isWhole: isWhole, to: &output)
         }
+        if isWhole { appendIdempotence(to: &output) }
+    }
+
+    private var hasStateOfRedis8: Bool {
+        others.contains { cell in
+            switch cell.name.first.flatMap(StreamName.init) {
+            case .pending, .reclaimed: StreamClaim(cell.value).isReleased
+            case .idempotenceLimits, .idempotentOrder, .idempotenceCounts: true
+            default: false
+            }
+        }
+    }
+
+    private func appendIdempotence(to output: inout ByteBuffer) {
+        let limits = values(IdempotenceLimits.self, under: IdempotenceLimits.name).first?.1 ?? .ofRedis
+        RDBString.append(length: limits.durationSeconds, to: &output)
+        RDBString.append(length: limits.recordsMax, to: &output)
+        // Two regions may have recorded one idempotent id for two entries.
+        var seen: Set<[UInt8]> = []
+        let records = others.filter { $0.name.first == StreamName.idempotentOrder.rawValue }
+            .compactMap { $0.name.withView(IdempotentAdd.init(orderName:)) }
+            .filter { seen.insert($0.lookupName).inserted }
+        let producers = Dictionary(grouping: records, by: \.producer)
+        RDBString.append(length: producers.count, to: &output)
+        for (producer, records) in producers.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+            producer.withView { RDBString.append($0, to: &output) }
+            RDBString.append(length: records.count, to: &output)
+            for record in records {
+                record.idempotentID.withView { RDBString.append($0, to: &output) }
+                output.append(rdb: record.entry)
+            }
+        }
+        let counts = values(IdempotenceCounts.self, under: [StreamName.idempotenceCounts.rawValue]).map(\.1)
+        output.append(rdb: counts.reduce(0) { $0 &+ $1.added })
+        output.append(rdb: counts.reduce(0) { $0 &+ $1.duplicates })
     }
 
     /// Redis has one position per group. It goes before the first undelivered entry: some may repeat, none is lost.
@@ -72,15 +109,16 @@ struct RDBStreamWriter {
         return (last, last == start.id ? UInt64(bitPattern: start.entriesRead) : ledger.added &- UInt64(open.count))
     }
 
-    private func appendPending(of group: [UInt8], to output: inout ByteBuffer) {
+    private func appendPending(of group: [UInt8], isWhole: Bool, to output: inout ByteBuffer) {
         let later = Dictionary(values(StreamClaim.self, under: StreamName.reclaimed.prefix(group))) { first, _ in first
         }
         let pending = values(StreamClaim.self, under: StreamName.pending.prefix(group)).filter {
             $0.0.count == StreamID.byteCount
         }
-        var consumers: [[UInt8]: (seen: Int64, ids: [UInt8])] = [:]
+        var consumers: [[UInt8]: (times: ConsumerTimes, ids: [UInt8])] = [:]
+        var released: [UInt8] = []
         for (name, times) in values(ConsumerTimes.self, under: StreamName.consumer.prefix(group)) {
-            consumers[name] = (times.seenMilliseconds, [])
+            consumers[name] = (times, [])
         }
         RDBString.append(length: pending.count, to: &output)
         for (id, first) in pending {
@@ -88,15 +126,24 @@ struct RDBStreamWriter {
             output.append(id)
             output.append(littleEndian: claim.deliveredMilliseconds)
             output.append(rdb: UInt64(clamping: claim.deliveries))
-            consumers[claim.consumer, default: (claim.deliveredMilliseconds, [])].ids += id
+            let times = ConsumerTimes(seen: claim.deliveredMilliseconds, active: claim.deliveredMilliseconds)
+            if isWhole, claim.isReleased {
+                released += id
+            } else {
+                consumers[claim.consumer, default: (times, [])].ids += id
+            }
         }
         RDBString.append(length: consumers.count, to: &output)
         for (name, consumer) in consumers.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
             name.withView { RDBString.append($0, to: &output) }
-            output.append(littleEndian: consumer.seen)
+            output.append(littleEndian: consumer.times.seenMilliseconds)
+            if isWhole { output.append(littleEndian: consumer.times.activeMilliseconds) }
             RDBString.append(length: consumer.ids.count / StreamID.byteCount, to: &output)
             output.append(consumer.ids)
         }
+        guard isWhole else { return }
+        RDBString.append(length: released.count / StreamID.byteCount, to: &output)
+        output.append(released)
     }
 
     private func appendNode(_ node: ArraySlice<StreamEntry>, to output: inout ByteBuffer) {

@@ -185,6 +185,7 @@ import Testing
             #expect(restore("k", sealed(body)) == "-ERR Bad data format", "\(body)")
         }
         #expect(restore("k", sealed([99, 1, 65], version: 99), "REPLACE") == "-ERR Bad data format")
+        #expect(restore("k", sealed([0, 1, 65], version: 1000)) == "-ERR DUMP payload version or checksum are wrong")
         #expect(redis("EXISTS", "k") == ":0")
         #expect(restore("k", sealed([0, 1, 65], version: 99)) == "+OK")
         // Redis does not mind what follows.

@@ -110,24 +110,17 @@ extension Invocation {
             guard let bytes = key.bytes(of: value) else { return nil }
             return DumpPayload.make(bytes)
         }
-        var payload = ByteBuffer(capacity: 256)
         if collection.hasFieldDeadlines {
+            var payload = ByteBuffer(capacity: 256)
             RDBCollectionForm.append(fieldsOf: collection, to: &payload)
             DumpPayload.finish(&payload, version: DumpPayload.versionOfFieldDeadlines)
             return payload
         }
         if let quota = quota(key) {
             let parts = QuotaImage(quota.rule, left: quota.remaining).parts
-            RDBCollectionForm.append(.quota, parts: parts.count, to: &payload) { show in
-                for part in parts { part.withView(show) }
-            }
-        } else {
-            RDBCollectionForm.append(collection.type, parts: collection.partCount, to: &payload) {
-                collection.forEachPart($0)
-            }
+            return DumpPayload.make(.quota, parts: parts.count) { show in for part in parts { part.withView(show) } }
         }
-        DumpPayload.finish(&payload)
-        return payload
+        return DumpPayload.make(collection.type, parts: collection.partCount) { collection.forEachPart($0) }
     }
 }
 

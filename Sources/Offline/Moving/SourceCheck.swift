@@ -70,8 +70,8 @@ struct SourceCheck {
     /// Hosted services refuse some of these questions.
     private mutating func checkServer(_ connection: Connection) throws {
         for module in try connection.call("MODULE", "LIST").elements ?? [] {
-            // Valkey lists its Lua engine.
-            guard let name = module["name"]?.text, name != "lua" else { continue }
+            // Valkey and Redis 8 always list these two. Their use shows in the commands and keys.
+            guard let name = module["name"]?.text, name != "lua", name != "vectorset" else { continue }
             note("a2 lacks the module \(name); that matters only if its commands or keys are listed")
         }
         let users = (try connection.call("ACL", "USERS").elements ?? []).compactMap(\.text).filter { $0 != "default" }

@@ -273,11 +273,7 @@ enum WriteCommands {
             DumpPayload.finish(&payload, version: DumpPayload.versionOfFieldDeadlines)
             return payload.array
         }
-        RDBCollectionForm.append(type, parts: parts.count, to: &payload) { show in
-            for part in parts { part.withView(show) }
-        }
-        DumpPayload.finish(&payload)
-        return payload.array
+        return DumpPayload.make(type, parts: parts.count) { show in for part in parts { part.withView(show) } }.array
     }
 }
 

@@ -167,7 +167,8 @@ extension Subcommand {
         flags: [
             output,
             CommandFlag(
-                "rdb-version", words: ["9", "10", "11", "12", "80"], "RDB version; 80 is that of Valkey 9. Default: 10."
+                "rdb-version", words: ["9", "10", "11", "12", "14", "80"],
+                "RDB version. 14 keeps the state of XNACK and IDMP, and 80 is that of Valkey 9. Default: 10."
             ),
         ] + SharedFlags.credentials,
         description:

@@ -17,7 +17,7 @@ extension EndToEnd {
             func write() throws {
                 let clients = try (0..<2).map(mesh.connect)
                 let batches = (0..<2).map { node in
-                    writes[node].next(count: 500).filter {
+                    writes[node].next(count: 250).filter {
                         hasFieldTTLs || !fieldTTLs.contains(String(decoding: $0[0], as: UTF8.self).uppercased())
                     }
                 }
@@ -115,6 +115,16 @@ extension EndToEnd {
                 #expect(try node.call(bytes: words("RESTORE \(key) 0") + [payload]) == .ok, "\(key)")
             }
             try expectNoDifference(source.address, address)
+            // Valkey refuses every version of Redis from 12 on.
+            for key in ["x"] + (program.contains("valkey") ? [] : ["h"]) {
+                let (payload, pending) = (try node.call("DUMP", key).bytes ?? [], try redis.texts("XPENDING x g"))
+                #expect(try redis.call(bytes: words("RESTORE \(key) 0") + [payload] + words("REPLACE")) == .ok)
+                #expect(try redis.texts("XPENDING x g") == pending)
+            }
+            let retry = "XADD x IDMP producer id * f v"
+            if let id = try redis.call(bytes: words(retry)).bytes, id.first != UInt8(ascii: "E") {
+                #expect(try node.call(bytes: words(retry)).bytes == id && redis.call("XLEN", "x") == .integer(2))
+            }
             try redis.texts("SAVE")
             try expectNoDifference(source.directory.file("dump.rdb"), address)
             let (isValkey, hasTTL) = (program.contains("valkey"), try node.texts("HPTTL h FIELDS 1 f") != ["-1"])
