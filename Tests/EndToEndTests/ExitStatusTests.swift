@@ -85,6 +85,27 @@ extension EndToEnd {
             2 certificates server a/b
             0 cluster
             2 cluster init extra
+            3 cluster init --node NOBODY
+            1 cluster init --node NODE
+            2 cluster init --address h
+            0 cluster status --node NODE
+            3 cluster status --node NOBODY
+            4 cluster status --node GUARDED
+            2 cluster add
+            2 cluster add 7
+            2 cluster replace
+            2 cluster join NODE
+            2 cluster join NODE token
+            1 cluster remove none --node NODE
+            3 cluster remove none --node NOBODY
+            2 demo extra
+            0 demo --no-load -c PING
+            0 top NODE
+            3 top NOBODY
+            4 top GUARDED
+            2 migrate
+            3 migrate NOBODY --into NODE
+            2 bench linearizable extra
             0 generate alerts
             2 generate debian
             2 version 1
