@@ -130,7 +130,11 @@ extension EndToEnd {
             let run = try run(seed: 1)
             let process = run.subject.server.process
             run.subject.alterRequest = { command in
-                if command == words("GET k3") { process.signal(9) }
+                if command == words("GET k3") {
+                    process.signal(9)
+                    // A process that is still exiting would not be started again.
+                    process.waitForExit(seconds: 40)
+                }
                 return command
             }
             var summary = DifferenceSummary()

@@ -9,7 +9,7 @@ import RESP
 let migrateCommands: [Command] = [
     Command(
         name: "MIGRATE", arity: -6, flags: [.write, .movableKeys, .noMulti, .noScript],
-        keys: [KeySpec(migratedAt: 3, "RW ACCESS DELETE")],
+        keys: [KeySpec(migratedAt: 3, "RW ACCESS DELETE"), KeySpec(migratedAt: 7, "RW ACCESS DELETE")],
         arguments:
             "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] [KEYS key [key ...]]",
         summary:

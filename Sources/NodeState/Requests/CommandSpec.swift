@@ -147,7 +147,10 @@ public struct KeySpec: Sendable {
         switch search {
         case .range, .patterns: return first..<first
         case .streams: return arguments.streamKeys
-        case .migrated: return arguments.migratedKeys
+        case .migrated:
+            // As in Redis, the single key and the keys after KEYS have a spec each.
+            let keys = arguments.migratedKeys
+            return (keys.lowerBound == 3) == (first == 3) ? keys : first..<first
         case .number: return first..<countedEnd(in: arguments)
         case .word(let word):
             var found = first
