@@ -185,6 +185,8 @@ public final class ConsensusNode {
         let participant = Participant(VoterLog(keyspace, stored, first: first, context), route: opening.route)
         participants.insert(
             participant, at: participants.firstIndex { $0.log.keyspace > keyspace } ?? participants.count)
+        // A recovery waits for the first route, and a keyspace whose voters are all lost would never get one.
+        context.output.events.append(.route(keyspace, participant.view.route))
     }
 
     // MARK: Links
