@@ -43,7 +43,8 @@ private func run(_ words: [String]) -> Int32 {
         case "cluster": return ClusterMain.run(arguments)
         case "certificates": return CertificatesMain.run(arguments)
         case "generate": return try generate(arguments)
-        case "console", "top": return ConsoleMain.run(arguments)
+        case "console": return ConsoleMain.run(arguments)
+        case "top": return ConsoleMain.run(arguments)
         case "completions": return print(arguments, oneOf: arguments.subcommand.operandWords, Completions.script)
         case "man": return print(arguments, oneOf: ManualPages.generated, ManualPages.page)
         case "version":
