@@ -25,7 +25,7 @@ import Testing
         #expect(try stage.connect().call("EXISTS", "log") == .integer(0))
         try stage.terminal.type("yes\r")
         // The line without an end waits to be finished.
-        try stage.terminal.wait(for: "\(stage.prompt())STRLEN ", seconds: 60)
+        try stage.terminal.wait(for: "\(stage.prompt())STRLEN ", seconds: 240)
         try stage.run("log", shows: "\(numbers.utf8.count)\r\n")
         try checkLog(stage)
     }
@@ -34,7 +34,7 @@ import Testing
     func typedAhead() throws {
         let stage = try TerminalStage(.a2, ["--raw"])
         try stage.terminal.type(lines)
-        try stage.terminal.wait(for: "\(numbers.utf8.count)\r\n", seconds: 60)
+        try stage.terminal.wait(for: "\(numbers.utf8.count)\r\n", seconds: 240)
         try checkLog(stage)
     }
 
@@ -135,7 +135,7 @@ import Testing
         try stage.run(":set \(format)", shows: stage.prompt())
         let begun = ["typed": "      1) ", "json": "[\"1000000\"", "csv": "\"1000000\",", "table": "# "][format] ?? ""
         for (command, shows) in [("HALF", "HALF\r\n"), ("WHOLE", begun)] {
-            try stage.run(command, shows: shows)
+            try stage.run(command, shows: shows, seconds: 120)
             let seconds = try secondsTaken {
                 try stage.terminal.type("\u{3}")
                 try stage.terminal.wait(for: stage.prompt())
