@@ -79,7 +79,8 @@ public final class Database: Sendable {
         let request = Request([["SUBSCRIBE"] + channels], onlyReads: true, timeout: timeout) { message in
             if let message { sink.yield(message) } else { outcomeSink.yield(nil) }
         }
-        let task = Task { [pool = pool.dedicated()] in
+        // The timeout is running, so the request must not wait for a busy cooperative pool.
+        let task = Task.immediate { [pool = pool.dedicated()] in
             var failure = DatabaseError.cancelled
             do throws(DatabaseError) {
                 for reply in try await pool.run(request) { _ = try reply.successful() }

@@ -93,7 +93,7 @@ final class NodeChannel {
             if let refusal = refusal(in: replies), !isDedicated { return .failed(reason: refusal) }
             if let listener = request.listener, !replies.contains(where: \.isError) { try listen(connection, listener) }
             if names.contains("A2.READ") || names.contains("RESET") { readMode = nil }
-            if !isDedicated, changesState { self.connection = nil }
+            if request.listener != nil || !isDedicated && changesState { self.connection = nil }
             return .done(replies.map(Reply.init))
         } catch {
             connection.close()

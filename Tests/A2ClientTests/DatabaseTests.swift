@@ -88,7 +88,8 @@ import Testing
         first.stop()
         #expect(try await database.command("INCR", "n") == .integer(1))
         _ = try second.connect().call("CLIENT", "PAUSE", "600000", "WRITE")
-        let write = Task { try await database.command("INCR", "n") }
+        // An ordinary task would start only when the other tests leave the cooperative pool free.
+        let write = Task.immediate { try await database.command("INCR", "n") }
         try wait(for: "blocked_clients:1", on: second)
         second.process.signal(SIGKILL)
         guard case .outcomeUnknown? = await #expect(throws: DatabaseError.self, performing: { try await write.value })
@@ -103,7 +104,7 @@ import Testing
     func waiting() async throws {
         let server = try start()
         let database = try connect(server.port) { $0.connectionsMax = 1 }
-        let blocked = Task { try await database.command("BLPOP", "q", "0") }
+        let blocked = Task.immediate { try await database.command("BLPOP", "q", "0", timeout: .seconds(3600)) }
         try wait(for: "blocked_clients:1", on: server)
         await #expect(throws: DatabaseError.unavailable("all connections were busy until the timeout")) {
             try await database.command("INCR", "n", timeout: .milliseconds(20))
