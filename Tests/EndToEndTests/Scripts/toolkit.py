@@ -136,8 +136,10 @@ def demo():
     host = machine("laptop")
     lines = [":kill eu", "@us INCR while-down", ":start", ":cut us ap", ":tour", "@eu GET while-down"]
     output = host("TMPDIR=$PWD a2 demo " + " ".join(f"-c '{line}'" for line in lines))
-    for text in "now on us", "eu NX\nOK\n", "ap NX\nNOQUORUM", "GET lock:payout\neu\n", "eu:\n97\nus:\n97\nap:\n95\n", "eu:\n92\nus:\n92\nap:\n92\n", "eu:\n0\nus:\n0\nap:\n0\n", "GET tickets\n92\n":
+    for text in "now on us", "eu NX\nOK\n", "GET lock:payout\neu\n", "eu:\n97\nus:\n97\nap:\n95\n", "eu:\n92\nus:\n92\nap:\n92\n", "eu:\n0\nus:\n0\nap:\n0\n", "GET tickets\n92\n":
         assert text in output, f"{text}\n{output}"
+    # The second error comes if ap sends the request before it notices that the link is down.
+    assert re.search("ap NX\n(NOQUORUM|UNCERTAIN) ", output), output
     assert output.endswith("\n1") and os.listdir(host.root) == ["bin"] and not host.processes(), output
 
 
