@@ -29,7 +29,8 @@ struct DemoTour {
             "ap loses its links. Both sides keep selling tickets, and disagree.",
             [
                 .line(":cut ap"), .line("@eu DECRBY tickets 3"), .line("@ap DECRBY tickets 5"),
-                .line("@eu SADD buyers ada"), .line("@ap SADD buyers bao"), .line("@all GET tickets"),
+                .line("@eu SADD buyers ada"), .line("@ap SADD buyers bao"), .line("@eu WAIT 1 5000"),
+                .line("@all GET tickets"),
             ]
         ),
         (
