@@ -52,6 +52,10 @@
 
         private func visitsPerJob(seed: UInt64, _ profile: ClusterPlan.Profile) -> Int {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 20, profile, seed: seed)
+            // A scan visits a block of the tiny layout for every four cells, so both runs use the layout of a real node.
+            for node in 0..<3 {
+                scenario.node(node).core.partition(Slots.partition("{a}")).pointee.setPacking(.standard)
+            }
             // The consumer's pops take a while to reach the producer, whose queue therefore never runs empty.
             scenario.cluster.delays[1][0] = 20
             if profile == .calm { scenario.cluster.delays = scenario.cluster.delays.map { $0.map { _ in 1 } } }
