@@ -11,20 +11,32 @@ _a2() {
         previous=${COMP_WORDS[COMP_CWORD-2]}
     fi
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words="serve console bench snapshot inspect cluster certificates generate completions version help --help --version"
+        words="demo serve cluster console top bench snapshot migrate inspect certificates generate completions version help --help --version"
         mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
         return
     fi
     [[ $COMP_CWORD -gt 2 ]] && verb=${COMP_WORDS[2]}
     case "${COMP_WORDS[1]} $verb" in
+    "demo "*)
+        case $previous in
+        -c | --command) return ;;
+        --color) words="auto always never" ;;
+        esac
+        [[ -n $words ]] || words="-c --command --no-load --json --color -q --quiet -h --help"
+        ;;
     "serve "*)
         case $previous in
-        --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --http | --ready-lag-seconds | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --log-segment-bytes | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles) return ;;
+        --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --log-segment-bytes | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --strong-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len) return ;;
+        --format) words="toml json yaml" ;;
         --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --ephemeral) [[ $current == -* ]] || words="yes no" ;;
+        --unixsocket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --http-tls) [[ $current == -* ]] || words="yes no" ;;
         --http-commands) [[ $current == -* ]] || words="yes no" ;;
+        --grpc-tls) [[ $current == -* ]] || words="yes no" ;;
+        --grpc-read) words="local nearest consistent" ;;
         --cluster-enabled) [[ $current == -* ]] || words="yes no" ;;
+        --sentinel-tls) [[ $current == -* ]] || words="yes no" ;;
         --peer-secret-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --peer-plaintext) [[ $current == -* ]] || words="yes no" ;;
         --protected-mode) [[ $current == -* ]] || words="yes no" ;;
@@ -42,6 +54,7 @@ _a2() {
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --fsync) words="always everysec no" ;;
         --repair-from-peers) [[ $current == -* ]] || words="yes no" ;;
+        --tls-replication) [[ $current == -* ]] || words="yes no" ;;
         --scripts) [[ $current == -* ]] || words="yes no" ;;
         --notify-keyspace-events-from-peers) [[ $current == -* ]] || words="yes no" ;;
         --stream-read) words="auto eager ordered" ;;
@@ -49,8 +62,133 @@ _a2() {
         --log-level) words="trace debug info notice warning error" ;;
         --log-format) words="auto pretty json plain" ;;
         --log-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --pidfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--check-config --json --generate-config --generate-unit -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --http --http-tls --http-commands --ready-lag-seconds --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --data-dir --fsync --snapshot-after-bytes --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --log-segment-bytes --repair-from-peers --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --log-level --log-format --log-file"
+        [[ -n $words ]] || words="--check-config --json --generate-config --format --generate-unit -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --log-segment-bytes --repair-from-peers --replicaof --masteruser --masterauth --tls-replication --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --strong-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --pidfile"
+        ;;
+    "cluster init")
+        case $previous in
+        --address | --node | --user | -a | --password | --sni | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --log-segment-bytes | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --strong-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len) return ;;
+        --from) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --ephemeral) [[ $current == -* ]] || words="yes no" ;;
+        --unixsocket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --http-tls) [[ $current == -* ]] || words="yes no" ;;
+        --http-commands) [[ $current == -* ]] || words="yes no" ;;
+        --grpc-tls) [[ $current == -* ]] || words="yes no" ;;
+        --grpc-read) words="local nearest consistent" ;;
+        --cluster-enabled) [[ $current == -* ]] || words="yes no" ;;
+        --sentinel-tls) [[ $current == -* ]] || words="yes no" ;;
+        --peer-secret-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --peer-plaintext) [[ $current == -* ]] || words="yes no" ;;
+        --protected-mode) [[ $current == -* ]] || words="yes no" ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --enable-debug-command) words="no yes local" ;;
+        --aclfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --acl-pubsub-default) words="allchannels resetchannels" ;;
+        --tls-cert-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-ca-cert-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-ca-cert-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-auth-clients) words="auto yes no optional" ;;
+        --tls-auth-clients-user) words="off cn uri" ;;
+        --maxmemory-policy) words="volatile-lru volatile-lfu volatile-random volatile-ttl allkeys-lru allkeys-lfu allkeys-random noeviction" ;;
+        --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --fsync) words="always everysec no" ;;
+        --repair-from-peers) [[ $current == -* ]] || words="yes no" ;;
+        --tls-replication) [[ $current == -* ]] || words="yes no" ;;
+        --scripts) [[ $current == -* ]] || words="yes no" ;;
+        --notify-keyspace-events-from-peers) [[ $current == -* ]] || words="yes no" ;;
+        --stream-read) words="auto eager ordered" ;;
+        --latency-tracking) [[ $current == -* ]] || words="yes no" ;;
+        --log-level) words="trace debug info notice warning error" ;;
+        --log-format) words="auto pretty json plain" ;;
+        --log-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --pidfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--address --no-start --force --json --from --node --user -a --password --askpass --tls --sni --cacert --cacertdir --cert --cert-key --insecure -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --log-segment-bytes --repair-from-peers --replicaof --masteruser --masterauth --tls-replication --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --strong-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --pidfile"
+        ;;
+    "cluster status")
+        case $previous in
+        --wait | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--wait --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        ;;
+    "cluster add")
+        case $previous in
+        --region | --expires) return ;;
+        esac
+        [[ -n $words ]] || words="--region --expires --json -q --quiet -h --help"
+        ;;
+    "cluster join")
+        case $previous in
+        --address | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --log-segment-bytes | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --strong-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len) return ;;
+        --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --ephemeral) [[ $current == -* ]] || words="yes no" ;;
+        --unixsocket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --http-tls) [[ $current == -* ]] || words="yes no" ;;
+        --http-commands) [[ $current == -* ]] || words="yes no" ;;
+        --grpc-tls) [[ $current == -* ]] || words="yes no" ;;
+        --grpc-read) words="local nearest consistent" ;;
+        --cluster-enabled) [[ $current == -* ]] || words="yes no" ;;
+        --sentinel-tls) [[ $current == -* ]] || words="yes no" ;;
+        --peer-secret-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --peer-plaintext) [[ $current == -* ]] || words="yes no" ;;
+        --protected-mode) [[ $current == -* ]] || words="yes no" ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --enable-debug-command) words="no yes local" ;;
+        --aclfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --acl-pubsub-default) words="allchannels resetchannels" ;;
+        --tls-cert-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-ca-cert-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-ca-cert-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --tls-auth-clients) words="auto yes no optional" ;;
+        --tls-auth-clients-user) words="off cn uri" ;;
+        --maxmemory-policy) words="volatile-lru volatile-lfu volatile-random volatile-ttl allkeys-lru allkeys-lfu allkeys-random noeviction" ;;
+        --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --fsync) words="always everysec no" ;;
+        --repair-from-peers) [[ $current == -* ]] || words="yes no" ;;
+        --tls-replication) [[ $current == -* ]] || words="yes no" ;;
+        --scripts) [[ $current == -* ]] || words="yes no" ;;
+        --notify-keyspace-events-from-peers) [[ $current == -* ]] || words="yes no" ;;
+        --stream-read) words="auto eager ordered" ;;
+        --latency-tracking) [[ $current == -* ]] || words="yes no" ;;
+        --log-level) words="trace debug info notice warning error" ;;
+        --log-format) words="auto pretty json plain" ;;
+        --log-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --pidfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--address --no-start --force --json -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --log-segment-bytes --repair-from-peers --replicaof --masteruser --masterauth --tls-replication --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --strong-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --pidfile"
+        ;;
+    "cluster replace")
+        case $previous in
+        --expires) return ;;
+        esac
+        [[ -n $words ]] || words="--expires --json -q --quiet -h --help"
+        ;;
+    "cluster remove")
+        case $previous in
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--force --stopped --yes --no-input --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        ;;
+    "cluster ")
+        words="init status add join replace remove help -h --help"
         ;;
     "console "*)
         index=2
@@ -78,12 +216,25 @@ _a2() {
         esac
         [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -c --command -n --database -4 --ipv4 -6 --ipv6 -t --timeout -2 --resp2 -3 --resp3 -r --repeat -i --interval --eval -x --stdin -X --tag --quoted-input -e --fail --no-fail --read-only --yes --raw --no-raw -d --delimiter -D --reply-delimiter --csv --table --stat --latency --latency-history --memkeys --hotkeys --bigkeys --scan --pattern --count --pipe --json --color -q --quiet --help"
         ;;
+    "top "*)
+        case $previous in
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --node | -n | --database | -i | --interval | -t | --timeout) return ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --color) words="auto always never" ;;
+        esac
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -n --database -i --interval -t --timeout --read-only --json --color -q --quiet --help"
+        ;;
     "bench run" | "bench "-*)
         index=2
         [[ ${COMP_WORDS[2]} == run ]] && index=3
         for ((; index < COMP_CWORD; index++)); do
             case ${COMP_WORDS[index]} in
-            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --dbnum | --targets | --spread | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | --arrival | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --precision | --percentiles | --hdr | --json | --fail-if | --max-error-rate | --interval)
+            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --dbnum | --targets | --spread | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | --arrival | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --precision | --percentiles | --hdr | --json | --fail-if | --max-error-rate | --interval | --grpc)
                 [[ ${COMP_WORDS[index + 1]} == "=" ]] && ((index++))
                 ((index++))
                 ;;
@@ -92,7 +243,7 @@ _a2() {
             esac
         done
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --precision | --percentiles | --fail-if | --max-error-rate | --interval) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --precision | --percentiles | --fail-if | --max-error-rate | --interval | --grpc) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -104,7 +255,7 @@ _a2() {
         --hdr) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
         ;;
     "bench load")
         case $previous in
@@ -135,6 +286,19 @@ _a2() {
         --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
         [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --dist --partition --poll-step --drain-timeout --keep --json --fail-if --max-error-rate --interval --help"
+        ;;
+    "bench linearizable")
+        case $previous in
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --local | --connections-per-node | --duration | --key-prefix | --seed | --faults | --drain-timeout) return ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum --targets --local --connections-per-node --duration --key-prefix --seed --faults --drain-timeout --keep --json --help"
         ;;
     "bench versus")
         case $previous in
@@ -173,11 +337,11 @@ _a2() {
         [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads --speed -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
         ;;
     "bench ")
-        words="run load converge versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
+        words="run load converge linearizable versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
         ;;
     "snapshot save")
         case $previous in
-        --node | --user | -a | --password | --sni) return ;;
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --format) words="bin json ndjson resp" ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
@@ -187,7 +351,7 @@ _a2() {
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-o --output --format --data-dir --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="-o --output --format --data-dir --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "snapshot status")
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
@@ -240,13 +404,13 @@ _a2() {
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
-        [[ -n $words ]] || words="-o --output --counter-keys --node-id --cluster --into --keep-existing --key --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="-o --output --counter-keys --node-id --check --skip-unsupported --cluster --into --keep-existing --key --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
         ;;
     "snapshot export-rdb")
         case $previous in
         --user | -a | --password | --sni) return ;;
         -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --rdb-version) words="9 10 11 12" ;;
+        --rdb-version) words="9 10 11 12 14 80" ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
@@ -258,6 +422,17 @@ _a2() {
         ;;
     "snapshot ")
         words="save status verify restore diff convert import-rdb export-rdb help --json -q --quiet -h --help"
+        ;;
+    "migrate "*)
+        case $previous in
+        --into | --source-address | --user | -a | --password | --sni) return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--into --source-address --force --ignore-obstacles --no-verify --writers-stopped -q --quiet --yes --no-input --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure -h --help"
         ;;
     "inspect log")
         case $previous in
@@ -279,7 +454,7 @@ _a2() {
         ;;
     "inspect key")
         case $previous in
-        --db | --node | --user | -a | --password | --sni) return ;;
+        --db | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -287,7 +462,7 @@ _a2() {
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --db --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--data-dir --db --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect history")
         case $previous in
@@ -298,7 +473,7 @@ _a2() {
         ;;
     "inspect digest")
         case $previous in
-        --node | --user | -a | --password | --sni) return ;;
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         --depth) words="root partition bucket key" ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -306,44 +481,44 @@ _a2() {
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--depth --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--depth --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect versions")
         case $previous in
-        --node | --user | -a | --password | --sni) return ;;
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect peers")
         case $previous in
-        --node | --user | -a | --password | --sni) return ;;
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect node")
         case $previous in
-        --node | --user | -a | --password | --sni) return ;;
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect doctor")
         case $previous in
-        --node | --user | -a | --password | --sni) return ;;
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -351,24 +526,10 @@ _a2() {
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--data-dir --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect ")
         words="log segments snapshot key history digest versions peers node doctor help --json -q --quiet -h --help"
-        ;;
-    "cluster init")
-        case $previous in
-        --node | --user | -a | --password | --sni) return ;;
-        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
-        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        esac
-        [[ -n $words ]] || words="--node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -h --help"
-        ;;
-    "cluster ")
-        words="init help --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -h --help"
         ;;
     "certificates authority")
         case $previous in
@@ -396,10 +557,11 @@ _a2() {
         ;;
     "generate "*)
         case $previous in
+        --region | --regions | --domain) return ;;
         --out) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --man-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="unit dockerfile compose kubernetes dashboard alerts debian --out --man-dir -h --help"
+        [[ -n $words ]] || words="unit dockerfile compose kubernetes dashboard alerts debian proto --out --man-dir --region --regions --domain -h --help"
         ;;
     "completions "*)
         [[ -n $words ]] || words="bash zsh fish -h --help"
@@ -407,8 +569,11 @@ _a2() {
     "version "*)
         [[ -n $words ]] || words="-h --help"
         ;;
+    "help cluster")
+        words="init status add join replace remove"
+        ;;
     "help bench")
-        words="run load converge versus compare replay"
+        words="run load converge linearizable versus compare replay"
         ;;
     "help snapshot")
         words="save status verify restore diff convert import-rdb export-rdb"
@@ -416,14 +581,11 @@ _a2() {
     "help inspect")
         words="log segments snapshot key history digest versions peers node doctor"
         ;;
-    "help cluster")
-        words="init"
-        ;;
     "help certificates")
         words="authority server client"
         ;;
     "help "*)
-        [[ -n $words ]] || words="serve console bench snapshot inspect cluster certificates generate completions version help -h --help"
+        [[ -n $words ]] || words="demo serve cluster console top bench snapshot migrate inspect certificates generate completions version help first-cluster connections backup replace partition undo strong upgrade moving-from-redis -h --help"
         ;;
     esac
     mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
