@@ -39,7 +39,8 @@ import Testing
         }
         let targets = nodes.map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
         let run = try converge([
-            "--targets", targets, "--duration", "2s", "-c", "4", "--rate", "2000", "--partition", "1/2@300ms..800ms",
+            "--targets", targets, "--duration", "2s", "-c", "4", "-P", "32", "--rate", "2000", "--partition",
+            "1/2@300ms..800ms",
         ])
         #expect(run.exit == .exited(0), "\(run.output)")
         #expect(run.report["is_correct"] as? Bool == true && run.report["compared_by"] as? String == "digest")
