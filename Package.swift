@@ -47,6 +47,11 @@ func settings(of name: String) -> [SwiftSetting] {
     if name == "Console" || name == "Manual" {
         return settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
     }
+    // In Swift 6.3 this pass crashes on some closures that capture the view of an empty array.
+    if name == "Offline" {
+        let flags = ["-Xllvm", "-sil-disable-pass=constant-capture-propagation"]
+        return settings + [.unsafeFlags(flags, .when(configuration: .release))]
+    }
     guard !isUnoptimized, optimizedForTests.contains(name) else { return settings }
     return settings + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 }
