@@ -60,7 +60,8 @@ struct LinearizableReport {
         pausesMilliseconds = faults.indices.map { index in
             let from = faults[index].startNanoseconds
             let until = index + 1 < faults.count ? faults[index + 1].startNanoseconds : .max
-            return (gaps.lazy.filter { $1 > from && $0 < until }.map { $1 - max($0, from) }.max() ?? 0) / 1_000_000
+            return (gaps.lazy.filter { $1 > from && $0 < until }.map { min($1, until) - max($0, from) }.max() ?? 0)
+                / 1_000_000
         }
     }
 
