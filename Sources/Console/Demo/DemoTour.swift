@@ -58,7 +58,7 @@ struct DemoTour {
         (
             "A mistake replicates too",
             "FLUSHALL in one region empties all of them.",
-            [.line("@us FLUSHALL"), .replication, .line("@all DBSIZE")]
+            [.line("@us FLUSHALL"), .replication, .line("@all EXISTS tickets buyers")]
         ),
         (
             "Undo it",
