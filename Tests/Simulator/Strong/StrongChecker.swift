@@ -76,8 +76,8 @@
 
         // MARK: Requests
 
-        /// Returns the name of a request that is seen for the first time.
-        func noteRequest(_ bytes: [UInt8], from node: UInt8) -> Name? {
+        /// Returns the name and first command of a request that is seen for the first time.
+        func noteRequest(_ bytes: [UInt8], from node: UInt8) -> (Name, firstCommand: [[UInt8]])? {
             guard let sent = bytes.withView({ StrongRequest(decoding: $0) }) else { return nil }
             let name = Name(node: node, lane: sent.lane, number: sent.number)
             guard requests[name] == nil else { return nil }
@@ -96,7 +96,7 @@
             requests[name] = Request(
                 items: items, mayWrite: sent.mayWrite, allowsStaleState: sent.allowsStaleState,
                 indexMin: sent.allowsStaleState ? seenIndexes[[Int(node), sent.lane.loop]] ?? 0 : index)
-            return name
+            return (name, items.first?.commands.first ?? [])
         }
 
         func forgetSession(node: UInt8, loop: Int) { seenIndexes[[Int(node), loop]] = nil }

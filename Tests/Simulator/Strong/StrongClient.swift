@@ -18,6 +18,7 @@
         private var connection = ScratchClient(client: 1)
         private var workload: Workload
         private var completion: (([ReplyValue]) -> Void)?
+        private var commands: [[[UInt8]]] = []
         /// The requests of the present call. There are several only if the owner has asked for a higher number.
         private var requests: [StrongChecker.Name] = []
         private var timerMilliseconds = Int64.max
@@ -117,7 +118,7 @@
         private func run(_ commands: [[[UInt8]]], _ done: @escaping ([ReplyValue]) -> Void) {
             let (session, reply, core) = (connection.session, connection.reply, process.core)
             core.setClock(process.now.unixMilliseconds)
-            (completion, requests) = (done, [])
+            (completion, self.commands, requests) = (done, commands, [])
             for words in commands {
                 Transaction(words: words).forEach { command, arguments in
                     let route = core.executor.route(
@@ -149,7 +150,10 @@
 
         private func flush() {
             for parcel in origin.takeParcels() {
-                if let name = system.checker.noteRequest(parcel.bytes, from: process.machine.node) {
+                // The origin also sends requests of its own, such as the push that undoes a pop.
+                if let (name, command) = system.checker.noteRequest(parcel.bytes, from: process.machine.node),
+                    commands.contains(command)
+                {
                     requests.append(name)
                 }
                 process.send(parcel)
