@@ -113,7 +113,7 @@ public enum OperationResult: Hashable, Sendable {
 public struct Message: Hashable, Sendable {
     /// The channel on which it was published.
     public let channel: Bytes
-    /// What was published.
+    /// The published message.
     public let payload: Bytes
 }
 

@@ -38,7 +38,7 @@ public struct Method: Sendable {
     }
 }
 
-/// What methods need to know of the node.
+/// The facts about the node that methods need.
 public struct CallContext: Sendable {
     let nodeName: String
     /// Whether the command neither blocks nor depends on the state of a connection.

@@ -4,7 +4,7 @@ import Consensus
 import Engine
 import NodeState
 
-/// What a command needs beyond the keys that it names.
+/// The data that a command needs beyond the keys that it names.
 public enum CommandReach: Sendable {
     case keys
     /// It has keys, and depends on CRDT state that a strong partition lacks.

@@ -1,4 +1,4 @@
-/// What any node, voter or not, knows of a keyspace's owner: the route for requests, and the operator's pending changes.
+/// Any node's view of a keyspace's owner: the route for requests, and the operator's pending changes.
 
 final class OwnerView {
     private struct PendingChange {

@@ -56,7 +56,7 @@ struct NodeCounters {
     }
 }
 
-/// What a node has done between two readings.
+/// A node's activity between two readings.
 struct NodeLoad {
     var commandsPerSecond = 0.0
     var errorsPerSecond = 0.0

@@ -1,4 +1,4 @@
-/// What a keyspace's voter sends back to origins, and the messages that it publishes.
+/// The replies that a keyspace's voter sends to origins, and the messages that it publishes.
 ///
 ///     reply        = 2 lane number(8) index keyCount outcome
 ///     publications = 3 (isSharded(1) channel payload) …
