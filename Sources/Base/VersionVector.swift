@@ -7,13 +7,28 @@ public struct VersionVector: Equatable, Sendable {
     public init() {}
 
     public init(_ stamps: [Stamp]) {
-        for stamp in stamps { advance(to: stamp) }
+        for stamp in stamps where !stamp.isZero {
+            if let last = self.stamps.last, stamp.replica <= last.replica {
+                advance(to: stamp)
+            } else {
+                self.stamps.append(stamp)
+            }
+        }
     }
+
+    /// Longer vectors are searched by bisection.
+    private static var scannedMax: Int { 16 }
 
     /// The highest stamp of `replica` applied here, zero if none.
     public subscript(replica: Replica) -> Stamp {
+        if stamps.count > Self.scannedMax { return search(replica) }
         for stamp in stamps where stamp.replica == replica { return stamp }
         return .zero
+    }
+
+    @inline(never)
+    private func search(_ replica: Replica) -> Stamp {
+        stamps.index(of: replica, by: { $0.replica }).map { stamps[$0] } ?? .zero
     }
 
     /// Whether the write named `dot` has been applied here.
@@ -44,7 +59,15 @@ public struct VersionVector: Equatable, Sendable {
     }
 
     public mutating func formUnion(_ other: VersionVector) {
-        for stamp in other.stamps { advance(to: stamp) }
+        var index = 0
+        for stamp in other.stamps {
+            while index < stamps.count, stamps[index].replica < stamp.replica { index += 1 }
+            if index == stamps.count || stamps[index].replica != stamp.replica {
+                stamps.insert(stamp, at: index)
+            } else if stamp > stamps[index] {
+                stamps[index] = stamp
+            }
+        }
     }
 }
 
@@ -53,6 +76,17 @@ extension VersionVector: CustomStringConvertible {
 }
 
 extension Array {
+    /// Bisects an array that is ascending by `key`.
+    @inlinable
+    public func index<Key: Comparable>(of wanted: Key, by key: (Element) -> Key) -> Int? {
+        var (low, high) = (0, count)
+        while low < high {
+            let middle = (low + high) / 2
+            if key(self[middle]) < wanted { low = middle + 1 } else { high = middle }
+        }
+        return low < count && key(self[low]) == wanted ? low : nil
+    }
+
     /// For assertions. Equal neighbours are allowed.
     public func isAscending(by key: (Element) -> some Comparable) -> Bool {
         indices.dropFirst().allSatisfy { key(self[$0 - 1]) <= key(self[$0]) }

@@ -171,7 +171,10 @@ public struct MessageMaker {
                 case .introduction: .introduction(try introduction())
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)
-                case .welcome: .welcome(resume: flag() ? nil : request)
+                case .welcome: .welcome(resume: flag() ? nil : request, holding: flag() ? nil : holding())
+                case .holding: .holding(number: request, holding())
+                case .statePhase: .statePhase(request: request, HoldingPhase.allCases[random.below(5)])
+                case .alive: .alive
                 case .refuse: .refuse(refusal)
                 case .frames: .frames(position: request, frames: view)
                 case .jumped: .jumped(position: request)
@@ -199,6 +202,15 @@ public struct MessageMaker {
                 }
             return try use(message)
         }
+    }
+
+    private mutating func holding() -> Holding {
+        var holding = Holding.everything
+        for partition in 0..<Slots.partitionCount where partition != Holding.sharedPartition {
+            holding[partition] = HoldingPhase.allCases[random.below(5)]
+        }
+        holding.takesWrites = flag()
+        return holding
     }
 
     /// The right length and checksum around any content.

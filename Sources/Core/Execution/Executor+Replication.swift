@@ -52,7 +52,8 @@ extension Executor {
     mutating func discardAll(_ partition: Int) {
         locking.acquire(partition)
         defer { locking.release(partition) }
-        partitions[partition].pointee.discardAll(&context.pointee)
+        var discard = PartitionDiscard()
+        _ = discard.step(partitions[partition], cellsMax: .max, &context.pointee)
         enterWhole(partition)
         if partition == StoredCode.partition { rereadSystemDatabases() }
         node.memory.report(partitions[partition])

@@ -278,6 +278,7 @@ extension PeerNetwork {
     private func take(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
         switch message {
         case .members(let entries): receive(entries, link, now)
+        case .alive: break
         case .probe(let sequence, let about):
             if let report = detector.report(on: about, now) {
                 link.send(.probeReply(sequence: sequence, report: report))

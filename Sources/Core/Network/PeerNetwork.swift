@@ -38,6 +38,7 @@ public final class PeerNetwork {
     var members = MemberTable()
     var storedMembersVersion: UInt64 = 0
     var membership = MembershipState()
+    var holdings = MemberHoldings()
     /// The incarnation of this directory by which peers know the node.
     var incarnation: UInt128
     /// Another cluster that lists this node as a member, while this node's cluster has no other.

@@ -56,6 +56,7 @@ enum PeerEvent {
     case enteredCluster
     case membersChanged
     case membersDeparted([Replica])
+    case holdingsChanged
     /// The node has to drop its data and wait for a cluster again.
     case mustStartOver(reason: String)
     case writesBarred

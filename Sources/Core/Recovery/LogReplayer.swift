@@ -80,9 +80,23 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         partition >= share && partition < shareEnd && (partition - share) % shareCount == 0
     }
 
+    /// The entries of a partition that is dropped later may precede the snapshot's record of that.
+    @inline(__always)
+    private func isReplayed(_ partition: Int) -> Bool { isOwn(partition) && partitions[partition].pointee.phase.isHeld }
+
+    /// Call with a snapshot's holding before its sections are loaded.
+    public func hold(_ holding: Holding, cut: Stamp = .zero) {
+        forEachOwn { index in
+            let (partition, phase) = (partitions[index], holding[index])
+            if partition.pointee.phase.isHeld, !phase.isHeld { partition.startOver() }
+            partition.pointee.phase = phase
+            if phase.takesClients { partition.pointee.causal.raiseCut(to: cut) }
+        }
+    }
+
     /// Loads a partition's section of a snapshot.
     public mutating func reload(_ partition: Int, _ state: ByteView) throws(ReplayFailure) {
-        guard isOwn(partition) else { return }
+        guard isReplayed(partition) else { return }
         try check(partitions[partition].pointee.reload(state, &context.pointee))
     }
 
@@ -106,7 +120,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         case .frames(let frames): try replayFrames(frames)
         case .state(let partition, let flags, let state): try replayState(partition, flags, state)
         case .keyStates(let partition, let states):
-            guard isOwn(partition) else { return }
+            guard isReplayed(partition) else { return }
             try check(KeyStates(states).adopt(in: partitions[partition], key: clusterKey, context))
         case .event(let event): replay(event)
         }
@@ -120,7 +134,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
 
     @inline(__always)
     public mutating func replay(_ header: borrowing FrameHeader, _ records: ByteView) throws(ReplayFailure) {
-        guard isOwn(header.partition) else { return }
+        guard isReplayed(header.partition) else { return }
         let partition = partitions[header.partition]
         let outcome = partition.pointee.replay(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
@@ -146,13 +160,15 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     private mutating func replayState(
         _ partition: Int, _ flags: LogStateFlags, _ state: ByteView
     ) throws(ReplayFailure) {
-        guard isOwn(partition) else { return }
+        guard isReplayed(partition) else { return }
         if flags.contains(.replaces) {
             partitions[partition].startOver()
             return try check(partitions[partition].pointee.reload(state, &context.pointee))
         }
         try check(partitions[partition].pointee.joinState(state, &context.pointee))
-        if flags.contains(.adoptsOwnWrites) { partitions[partition].pointee.causal.adoptOwnWrites() }
+        if flags.contains(.adoptsOwnWrites) || partitions[partition].pointee.phase == .filling {
+            partitions[partition].pointee.causal.adoptOwnWrites()
+        }
     }
 
     private mutating func replay(_ event: LogEvent) {
@@ -167,6 +183,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             forEachOwn {
                 partitions[$0].pointee.replayCuts(cut: cut, settleCut: settleCut, fences: fences, &context.pointee)
             }
+        case .holds(let holding, let cut): hold(holding, cut: cut)
         }
     }
 
@@ -180,10 +197,11 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// The highest cuts in this share, from which the node resumes.
+    /// The highest cuts in this share, from which the node resumes. An unconfirmed partition may have a peer's cut.
     public var cuts: (cut: Stamp, settleCut: Stamp) {
         var highest = (cut: Stamp.zero, settleCut: Stamp.zero)
-        for partition in stride(from: share, to: shareEnd, by: shareCount) {
+        for partition in stride(from: share, to: shareEnd, by: shareCount)
+        where partitions[partition].pointee.phase.isComplete {
             let cuts = partitions[partition].pointee.causal.recoveredCuts
             highest = (max(highest.cut, cuts.cut), max(highest.settleCut, cuts.settleCut))
         }

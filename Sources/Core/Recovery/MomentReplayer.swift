@@ -103,6 +103,9 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
             self.fences.formUnion(fences)
             // A later cut would settle history that included frames still need to merge with.
             if !hasPassedTime { try replayer.replay(record) }
+        case .event(.holds(let holding, _)) where hasPassedTime:
+            // The partitions stay as they were at the target. Later entries of a dropped one belong to a new copy.
+            for partition in range where !holding[partition].isHeld { courses[partition].phase = .replaced }
         case .event: try replayer.replay(record)
         }
     }

@@ -13,10 +13,13 @@ public struct SnapshotOrigin: Equatable, Sendable {
     public var countsOthers: Bool
     /// Nil for an import or a restore as new writes: the node that serves it founds a cluster.
     public var clusterID: ClusterID?
+    /// The sections of absent partitions mean nothing. Not encoded if the node holds everything.
+    public var holding = Holding.everything
 
     private static let version: UInt8 = 2
 
-    public init(replica: Replica, countsOthers: Bool, clusterID: ClusterID? = nil) {
+    public init(replica: Replica, countsOthers: Bool, clusterID: ClusterID? = nil, holding: Holding = .everything) {
+        self.holding = holding
         self.replica = replica
         self.countsOthers = countsOthers
         self.clusterID = clusterID
@@ -27,18 +30,32 @@ public struct SnapshotOrigin: Equatable, Sendable {
         bytes.append([Self.version, countsOthers ? 1 : 0])
         bytes.append(littleEndian: replica.rawValue)
         bytes.append(littleEndian: clusterID?.rawValue ?? 0)
+        if !holding.isEverything { holding.encode(to: &bytes) }
         return bytes.array
     }
 
     /// Nil for malformed input.
     public init?(_ bytes: ByteView) {
-        guard bytes.count == 20, bytes[0] == Self.version, bytes[1] < 2 else { return nil }
+        guard bytes.count >= 20, bytes[0] == Self.version, bytes[1] < 2 else { return nil }
         var reader = ByteReader(bytes.dropFirst(2))
         let number = reader.littleEndian(UInt16.self)
         guard number < Replica.countMax, number & 0xFF > 0 else { return nil }
         self.init(
             replica: Replica(rawValue: number), countsOthers: bytes[1] == 1,
             clusterID: ClusterID(rawValue: reader.littleEndian(UInt128.self)))
+        if reader.isAtEnd { return }
+        guard let holding = Holding(&reader), reader.isAtEnd else { return nil }
+        self.holding = holding
+    }
+}
+
+extension Holding {
+    /// The phases of loaded partitions that no other thread uses yet.
+    public init(of partitions: PartitionArray) {
+        self = .everything
+        for index in 0..<Slots.partitionCount where partitions[index].pointee.phase != .confirmed {
+            self[index] = partitions[index].pointee.phase
+        }
     }
 }
 

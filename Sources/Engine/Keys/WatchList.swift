@@ -65,6 +65,12 @@ struct WatchList {
         }
     }
 
+    mutating func markAllWritten() {
+        for (hash, watches) in watchesByHash {
+            for index in watches.indices { watchesByHash[hash]?[index].wasWritten = true }
+        }
+    }
+
     func failed(client: UInt64, shownType: (Int, ByteView) -> ValueType?) -> Bool {
         guard let hashes = hashesByClient[client] else { return false }
         return hashes.contains { hash in

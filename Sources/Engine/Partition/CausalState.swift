@@ -179,6 +179,9 @@ public struct CausalState: ~Copyable {
         receiver.pendingClears.purge(applied)
     }
 
+    /// For a partition that has received its base, which has everything up to the node's cut.
+    public mutating func raiseCut(to cut: Stamp) { self.cut = max(self.cut, cut) }
+
     /// Whether the writes of `known`'s replica have been applied here up to `known` or `cut`, whichever is lower.
     @inline(__always)
     private func holds(_ known: Stamp, upTo cut: Stamp) -> Bool {

@@ -50,6 +50,7 @@ public struct Partition: ~Copyable {
     /// Whether clients are blocked on, or tracking, keys of this partition. Core maintains both.
     public var hasWaiters = false
     public var hasTrackers = false
+    public var phase = HoldingPhase.confirmed
 
     /// No key here expires earlier, so the sweep can skip the partition until then.
     public internal(set) var earliestDeadlineMilliseconds = Int64.max

@@ -1,21 +1,38 @@
-/// Drops all of a partition's data when the node abandons its cluster.
+/// Drops all of a partition's data, when the node abandons its cluster or gives the partition up.
 import Base
 import CRDT
 
-extension Partition {
-    /// The tables are not moved, because loops prefetch from them. The clock is not reset.
-    public mutating func discardAll(_ context: inout ExecutionContext) {
-        precondition(draftStamp.isZero, "discarded in the middle of a frame")
-        for database in 0..<databaseCount {
-            for key in cells(of: database) {
-                withHandle(key, &context) { handle in
-                    guard let position = handle.slot else { return }
-                    handle.partition.pointee.forget(position, handle.table, handle.hash)
-                }
+/// The progress of a discard. The tables are not moved, because loops prefetch from them. The clock is not reset.
+public struct PartitionDiscard {
+    private var database = 0
+    private var position: UInt64 = 0
+
+    public init() {}
+
+    /// Frees about `cellsMax` cells. Returns whether the partition is empty and has forgotten its versions.
+    public mutating func step(
+        _ partition: UnsafeMutablePointer<Partition>, cellsMax: Int, _ context: inout ExecutionContext
+    ) -> Bool {
+        precondition(partition.pointee.draftStamp.isZero, "discarded in the middle of a frame")
+        var cells: [DatabaseKey] = []
+        var names = SharedKeyNames()
+        while database < partition.pointee.databaseCount, cells.count < cellsMax {
+            let next = partition.pointee.visitCells(database, from: position) { place, _ in
+                cells.append(names.key(of: place))
+            }
+            (database, position) = next.map { (database, $0) } ?? (database + 1, 0)
+        }
+        for cell in cells {
+            partition.pointee.withHandle(cell, &context) { handle in
+                guard let position = handle.slot else { return }
+                handle.partition.pointee.forget(position, handle.table, handle.hash)
             }
         }
-        settleTouched(.zero)
-        causal.discardAll()
-        digestCache.invalidate()
+        partition.pointee.settleTouched(.zero)
+        partition.pointee.digestCache.invalidate()
+        guard database == partition.pointee.databaseCount else { return false }
+        partition.pointee.causal.discardAll()
+        partition.pointee.watches.markAllWritten()
+        return true
     }
 }

@@ -43,7 +43,7 @@ extension Partition {
     public mutating func replayCuts(
         cut: Stamp, settleCut: Stamp, fences: VersionVector, _ context: inout ExecutionContext
     ) {
-        guard !isStandalone else { return }
+        guard !isStandalone, phase.isComplete else { return }
         causal.replay(cut: cut, settleCut: settleCut, fences: fences)
         settleWhatIsStable(&context)
     }
@@ -68,6 +68,7 @@ extension UnsafeMutablePointer<Partition> {
             index: pointee.index, replica: pointee.replica, databases: pointee.databaseCount,
             hashSeed: pointee.hashSeed, pages: pointee.pages)
         fresh.causal = CausalState(pointee.replica, isStandalone: pointee.isStandalone)
+        fresh.phase = pointee.phase
         fresh.collections.packing = pointee.collections.packing
         deinitialize(count: 1)
         initialize(to: fresh)

@@ -6,6 +6,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
     public let acknowledgements = PeerAcknowledgements()
     public let keyspaces = KeyspaceDirectory()
     public let source = SourceStatus()
+    public let holdings = HoldingDirectory()
 
     public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
         report.withLock { body(&$0) }

@@ -1,5 +1,6 @@
 /// The backlog position that each peer has acknowledged, for WAIT and WAITAOF. A peer that acknowledges a position has
 /// everything before it. Written by the peer thread, read by all event loops.
+import Base
 import Synchronization
 
 public final class PeerAcknowledgements: Sendable {
@@ -7,6 +8,8 @@ public final class PeerAcknowledgements: Sendable {
     private final class Mark: Sendable {
         let applied = Atomic<UInt64>(0)
         let durable = Atomic<UInt64>(0)
+        /// The partitions that the positions speak for.
+        let partitions = Guarded(PartitionSet.all)
     }
 
     public enum Kind: Sendable {
@@ -20,7 +23,18 @@ public final class PeerAcknowledgements: Sendable {
     /// Counts updates. The peer thread checks it for changes before it wakes waiting clients.
     private let notes = Atomic<UInt64>(0)
 
+    private let awaited = Atomic<UInt64>(0)
+
     public init() {}
+
+    /// The highest position that a client has asked about. A peer that needs none of the frames before it is still sent
+    /// the position, so that it acknowledges it.
+    public var awaitedPosition: UInt64 { awaited.load(ordering: .relaxed) }
+
+    /// The node's next positions count only for these partitions, which it has confirmed.
+    public func restrict(node: UInt8, to partitions: PartitionSet) {
+        marks[Int(node)].partitions.withLock { $0 = partitions }
+    }
 
     /// Records that the node has everything before `position`. This may lower the position, because a restarted peer
     /// can have lost data.
@@ -37,8 +51,8 @@ public final class PeerAcknowledgements: Sendable {
     private func mark(_ kind: Kind, _ node: UInt8, _ value: UInt64) {
         let mark = marks[Int(node)]
         switch kind {
-        case .applied: mark.applied.store(value, ordering: .relaxed)
-        case .durable: mark.durable.store(value, ordering: .relaxed)
+        case .applied: mark.applied.store(value, ordering: .releasing)
+        case .durable: mark.durable.store(value, ordering: .releasing)
         }
         // Sequentially consistent, like the count of waiting clients, so at least one side sees the other's update.
         notes.add(1, ordering: .sequentiallyConsistent)
@@ -63,5 +77,31 @@ public final class PeerAcknowledgements: Sendable {
             if value > position { count += 1 }
         }
         return count
+    }
+
+    /// The partitions in which the node has everything before `position`.
+    private func partitions(_ kind: Kind, _ mark: Mark, upTo position: UInt64) -> PartitionSet {
+        let value = kind == .applied ? mark.applied.load(ordering: .acquiring) : mark.durable.load(ordering: .acquiring)
+        return value > position ? mark.partitions.withLock { $0 } : PartitionSet()
+    }
+
+    private func prepareReading(upTo position: UInt64) {
+        awaited.max(position, ordering: .relaxed)
+        _ = notes.load(ordering: .sequentiallyConsistent)
+    }
+
+    /// Whether the node has confirmed the partition, and has everything of it before `position`.
+    public func has(_ kind: Kind, node: UInt8, upTo position: UInt64, in partition: Int) -> Bool {
+        prepareReading(upTo: position)
+        return partitions(kind, marks[Int(node)], upTo: position).contains(partition)
+    }
+
+    /// The lowest number of such peers among the partitions. Without partitions, every peer that has got so far counts.
+    public func count(_ kind: Kind, upTo position: UInt64, in wanted: PartitionSet) -> Int {
+        prepareReading(upTo: position)
+        let sets = marks.map { partitions(kind, $0, upTo: position) }.filter { !$0.isEmpty }
+        var lowest = sets.count
+        wanted.forEach { partition in lowest = min(lowest, sets.count { $0.contains(partition) }) }
+        return lowest
     }
 }

@@ -168,6 +168,7 @@ enum LogText {
         case .goesOn(let replica): "goes on as replica \(replica)"
         case .startsCounting(let partition): "partition \(partition) has met others"
         case .cuts(let cut, let settleCut, let fences): "cut \(cut), settle cut \(settleCut), fences \(fences)"
+        case .holds(let holding, _): "holds \(holding)"
         }
     }
 }

@@ -78,7 +78,7 @@ final class DirectorySnapshot: SnapshotSource {
         replayer.finish(as: latest, leaseMilliseconds: Int64(identity.leaseUnixMilliseconds))
         origin = SnapshotOrigin(
             replica: latest, countsOthers: origin.countsOthers || !node.partitions[0].pointee.isStandalone,
-            clusterID: origin.clusterID)
+            clusterID: origin.clusterID, holding: Holding(of: node.partitions))
     }
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {

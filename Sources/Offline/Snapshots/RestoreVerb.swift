@@ -238,7 +238,7 @@ struct RestorePlan {
         // A different node id writes as its own replica and has no earlier writes.
         origin = SnapshotOrigin(
             replica: node == written.replica.node ? written.replica : Replica(node: node, generation: generation),
-            countsOthers: written.countsOthers, clusterID: written.clusterID)
+            countsOthers: written.countsOthers, clusterID: written.clusterID, holding: written.holding)
     }
 
     /// The node's latest generation in the snapshot, or nil.

@@ -67,6 +67,7 @@ final class ScratchNode {
             node: node, cluster: cluster, share: range.lowerBound, of: 1, below: range.upperBound,
             countsOthers: origin.countsOthers, nowMilliseconds: nowMilliseconds)
         guard let snapshot else { return replayer }
+        replayer.hold(origin.holding)
         for partition in range {
             let state = try BinarySnapshot(snapshot).state(partition)
             if state.isEmpty { continue }

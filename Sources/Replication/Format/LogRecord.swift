@@ -46,6 +46,8 @@ public enum LogEvent: Equatable, Sendable {
     case startsCounting(partition: Int)
     /// The stable cut, the settle cut, and the fences up to which each replica's frames have been applied.
     case cuts(cut: Stamp, settleCut: Stamp, fences: VersionVector)
+    /// The node's partitions from here on. One that becomes absent is dropped. All that have a base have reached `cut`.
+    case holds(Holding, cut: Stamp)
 
     public func encode(to out: inout ByteBuffer) {
         switch self {
@@ -61,6 +63,10 @@ public enum LogEvent: Equatable, Sendable {
             out.append(littleEndian: settleCut.rawValue)
             out.append(varint: fences.stamps.count)
             for fence in fences.stamps { out.append(littleEndian: fence.rawValue) }
+        case .holds(let holding, let cut):
+            out.append(4 as UInt8)
+            holding.encode(to: &out)
+            out.append(littleEndian: cut.rawValue)
         }
     }
 
@@ -81,6 +87,9 @@ public enum LogEvent: Equatable, Sendable {
             guard reader.isValid, count <= reader.remaining / 8 else { return nil }
             let fences = (0..<count).map { _ in reader.stamp() }
             event = .cuts(cut: cut, settleCut: settleCut, fences: VersionVector(fences))
+        case 4:
+            guard let holding = Holding(&reader) else { return nil }
+            event = .holds(holding, cut: reader.stamp())
         default: return nil
         }
         return reader.isValid && reader.isAtEnd ? event : nil

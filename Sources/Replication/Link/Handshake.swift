@@ -19,6 +19,8 @@ public struct EstablishedPeer: Equatable, Sendable {
     public var resume: UInt64?
     /// An upper bound on the cuts in the peer's cluster; zero if it never had a peer.
     public var horizon = Stamp.zero
+    /// The acceptor's holding, if its cluster is spread.
+    public var holding: Holding?
 }
 
 public enum HandshakeStep: Equatable {
@@ -108,10 +110,10 @@ public struct Handshake: Sendable {
                 return .send(try answer(challenge, facts))
             case (.acceptor, .consentAwaited(let hello, let challenge), .consent):
                 return try welcome(hello, challenge, facts)
-            case (.dialler, .welcomeAwaited(let identity, let version, let horizon), .welcome(let resume)):
+            case (.dialler, .welcomeAwaited(let identity, let version, let horizon), .welcome(let resume, let holding)):
                 state = .over
                 let peer = EstablishedPeer(
-                    identity: identity, protocolVersion: version, resume: resume, horizon: horizon)
+                    identity: identity, protocolVersion: version, resume: resume, horizon: horizon, holding: holding)
                 return .established(peer, send: nil)
             case (_, _, .greeting):
                 throw Refusal(
@@ -174,8 +176,8 @@ public struct Handshake: Sendable {
         let resume = facts.resumePoint(of: theirs)
         let peer = EstablishedPeer(
             identity: theirs, protocolVersion: challenge.protocolVersion, resume: resume,
-            horizon: hello.claims.horizon)
-        return .established(peer, send: .welcome(resume: resume))
+            horizon: hello.claims.horizon, holding: facts.holding)
+        return .established(peer, send: .welcome(resume: resume, holding: facts.holding))
     }
 
     // MARK: Dialler

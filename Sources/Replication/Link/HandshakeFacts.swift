@@ -22,6 +22,8 @@ public struct HandshakeFacts: Sendable {
     public var holders: [NodeIDHolder] = []
     /// False while the node waits for a cluster, and if it left one in an earlier run.
     public var linksWithPeers = true
+    /// This node's holding, if its cluster is spread.
+    public var holding: Holding?
 
     public init(
         table: MemberTable = MemberTable(), connected: [PeerIdentity] = [], resumePoints: [ResumePoint] = []

@@ -15,8 +15,9 @@ public enum LinkMessage: Equatable {
     case challenge(Challenge)
     /// The dialler accepts the acceptor.
     case consent
-    /// How far the acceptor has applied the dialler's backlog; nil if unknown for this incarnation.
-    case welcome(resume: UInt64?)
+    /// How far the acceptor has applied the dialler's backlog; nil if unknown for this incarnation. In a spread cluster
+    /// it has the link's first holding, so that the stream is never resumed under an older filter.
+    case welcome(resume: UInt64?, holding: Holding? = nil)
     case refuse(Refusal)
     /// In place of the handshake, between nodes that do not share a cluster.
     case introduction(Introduction)
@@ -37,6 +38,8 @@ public enum LinkMessage: Equatable {
     /// Once on each link.
     case entrance(Entrance)
     case quotas([QuotaMessage])
+    /// In a spread cluster it precedes a state: the sender's phase of that partition. If that is absent, none follows.
+    case statePhase(request: UInt64, HoldingPhase)
 
     // From the downstream.
     case acknowledgement(Acknowledgement)
@@ -46,6 +49,10 @@ public enum LinkMessage: Equatable {
     case piece(of: LinkLane, ByteView)
     /// Changes to the sender's member table; the whole table the first time.
     case members([MemberEntry])
+    /// The sender's holding. A downstream numbers them on each link from 1, and the upstream filters its stream by them.
+    case holding(number: UInt64, Holding)
+    /// A sign of life between the heartbeats of a large cluster.
+    case alive
     case versionsRequest
     case versions(VersionsReport)
     case stateRequest(request: UInt64, partition: Int, body: ByteView)
@@ -69,6 +76,8 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply
+    case alive = 47
+    case holding, statePhase
     case relayRequest = 96
     case relayReply
 }
@@ -281,6 +290,8 @@ public struct Acknowledgement: Equatable, Sendable {
     public var echoedUnixMilliseconds: Int64
     /// Frames applied on this link so far.
     public var frameCount: UInt64
+    /// The positions count for the partitions that are confirmed in this holding of the link; 0 before the first.
+    public var holdingNumber: UInt64 = 0
 
     public init(
         appliedPosition: UInt64, durablePosition: UInt64, echoedUnixMilliseconds: Int64, frameCount: UInt64
@@ -299,6 +310,8 @@ public struct VersionsReport: Equatable, Sendable {
     public var partitions: [PartitionVersions]
     /// The sender has loaded its cluster's data, so a joiner that has all of this is complete.
     public var isComplete: Bool
+    /// The asker's holding that this answers, by its number on the link. Only partitions that both hold are listed.
+    public var holdingNumber: UInt64 = 0
 
     public init(applied: [AppliedFence], partitions: [PartitionVersions], isComplete: Bool = true) {
         self.isComplete = isComplete

@@ -61,14 +61,11 @@ extension LinkMessage {
             guard let lane = LinkLane(rawValue: reader.byte()) else { return nil }
             return .piece(of: lane, reader.rest())
         case .heartbeat: return reader.heartbeat().map { .heartbeat($0) }
-        case .acknowledgement:
-            let applied = reader.varint()
-            let durable = reader.varint()
-            let echoed = reader.zigzag()
-            return .acknowledgement(
-                Acknowledgement(
-                    appliedPosition: applied, durablePosition: durable, echoedUnixMilliseconds: echoed,
-                    frameCount: reader.varint()))
+        case .acknowledgement: return .acknowledgement(reader.acknowledgement())
+        case .alive: return .alive
+        case .holding:
+            let number = reader.varint()
+            return Holding(&reader).map { .holding(number: number, $0) }
         case .members:
             return reader.list(atMost: MemberTable.rowsPerMessageMax) { $0.memberEntry() }.map { .members($0) }
         case .interest:
@@ -81,11 +78,7 @@ extension LinkMessage {
         case .quotas: return reader.list(atMost: QuotaMessage.perMessageMax) { QuotaMessage(&$0) }.map { .quotas($0) }
         case .entrance: return reader.entrance().map { .entrance($0) }
         case .versionsRequest: return .versionsRequest
-        case .versions:
-            guard let isComplete = reader.flag(), let applied = reader.appliedFences(),
-                let partitions = reader.list(atMost: Slots.partitionCount, { $0.partitionVersions() })
-            else { return nil }
-            return .versions(VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete))
+        case .versions: return reader.versionsReport().map { .versions($0) }
         case .probe:
             let sequence = reader.varint()
             return reader.replica().map { .probe(sequence: sequence, about: $0) }
@@ -129,7 +122,9 @@ extension LinkMessage {
             return .proof(LinkProof(place: LinkPlace(name: name, socket: socket), code: code))
         case .welcome:
             guard let isKnown = reader.flag() else { return nil }
-            return .welcome(resume: isKnown ? reader.varint() : nil)
+            let resume = isKnown ? reader.varint() : nil
+            if reader.isAtEnd { return .welcome(resume: resume) }
+            return Holding(&reader).map { .welcome(resume: resume, holding: $0) }
         case .refuse:
             let code = RefusalCode(rawValue: reader.byte()) ?? .other
             return reader.text(bytesMax: MessageEnvelope.textBytesMax).map { .refuse(Refusal(code, $0)) }
@@ -148,6 +143,9 @@ extension LinkMessage {
             let request = reader.varint()
             guard let partition = reader.partition() else { return nil }
             return .state(request: request, partition: partition, isLast: isLast, body: reader.rest())
+        case .statePhase:
+            let request = reader.varint()
+            return HoldingPhase(rawValue: reader.byte()).map { .statePhase(request: request, $0) }
         case .digestRequest: return reader.digestRequest().map { .digestRequest($0) }
         case .digestReply:
             let request = reader.varint()
@@ -319,6 +317,23 @@ extension ByteReader {
         for (stamp, next) in zip(stamps, stamps.dropFirst()) where stamp.replica >= next.replica { return nil }
         guard stamps.allSatisfy({ !$0.isZero && $0.replica.node > 0 }) else { return nil }
         return PartitionVersions(partition: partition, versions: VersionVector(stamps))
+    }
+
+    fileprivate mutating func versionsReport() -> VersionsReport? {
+        guard let isComplete = flag(), let applied = appliedFences(),
+            let partitions = list(atMost: Slots.partitionCount, { $0.partitionVersions() })
+        else { return nil }
+        var report = VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)
+        report.holdingNumber = varint()
+        return report
+    }
+
+    fileprivate mutating func acknowledgement() -> Acknowledgement {
+        var acknowledgement = Acknowledgement(
+            appliedPosition: varint(), durablePosition: varint(), echoedUnixMilliseconds: zigzag(), frameCount: varint()
+        )
+        acknowledgement.holdingNumber = varint()
+        return acknowledgement
     }
 
     fileprivate mutating func peerReport() -> PeerReport? {

@@ -121,10 +121,14 @@ extension ByteBuffer {
             append(varint: acknowledgement.durablePosition)
             append(zigzag: acknowledgement.echoedUnixMilliseconds)
             append(varint: acknowledgement.frameCount)
+            append(varint: acknowledgement.holdingNumber)
+        case .holding(let number, let holding):
+            append(varint: number)
+            holding.encode(to: &self)
         case .members(let entries):
             append(varint: entries.count)
             for entry in entries { append(entry) }
-        case .versionsRequest: break
+        case .versionsRequest, .alive: break
         case .versions(let report):
             append(UInt8(report.isComplete ? 1 : 0))
             append(report.applied)
@@ -134,6 +138,7 @@ extension ByteBuffer {
                 append(varint: entry.versions.stamps.count)
                 for stamp in entry.versions.stamps { append(littleEndian: stamp.rawValue) }
             }
+            append(varint: report.holdingNumber)
         case .probe(let sequence, let replica):
             append(varint: sequence)
             append(replica)
@@ -177,9 +182,10 @@ extension ByteBuffer {
             append(challenge.identity)
             append(challenge.claims)
         case .consent: break
-        case .welcome(let resume):
+        case .welcome(let resume, let holding):
             append(UInt8(resume == nil ? 0 : 1))
             if let resume { append(varint: resume) }
+            holding?.encode(to: &self)
         case .refuse(let refusal):
             append(refusal.code.rawValue)
             append(text: refusal.text, bytesMax: MessageEnvelope.textBytesMax)
@@ -198,6 +204,9 @@ extension ByteBuffer {
             append(varint: request)
             append(varint: partition)
             append(body)
+        case .statePhase(let request, let phase):
+            append(varint: request)
+            append(phase.rawValue)
         case .digestRequest(let digest): appendBody(of: digest)
         case .digestReply(let request, let body), .keyStates(let request, let body),
             .relayReply(let request, let body):
@@ -342,6 +351,9 @@ extension LinkMessage {
         case .heartbeat: .heartbeat
         case .acknowledgement: .acknowledgement
         case .members: .members
+        case .holding: .holding
+        case .statePhase: .statePhase
+        case .alive: .alive
         case .versionsRequest: .versionsRequest
         case .versions: .versions
         case .stateRequest: .stateRequest

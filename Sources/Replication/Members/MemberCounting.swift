@@ -36,13 +36,16 @@ extension MemberTable {
     /// Announcements of departed replicas are ignored.
     public func countedByAny(own: Replica, counted: [Replica], announced: [CountAnnouncement]) -> [Replica] {
         var found = Self.ascending(counted + [own]).filter { !isForcedOut($0) || $0 == own }
+        var isFound = [Bool](repeating: false, count: Replica.countMax)
+        for replica in found { isFound[Int(replica.rawValue)] = true }
         var asked = 0
         while asked < found.count {
             let author = found[asked]
             asked += 1
             guard author != own, current(author)?.status.isGone != true else { continue }
             for announcement in announced where announcement.author == author {
-                for replica in announcement.counted where !found.contains(replica) && !isForcedOut(replica) {
+                for replica in announcement.counted where !isFound[Int(replica.rawValue)] && !isForcedOut(replica) {
+                    isFound[Int(replica.rawValue)] = true
                     found.append(replica)
                 }
             }

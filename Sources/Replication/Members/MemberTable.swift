@@ -42,7 +42,9 @@ public struct MemberTable: Equatable, Sendable {
         name(replica)?.rows.first { $0.entry.incarnation == incarnation }?.entry
     }
 
-    private func name(_ replica: Replica) -> Name? { names.first { $0.replica == replica } }
+    private func name(_ replica: Replica) -> Name? {
+        names.index(of: replica) { $0.replica }.map { names[$0] }
+    }
 
     /// The replica's current row: the latest one that has not departed, or else the one that departed last.
     public func current(_ replica: Replica) -> MemberEntry? { name(replica)?.currentEntry }
@@ -100,10 +102,9 @@ public struct MemberTable: Equatable, Sendable {
     public mutating func merge(_ others: [MemberEntry]) -> Bool {
         var isChanged = false
         for other in others {
-            let place = names.firstIndex { $0.replica >= other.replica } ?? names.count
-            if place == names.count || names[place].replica != other.replica {
-                names.insert(Name(replica: other.replica), at: place)
-            }
+            let known = names.index(of: other.replica) { $0.replica }
+            let place = known ?? names.firstIndex { $0.replica > other.replica } ?? names.count
+            if known == nil { names.insert(Name(replica: other.replica), at: place) }
             isChanged = names[place].put(other, version + 1) || isChanged
         }
         if isChanged { version += 1 }

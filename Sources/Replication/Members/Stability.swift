@@ -16,12 +16,17 @@ public struct Stability: Sendable {
         /// Like `applied`, but only from fenced heartbeats. Otherwise frames of its previous run may still arrive.
         var appliedWithFence = VersionVector()
         var announcedCut = Stamp.zero
+        /// The lowest fence in `applied` among the counted replicas.
+        var lowest = Stamp.zero
     }
 
     /// Ascending by replica.
     private var members: [Member] = []
     public private(set) var cut = Stamp.zero
     public private(set) var settleCut = Stamp.zero
+
+    /// While the node has a partition that its fences do not speak for, its cut stands still.
+    public var isPaused = false { didSet { recompute() } }
 
     public init() {}
 
@@ -37,23 +42,25 @@ public struct Stability: Sendable {
     public mutating func count(_ replicas: [Replica]) {
         var kept: [Member] = []
         for replica in replicas.sorted() {
-            kept.append(members.first { $0.replica == replica } ?? Member(replica: replica))
+            kept.append(index(of: replica).map { members[$0] } ?? Member(replica: replica))
         }
         members = kept
+        for index in members.indices { members[index].lowest = lowest(of: members[index].applied) }
         recompute()
     }
 
     /// A member has announced which fences it has applied, its own last one among them, and its cut.
     public mutating func note(applied: VersionVector, cut: Stamp, by replica: Replica) {
-        guard let index = members.firstIndex(where: { $0.replica == replica }) else { return }
+        guard let index = index(of: replica) else { return }
         members[index].applied.formUnion(applied)
+        members[index].lowest = lowest(of: members[index].applied)
         members[index].announcedCut = max(members[index].announcedCut, cut)
         recompute()
     }
 
     /// The same announcement came with a fence, so everything that the member wrote before it is here.
     public mutating func confirm(applied: VersionVector, by replica: Replica) {
-        guard let index = members.firstIndex(where: { $0.replica == replica }) else { return }
+        guard let index = index(of: replica) else { return }
         members[index].appliedWithFence.formUnion(applied)
     }
 
@@ -61,7 +68,7 @@ public struct Stability: Sendable {
 
     /// The fences a member has announced.
     public func applied(by replica: Replica) -> VersionVector {
-        members.first { $0.replica == replica }?.applied ?? VersionVector()
+        index(of: replica).map { members[$0].applied } ?? VersionVector()
     }
 
     /// The stamp up to which `own` and each `linked` member have all of each other's writes. Unlike the cut, it
@@ -76,12 +83,19 @@ public struct Stability: Sendable {
 
     /// The members and their progress, slowest first. The first ones hold the cut back.
     public var slowest: [(replica: Replica, applied: Stamp)] {
-        members.map { member in (member.replica, lowest(of: member)) }.sorted { $0.applied < $1.applied }
+        members.map { ($0.replica, $0.lowest) }.sorted { $0.applied < $1.applied }
     }
 
-    private func lowest(of member: Member) -> Stamp {
-        var lowest = Stamp.distantFuture
-        for other in members { lowest = min(lowest, member.applied[other.replica].asCut) }
+    private func index(of replica: Replica) -> Int? { members.index(of: replica) { $0.replica } }
+
+    /// One pass over both lists, which ascend by replica.
+    private func lowest(of applied: VersionVector) -> Stamp {
+        var (lowest, rest) = (Stamp.distantFuture, applied.stamps[...])
+        for member in members {
+            while let fence = rest.first, fence.replica < member.replica { rest.removeFirst() }
+            guard let fence = rest.first, fence.replica == member.replica else { return Stamp.zero.asCut }
+            lowest = min(lowest, fence.asCut)
+        }
         return lowest
     }
 
@@ -91,10 +105,10 @@ public struct Stability: Sendable {
         var announced = Stamp.distantFuture
         let settledBefore = settleCut
         for member in members {
-            lowest = min(lowest, self.lowest(of: member))
+            lowest = min(lowest, member.lowest)
             announced = min(announced, member.announcedCut)
         }
-        cut = max(cut, lowest)
+        if !isPaused { cut = max(cut, lowest) }
         settleCut = max(settleCut, announced)
         // This node announces no more than its cut. The peers alone decide only if it is not a member.
         assert(

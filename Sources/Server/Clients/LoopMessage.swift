@@ -1,4 +1,5 @@
 /// The messages that other threads send to an event loop.
+import Base
 import Commands
 import Consensus
 import NodeState

@@ -128,9 +128,12 @@ final class SnapshotThread {
     /// Returns nil if the process stops first, or the snapshot is cancelled.
     private func write(_ now: Int64) throws(StorageError) -> SnapshotFacts? {
         let walk = SnapshotWalk(shared.node, locking: shared.locks)
-        let origin = walk.origin
+        var origin = walk.origin
+        let holdings = shared.node.cluster.holdings
         // Any write not yet in the log will come after this position.
-        let start = log.endPosition.load(ordering: .acquiring)
+        let (holding, start) = holdings.beginSnapshot { log.endPosition.load(ordering: .acquiring) }
+        defer { holdings.endSnapshot() }
+        origin.holding = holding
         let settings = shared.node.settings
         let clusterKey = Array(settings.text(.cluster).utf8).withView { Fingerprint.key(named: $0) }
         var digest = StateDigest(beforeMilliseconds: .min, key: clusterKey)

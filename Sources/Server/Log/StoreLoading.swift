@@ -70,6 +70,7 @@ struct StoreLoader {
         var replayer = LogReplayer<PartitionLocks>(
             node: node, cluster: cluster, share: share, of: count, countsOthers: origin?.countsOthers ?? false,
             nowMilliseconds: now)
+        if let origin { replayer.hold(origin.holding) }
         if let snapshot { try reload(snapshot, &replayer, share, count) }
         for segment in log.segments where segment.end > start {
             for batch in segment.batches where batch.end > start {

@@ -1,0 +1,97 @@
+/// The partitions that a node holds, and their phases. A node alone decides this, and announces it on every link.
+///
+///     holding = takesWrites(1) phases(128)     two partitions in each byte, the even one in its low bits
+import Base
+
+public struct Holding: Equatable, Sendable {
+    private var filling = PartitionSet()
+    private var serving = PartitionSet()
+    /// Without the partitions that are leaving.
+    public private(set) var confirmed = PartitionSet()
+    private var leaving = PartitionSet()
+    /// The node's write gate is open.
+    public var takesWrites = true
+
+    /// Every node holds this one. It has the tag {a2}, and so the users, scripts and functions.
+    public static let sharedPartition = 184
+    /// What every node holds while the cluster is not spread.
+    public static let everything = Holding(confirmed: .all)
+
+    public init(confirmed: PartitionSet) { self.confirmed = confirmed }
+
+    public subscript(partition: Int) -> HoldingPhase {
+        get {
+            if confirmed.contains(partition) { return .confirmed }
+            if leaving.contains(partition) { return .leaving }
+            if serving.contains(partition) { return .serving }
+            return filling.contains(partition) ? .filling : .absent
+        }
+        set {
+            func place(_ set: inout PartitionSet, _ phase: HoldingPhase) {
+                if phase == newValue { set.insert(partition) } else { set.remove(partition) }
+            }
+            place(&filling, .filling)
+            place(&serving, .serving)
+            place(&confirmed, .confirmed)
+            place(&leaving, .leaving)
+        }
+    }
+
+    public func partitions(in phase: HoldingPhase) -> PartitionSet {
+        switch phase {
+        case .absent: held.complement
+        case .filling: filling
+        case .serving: serving
+        case .confirmed: confirmed
+        case .leaving: leaving
+        }
+    }
+
+    public var held: PartitionSet { complete.union(unconfirmed) }
+    public var takingClients: PartitionSet { serving.union(confirmed) }
+    public var complete: PartitionSet { confirmed.union(leaving) }
+    public var unconfirmed: PartitionSet { filling.union(serving) }
+    /// Whether all partitions are confirmed, whatever the write gate is.
+    public var isEverything: Bool { confirmed == .all }
+
+    public func encode(to out: inout ByteBuffer) {
+        out.append(UInt8(takesWrites ? 1 : 0))
+        for even in stride(from: 0, to: Slots.partitionCount, by: 2) {
+            out.append(self[even].rawValue | self[even + 1].rawValue << 4)
+        }
+    }
+
+    /// Nil for malformed input.
+    public init?(_ reader: inout ByteReader) {
+        let flags = reader.byte()
+        takesWrites = flags == 1
+        for even in stride(from: 0, to: Slots.partitionCount, by: 2) {
+            let byte = reader.byte()
+            guard let low = HoldingPhase(rawValue: byte & 15), let high = HoldingPhase(rawValue: byte >> 4) else {
+                return nil
+            }
+            add(even, low)
+            add(even + 1, high)
+        }
+        guard reader.isValid, flags < 2, self[Self.sharedPartition] == .confirmed else { return nil }
+    }
+
+    private mutating func add(_ partition: Int, _ phase: HoldingPhase) {
+        switch phase {
+        case .absent: break
+        case .filling: filling.insert(partition)
+        case .serving: serving.insert(partition)
+        case .confirmed: confirmed.insert(partition)
+        case .leaving: leaving.insert(partition)
+        }
+    }
+}
+
+extension Holding: CustomStringConvertible {
+    /// For example "61 of 256 partitions, 4 filling".
+    public var description: String {
+        let moving = [HoldingPhase.filling, .serving, .leaving].filter { !partitions(in: $0).isEmpty }
+        return "\(held.count) of \(Slots.partitionCount) partitions"
+            + moving.map { ", \(partitions(in: $0).count) \($0.name)" }.joined()
+    }
+}
