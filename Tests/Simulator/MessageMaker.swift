@@ -94,6 +94,11 @@ public struct MessageMaker {
             amount(), amount(), flag()
         )
         (entry.shares.restsFromMilliseconds, entry.shares.retiredMilliseconds) = (amount(), amount())
+        if flag() {
+            let copies = flag() ? UInt8(1 + random.below(255)) : nil
+            entry.placement = PlacementOptions(copies: copies, zone: text(), weight: UInt16(random.below(1 << 16)))
+            entry.placementVersion = number()
+        }
         return entry
     }
 

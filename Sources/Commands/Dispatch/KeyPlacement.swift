@@ -57,7 +57,7 @@ public enum CommandReach: Sendable {
     }
 }
 
-public enum Placement {
+public enum KeyspacePlacement {
     case local
     case keyspace(Keyspace)
     /// It runs in each of these keyspaces, and then on the CRDT keys.
@@ -80,7 +80,7 @@ public struct KeyPlacement {
     /// For a client's command, which has a valid arity.
     public static func of(
         _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in map: KeyspaceMap
-    ) -> Placement {
+    ) -> KeyspacePlacement {
         if let replies = session.strong.gathered {
             let failure = replies.first { $0.first == UInt8(ascii: "-") }
             return failure.map { .refused(.bytes(Array($0.dropFirst().dropLast(2)))) } ?? .local
@@ -103,7 +103,7 @@ public struct KeyPlacement {
         return placement.atomicResult
     }
 
-    public var result: Placement {
+    public var result: KeyspacePlacement {
         if let refusal { return .refused(refusal) }
         guard let keyspace else { return spanned.isEmpty ? .local : .spanning(spanned) }
         guard keyspace.isOpen else { return .refused(.keyspaceNotOpen) }
@@ -111,7 +111,7 @@ public struct KeyPlacement {
     }
 
     /// For a transaction or a script, which cannot run in several places.
-    public var atomicResult: Placement { spanned.isEmpty ? result : .refused(.crossKeyspace) }
+    public var atomicResult: KeyspacePlacement { spanned.isEmpty ? result : .refused(.crossKeyspace) }
 
     private mutating func addWatches(of session: borrowing Session) {
         if session.isWatching { touchesCRDTKeys = true }

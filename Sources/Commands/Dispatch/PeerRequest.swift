@@ -1,6 +1,7 @@
 /// Requests from clients and from the server to the peer thread.
 import Base
 import NodeState
+import Replication
 
 public enum PeerRequest: Sendable, Equatable {
     /// A2.SYNC: compare all data now, with one node or with all.
@@ -11,6 +12,8 @@ public enum PeerRequest: Sendable, Equatable {
     case expel(node: UInt8, isForced: Bool, isDead: Bool = false)
     /// Leave the cluster permanently.
     case leave
+    /// CONFIG SET has changed the options that decide where partitions live.
+    case place(PlacementOptions, replaceAfterMilliseconds: Int64)
     /// A2.INIT: create a cluster, unless an existing member answers.
     case initialize
     /// Shutdown has begun and client writes have stopped: send all remaining writes to the linked peers.

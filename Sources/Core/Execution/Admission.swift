@@ -215,7 +215,7 @@ struct Admission {
     }
 
     /// MULTI and queued commands change only the session, so they may run ahead of the request.
-    private func joinsRequest(for open: KeyspaceID, _ placement: Placement) -> Bool {
+    private func joinsRequest(for open: KeyspaceID, _ placement: KeyspacePlacement) -> Bool {
         if isQueued || CommandReach(command) == .multi { return true }
         guard case .keyspace(let keyspace) = placement else { return false }
         return keyspace.id == open && !CommandReach.mayBlock(command, arguments)

@@ -27,7 +27,7 @@ extension PeerNetwork {
 
     /// The node has founded or joined a cluster, under its present name.
     func enterCluster(_ now: Moment) {
-        members.admit(identity)
+        admitThisNode()
         notify(.membersChanged)
         keepMembers()
         keepCluster()

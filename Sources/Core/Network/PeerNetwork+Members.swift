@@ -18,6 +18,22 @@ extension PeerNetwork {
         notify(.membersChanged)
     }
 
+    func admitThisNode() {
+        members.admit(identity)
+        statePlacement()
+    }
+
+    func place(_ options: PlacementOptions) {
+        settings.placement = options
+        guard statePlacement() else { return }
+        tellTable()
+        notify(.membersChanged)
+    }
+
+    /// Also overrules a statement of an earlier run that only the peers remember.
+    @discardableResult
+    private func statePlacement() -> Bool { members.state(settings.placement, of: replica, incarnation: incarnation) }
+
     func tellTable() {
         notify(.statusChanged)
         for link in links where link.isEstablished { link.tell(members) }
@@ -32,6 +48,7 @@ extension PeerNetwork {
         }
         noteDepartures(since: before, now)
         noteOwnEntry(now)
+        statePlacement()
         tellTable()
         notify(.membersChanged)
     }

@@ -14,7 +14,7 @@ private let outputBytesWanted = 1024 * 1024
 private let outputBytesBesidePieces = 16 * 1024
 
 public final class PeerNetwork {
-    let settings: ReplicationSettings
+    var settings: ReplicationSettings
     let node: Node
     var random: SeededRandom
     var actions: [PeerAction] = []
@@ -36,6 +36,8 @@ public final class PeerNetwork {
     var formation: ClusterFormation
     var nodeIDs: NodeIDAssignment
     var members = MemberTable()
+    /// Nil in a cluster that has never been spread. Only `PlanFollower` changes it.
+    var plan: Placement?
     var storedMembersVersion: UInt64 = 0
     var membership = MembershipState()
     var holdings = MemberHoldings()

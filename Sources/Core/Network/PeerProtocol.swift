@@ -57,6 +57,7 @@ enum PeerEvent {
     case membersChanged
     case membersDeparted([Replica])
     case holdingsChanged
+    case planChanged
     /// The node has to drop its data and wait for a cluster again.
     case mustStartOver(reason: String)
     case writesBarred

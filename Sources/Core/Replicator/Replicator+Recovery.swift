@@ -196,7 +196,7 @@ extension Replicator {
         takeName(free)
         recovery.doubtDisk()
         network.members.leave(former)
-        network.members.admit(network.identity)
+        network.admitThisNode()
         // Every peer must learn the new replica id.
         for link in network.links where !link.isClosing { network.close(link) }
         // Fetch whatever writes of the previous generation the other members have.

@@ -15,6 +15,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
     private let commandRelay: CommandRelay<Locking>
+    private let planFollower: PlanFollower
     private let reporter: ClusterReporter<Locking>
 
     public init(
@@ -31,6 +32,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
         commandRelay = CommandRelay(replicator)
         reporter = ClusterReporter(replicator)
+        planFollower = PlanFollower(network)
+        network.register(planFollower)
         network.register(replicator)
         network.register(antiEntropy)
         network.register(quotas)
@@ -90,6 +93,9 @@ public final class PeerStack<Locking: PartitionLocking> {
             if isDead { network.noteOff(number) }
             network.expel(number, isForced: isForced, now)
         case .leave: leave(now)
+        case .place(let options, let replaceAfterMilliseconds):
+            network.settings.timing.replaceAfterMilliseconds = replaceAfterMilliseconds
+            network.place(options)
         case .initialize: replicator.initialize(now)
         case .handOver:
             guard network.linksWithPeers else { return }

@@ -5,6 +5,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
     private let report = Guarded(ClusterReport())
     public let acknowledgements = PeerAcknowledgements()
     public let keyspaces = KeyspaceDirectory()
+    public let plans = PlanDirectory()
     public let source = SourceStatus()
     public let holdings = HoldingDirectory()
 

@@ -39,6 +39,8 @@ public struct Session: ~Copyable {
     public var isNoEvict = false
     public var isNoTouch = false
     public var strong = StrongSession()
+    /// Set by A2.CONSISTENCY; nil for the node's setting.
+    public var consistency: Consistency?
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
     public var syncRequest = SyncRequest()
     /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST, because no node redirects a client.
@@ -89,7 +91,7 @@ public struct Session: ~Copyable {
     public mutating func refreshNeedsSlowPath() {
         needsSlowPath =
             !isAuthenticated || transaction != nil || replyMode != .on || isMonitor || isNoTouch || isNoEvict
-            || isSubscribed || tracking != nil || strong.openKeyspace != nil
+            || isSubscribed || tracking != nil || strong.openKeyspace != nil || consistency == .quorum
     }
 
     public mutating func beginTransaction() {

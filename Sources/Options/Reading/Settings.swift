@@ -88,6 +88,9 @@ public struct Settings: Sendable {
         return name.isEmpty ? "node-\(max(integer(.nodeID), 1))" : name
     }
 
+    /// Nil for `all`.
+    public var copies: UInt8? { UInt8(text(.copies)) }
+
     public var percentiles: [Double] { list(.latencyPercentiles).compactMap(Double.init) }
 }
 

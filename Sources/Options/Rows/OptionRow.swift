@@ -118,6 +118,8 @@ public struct OptionRow: Sendable {
                 throw ValueError("argument must be an octal number between 0 and 777")
             }
             return .text(String(bits, radix: 8))
+        case .text where option == .copies: return .text(try parseCopies(text))
+        case .text where option == .zone: return .text(try parseZone(text))
         case .text, .path: return .text(text)
         case .flag: return .flag(try parseFlag(text))
         case .integer(let range):
@@ -144,6 +146,22 @@ public struct OptionRow: Sendable {
             throw ValueError("argument must be a memory or percent value")
         }
         guard percent <= 100 else { throw ValueError("percentage argument must be less or equal to 100") }
+        return text
+    }
+
+    private func parseCopies(_ text: String) throws(ValueError) -> String {
+        if text.lowercased() == "all" { return "all" }
+        guard let number = integer(text), 1...255 ~= number else {
+            throw ValueError("argument must be 'all' or a number between 1 and 255")
+        }
+        return text
+    }
+
+    /// A zone appears as a field of INFO, so it must not contain a separator.
+    private func parseZone(_ text: String) throws(ValueError) -> String {
+        guard text.utf8.count <= 64,
+            text.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "._-/".contains($0)) })
+        else { throw ValueError("argument must be at most 64 letters, digits, dots, dashes, underscores or slashes") }
         return text
     }
 

@@ -12,6 +12,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
     case sentinelPort, sentinelName, sentinelPassword, sentinelTLS
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
+    case copies, zone, weight, replaceAfter, redirect, consistency
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
@@ -44,6 +45,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "sentinel-port", "sentinel-name", "sentinel-password", "sentinel-tls",
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
         "stability-timeout", "repair-interval",
+        "copies", "zone", "weight", "replace-after", "redirect", "consistency",
         "protected-mode", "requirepass", "password-file", "enable-debug-command",
         "aclfile", "acllog-max-len", "acl-pubsub-default",
         "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
@@ -71,13 +73,12 @@ public enum OptionTable {
 
     /// In the order of `Option`, which is also the order of help and of the generated file.
     public static let rows: [OptionRow] =
-        identityRows + networkRows + sentinelRows + peerRows + securityRows + tlsRows + memoryRows + persistenceRows
-        + sourceRows
-        + otherRows
+        identityRows + networkRows + sentinelRows + peerRows + placementRows + securityRows + tlsRows + memoryRows
+        + persistenceRows + sourceRows + otherRows
 
     public static let sections = [
-        "identity", "network", "peers", "security", "tls", "memory", "persistence", "source", "server", "monitoring",
-        "logging",
+        "identity", "network", "peers", "placement", "security", "tls", "memory", "persistence", "source", "server",
+        "monitoring", "logging",
     ]
 
     /// The row a flag, key or parameter names: by its name or Redis' name for it, whatever the case.
@@ -223,6 +224,29 @@ public enum OptionTable {
         OptionRow(
             .repairInterval, section: "peers", .integer(1...Int(Int32.max)), "30",
             "Seconds between anti-entropy rounds, which compare all data with a peer."),
+    ]
+
+    private static let placementRows = [
+        OptionRow(
+            .copies, section: "placement", .text, "all", changeable: true,
+            "Number of nodes in this region that hold each partition, or all. The highest number that a node of "
+                + "the region sets counts. With a number, the keys of one command must share a hash slot."),
+        OptionRow(
+            .zone, section: "placement", .text, "", changeable: true,
+            "Failure domain of this node, such as a rack. The copies of a partition go to different zones."),
+        OptionRow(
+            .weight, section: "placement", .integer(0...10_000), "100", changeable: true,
+            "This node's share of the copies, relative to the other nodes of its region. 0 empties the node."),
+        OptionRow(
+            .replaceAfter, section: "placement", .integer(natural), "900", changeable: true,
+            "Seconds after which the partitions of a dead node are copied to other nodes. 0 never copies them."),
+        OptionRow(
+            .redirect, section: "placement", .flag, "no", changeable: true,
+            "Answer MOVED instead of forwarding a command to its key's node. Only Redis Cluster clients follow it."),
+        OptionRow(
+            .consistency, section: "placement", .choice(["local", "quorum"]), "local", changeable: true,
+            "Whether a command involves only the node that runs it, or a majority of the copies in its region. "
+                + "A2.CONSISTENCY overrides it for a connection."),
     ]
 
     private static let securityRows = [

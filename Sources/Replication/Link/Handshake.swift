@@ -40,8 +40,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    public static let lowestProtocol: UInt8 = 13
-    public static let highestProtocol: UInt8 = 13
+    public static let lowestProtocol: UInt8 = 14
+    public static let highestProtocol: UInt8 = 14
 
     private enum State: Sendable {
         case start

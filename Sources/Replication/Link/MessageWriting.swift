@@ -285,8 +285,15 @@ extension ByteBuffer {
         append(entry.status.rawValue)
         append(varint: entry.epoch)
         append(littleEndian: entry.cut.rawValue)
-        append(UInt8(entry.isForced ? 1 : 0) | UInt8(entry.isClosed ? 2 : 0) | UInt8(entry.isFree ? 4 : 0))
+        let hasPlacement = entry.placementVersion > 0 || entry.placement != PlacementOptions()
+        let flags = UInt8(entry.isForced ? 1 : 0) | UInt8(entry.isClosed ? 2 : 0) | UInt8(entry.isFree ? 4 : 0)
+        append(flags | UInt8(hasPlacement ? 8 : 0))
         entry.shares.encode(to: &self)
+        guard hasPlacement else { return }
+        append(varint: entry.placementVersion)
+        append(entry.placement.copies ?? 0)
+        append(littleEndian: entry.placement.weight)
+        append(text: entry.placement.zone, bytesMax: MessageEnvelope.nameBytesMax)
     }
 
     private mutating func append(_ identity: PeerIdentity) {

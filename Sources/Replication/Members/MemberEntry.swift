@@ -2,7 +2,7 @@
 ///
 /// Rows merge field by field, each by a maximum. The status only rises, so a late message cannot bring a departed node
 /// back under the same incarnation. Of concurrent expels the later cut wins. Name, region, address and client port come
-/// from the higher epoch.
+/// from the higher epoch. Only the node itself changes its placement options, so they have a version of their own.
 import Base
 
 public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
@@ -64,6 +64,9 @@ public struct MemberEntry: Equatable, Sendable {
     /// The client port on the same host; 0 if not advertised.
     public var clientPort: UInt16
     public var shares = ShareRecord()
+    public var placement = PlacementOptions()
+    /// Grows with every statement of `placement` by the node.
+    public var placementVersion: UInt64 = 0
 
     public init(
         replica: Replica, incarnation: UInt128, name: String, region: String, address: PeerAddress,
@@ -116,6 +119,11 @@ public struct MemberEntry: Equatable, Sendable {
         isClosed = isClosed || other.isClosed
         isFree = isFree || other.isFree
         shares.formJoin(other.shares)
+        if placementVersion == other.placementVersion
+            ? placement.precedes(other.placement) : placementVersion < other.placementVersion
+        {
+            (placement, placementVersion) = (other.placement, other.placementVersion)
+        }
     }
 
     private func isDetailsOlder(than other: MemberEntry) -> Bool {

@@ -122,6 +122,7 @@ public struct MemberTable: Equatable, Sendable {
             var changed = othersOfTheNode(identity)
             var entry = MemberEntry(identity, status: present.status, epoch: present.epoch)
             entry.shares = present.shares
+            (entry.placement, entry.placementVersion) = (present.placement, present.placementVersion)
             if entry != present {
                 entry.epoch = Self.next(present.epoch)
                 changed.append(entry)
@@ -137,7 +138,13 @@ public struct MemberTable: Equatable, Sendable {
             changed[changed.count - 1].status = .replaced
         }
         changed += othersOfTheNode(identity)
-        changed.append(MemberEntry(identity, epoch: Self.next(epoch)))
+        var entry = MemberEntry(identity, epoch: Self.next(epoch))
+        // Until the node has stated its options, the plan treats it as the one that it replaces.
+        let formers = present.filter { $0.replica.node == identity.replica.node }
+        if let former = formers.max(by: { $0.placementVersion < $1.placementVersion }) {
+            (entry.placement, entry.placementVersion) = (former.placement, former.placementVersion)
+        }
+        changed.append(entry)
         return merge(changed)
     }
 
@@ -209,7 +216,7 @@ public struct MemberTable: Equatable, Sendable {
     public func isFree(_ replica: Replica) -> Bool { current(replica)?.isFree == true }
 
     /// Saturates, because epochs also come from peers.
-    private static func next(_ epoch: UInt64) -> UInt64 { epoch == .max ? epoch : epoch + 1 }
+    static func next(_ epoch: UInt64) -> UInt64 { epoch == .max ? epoch : epoch + 1 }
 }
 
 extension MemberTable.Name {

@@ -24,6 +24,7 @@ public struct ReplicationSettings: Sendable {
     /// The key derived from the cluster's secret, see `PeerSecret`; empty if there is none.
     public var linkKey: [UInt8]
 
+    public var placement = PlacementOptions()
     public var timing = ReplicationTiming()
     public var bounds = ReplicationBounds()
 
@@ -76,6 +77,10 @@ public struct ReplicationTiming: Equatable, Sendable {
     public var handOverMilliseconds: Int64 = 10_000
     /// A member that has been dead for this long is expelled; 0: never.
     public var stabilityMilliseconds: Int64 = 0
+    /// A holder that has been dead for this long gets substitutes; 0: never.
+    public var replaceAfterMilliseconds: Int64 = 900_000
+    /// A changed plan is followed after this long without another change, so that nodes added together cause one move.
+    public var planDelayMilliseconds: Int64 = 10_000
 
     public init() {}
 }

@@ -21,8 +21,20 @@ extension PeerOptions {
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000
         result.timing.stabilityMilliseconds = Int64(stabilityTimeoutSeconds) * 1000
         result.timing.quotaIsolationMilliseconds = Int64(settings.integer(.quotaIsolation)) * 1000
+        result.placement = PlacementOptions(settings)
+        result.timing.replaceAfterMilliseconds = settings.replaceAfterMilliseconds
         // Frames may take only half of it, so that a link full of frames is still read.
         result.bounds.linkOutputBytesMax = bufferBytes / 2
         return result
     }
+}
+
+extension PlacementOptions {
+    init(_ settings: Settings) {
+        self.init(copies: settings.copies, zone: settings.text(.zone), weight: UInt16(settings.integer(.weight)))
+    }
+}
+
+extension Settings {
+    var replaceAfterMilliseconds: Int64 { Int64(integer(.replaceAfter)) * 1000 }
 }

@@ -5,11 +5,14 @@ import Core
 import NodeState
 import OS
 import Options
+import Replication
 import Synchronization
 
 /// The connection settings that an operator may change at run time.
 struct ConnectionLimits: Sendable {
     var clientsMax = 10_000
+    var consistency = Consistency.local
+    var quorumTimeoutMilliseconds: Int64 = 5000
     var idleSecondsMax = 0
     var keepAliveSeconds = 300
     var bulkBytesMax = Limits.bulkBytesMax
@@ -118,6 +121,10 @@ final class ProcessState: Sendable {
             let settings = node.settings
             $0 = ConnectionLimits(settings)
             log?.follow(FsyncPolicy(settings))
+            guard !Set(changed).isDisjoint(with: [.copies, .zone, .weight, .replaceAfter]) else { return }
+            let request = PeerRequest.place(
+                PlacementOptions(settings), replaceAfterMilliseconds: settings.replaceAfterMilliseconds)
+            peers.mailbox.post(.request(request))
         }
         if changed.contains(where: \.isOfTLS) { certificates.look(node.settings) }
         if let level = LogLevel(named: node.settings.text(.logLevel)) { logger.level = level }

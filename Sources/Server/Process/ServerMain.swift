@@ -108,6 +108,8 @@ extension ConnectionLimits {
         clientsMax = settings.integer(.maxclients)
         idleSecondsMax = settings.integer(.timeout)
         busyMilliseconds = settings.integer(.busyReplyThreshold)
+        consistency = Consistency(settings)
+        quorumTimeoutMilliseconds = Int64(settings.integer(.strongTimeout))
         keepAliveSeconds = settings.integer(.tcpKeepalive)
         bulkBytesMax = settings.integer(.protoMaxBulkLen)
         queryBufferBytesMax = settings.integer(.clientQueryBufferLimit)

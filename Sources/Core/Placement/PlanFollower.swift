@@ -1,0 +1,84 @@
+/// Decides which plan this node follows: that of the member table once it has stopped changing, with substitutes for
+/// holders that have been dead for `replace-after`.
+///
+/// Nodes may follow different plans for a while. That costs spare copies but no data, because a holder drops a
+/// partition only after others have confirmed it.
+import Base
+import NodeState
+import Replication
+
+private let reviewMilliseconds: Int64 = 100
+
+final class PlanFollower: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = []
+
+    /// The region's members according to the table, and since when.
+    private var latest: [Placement.Member] = []
+    private var latestSinceMilliseconds: Int64 = 0
+    private var reviewedTableVersion: UInt64?
+    private var isSpread = false
+    /// The input of the plan.
+    private var followed: [Placement.Member] = []
+    private var replaced: Set<UInt8> = []
+    private var deadSinceMilliseconds: [UInt8: Int64] = [:]
+    private var nextReviewMilliseconds: Int64 = 0
+
+    init(_ network: PeerNetwork) { self.network = network }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .membersChanged, .enteredCluster:
+            reviewedTableVersion = nil
+            nextReviewMilliseconds = 0
+        default: break
+        }
+    }
+
+    func tick(_ now: Moment) {
+        guard now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
+        nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
+        readTable(now)
+        // The table of a joiner has no other row until a member has sent its own.
+        guard network.formation.isMember || network.hasEverMet else { return }
+        let isSteady = now.monotonicMilliseconds - latestSinceMilliseconds >= settings.timing.planDelayMilliseconds
+        if isSteady || followed.isEmpty || !network.formation.isMember { followed = latest }
+        guard isSpread || network.plan != nil else { return }
+        let overdue = overdueMembers(now)
+        guard network.plan?.members != followed || overdue != replaced else { return }
+        for member in overdue.subtracting(replaced).sorted() {
+            log(
+                .warning,
+                "node \(member) has been unreachable for \(settings.timing.replaceAfterMilliseconds / 1000) s: other "
+                    + "nodes take copies of its partitions (replace-after). If it will not return, see a2 help replace")
+        }
+        replaced = overdue
+        network.plan = Placement(members: followed, replaced: replaced)
+        node.cluster.plans.publish(network.plan)
+        network.notify(.planChanged)
+    }
+
+    private func readTable(_ now: Moment) {
+        guard reviewedTableVersion != network.members.version else { return }
+        reviewedTableVersion = network.members.version
+        isSpread = network.members.isSpread
+        var members = Placement.members(of: network.members, region: settings.region)
+        // Zones and weights have no effect unless a member sets `copies`.
+        if !isSpread { members = members.map { Placement.Member(node: $0.node, options: PlacementOptions()) } }
+        if members != latest { (latest, latestSinceMilliseconds) = (members, now.monotonicMilliseconds) }
+    }
+
+    /// A node that hears no majority of its region begins no substitution: it is more likely to be cut off itself, and
+    /// would try to hold everything.
+    private func overdueMembers(_ now: Moment) -> Set<UInt8> {
+        let rows = network.members.present.filter { $0.region == settings.region }
+        let living = Set(rows.filter { network.detector.condition(of: $0.replica) != .dead }.map(\.replica.node))
+        let dead = Set(rows.map(\.replica.node)).subtracting(living)
+        deadSinceMilliseconds = Dictionary(
+            uniqueKeysWithValues: dead.map { ($0, deadSinceMilliseconds[$0] ?? now.monotonicMilliseconds) })
+        let limit = settings.timing.replaceAfterMilliseconds
+        guard limit > 0 else { return [] }
+        let overdue = Set(deadSinceMilliseconds.filter { now.monotonicMilliseconds - $0.value >= limit }.keys)
+        return living.count > dead.count ? overdue : overdue.intersection(replaced)
+    }
+}

@@ -1,0 +1,20 @@
+/// The plan that this node follows, as the peer thread publishes it for the loops.
+import Base
+import Replication
+import Synchronization
+
+public final class PlanDirectory: Sendable {
+    private let plan = Guarded<Placement?>(nil)
+    private let changes = Atomic<UInt64>(0)
+
+    /// The plan of this node's region. Nil in a cluster that has never been spread, and before the node has joined.
+    public var current: Placement? { plan.withLock { $0 } }
+
+    /// Rises with every change. Read it before `current` to cache what follows from the plan.
+    public var version: UInt64 { changes.load(ordering: .acquiring) }
+
+    public func publish(_ followed: Placement?) {
+        plan.withLock { $0 = followed }
+        changes.add(1, ordering: .releasing)
+    }
+}

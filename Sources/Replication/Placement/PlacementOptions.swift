@@ -1,0 +1,37 @@
+/// What a node states in its row of the member table about the partitions that it should hold.
+import Base
+
+public struct PlacementOptions: Equatable, Sendable {
+    /// The holders of each partition in the node's region. Nil leaves it to the region's other nodes.
+    public var copies: UInt8?
+    /// The failure domain; empty for none.
+    public var zone: String
+    /// The node's share of the copies, relative to the other nodes of its region. With 0 it is emptied.
+    public var weight: UInt16
+
+    public init(copies: UInt8? = nil, zone: String = "", weight: UInt16 = 100) {
+        precondition(copies != 0, "a partition needs a holder")
+        (self.copies, self.zone, self.weight) = (copies, zone, weight)
+    }
+
+    /// An arbitrary order that is the same on every node, to decide between statements of one version.
+    func precedes(_ other: PlacementOptions) -> Bool {
+        (copies ?? 0, zone, weight) < (other.copies ?? 0, other.zone, other.weight)
+    }
+}
+
+extension MemberTable {
+    /// Whether a member limits the number of copies, so that a node may lack partitions.
+    public var isSpread: Bool { present.contains { $0.placement.copies != nil } }
+
+    /// Makes a node's own row state these options. Returns whether the row has changed.
+    @discardableResult
+    public mutating func state(_ options: PlacementOptions, of replica: Replica, incarnation: UInt128) -> Bool {
+        guard var entry = entry(of: replica, incarnation: incarnation), !entry.status.isGone,
+            entry.placement != options
+        else { return false }
+        entry.placement = options
+        entry.placementVersion = Self.next(entry.placementVersion)
+        return merge([entry])
+    }
+}
