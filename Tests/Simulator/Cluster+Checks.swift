@@ -50,7 +50,7 @@ extension Cluster {
             checkPair(index, node)
             checkReplaced(index, node, when)
             checkVersions(index, node)
-            checkAcknowledgements(index, node)
+            if isSpread { checkHolder(index, node) } else { checkAcknowledgements(index, node) }
             if let watchedKey {
                 node.core.setClock(moment(index).unixMilliseconds)
                 note("\(slots[index].number) remembers \(text(node.core.run([Array("A2.META".utf8), watchedKey])))")
@@ -65,7 +65,7 @@ extension Cluster {
 
     /// A node shows exactly what its versions say that it has.
     func checkLedger(_ index: Int, _ node: ClusterNode, _ when: String) {
-        for key in Ledger.keys.indices {
+        for key in Ledger.keys.indices where node.phase(Ledger.partitions[key]).isHeld {
             if node.core.partition(Ledger.partitions[key]).pointee.causal.showsMore { continue }
             let versions = node.versions(Ledger.partitions[key])
             let expected = ledger.expected(key, versions)
@@ -82,6 +82,7 @@ extension Cluster {
     func checkPair(_ index: Int, _ node: ClusterNode) {
         // The slices of a state are of different moments: the two agree again when the frames behind it have come.
         let partition = Workload.pair[0].withView { Slots.partition(of: $0) }
+        guard node.phase(partition).isHeld else { return }
         let versions = node.versions(partition)
         let isBehind = slots.contains { $0.node.map { !versions.covers($0.versions(partition)) } ?? false }
         if isBehind, plan.stateMessageBytesMax <= 1024 { return }
@@ -95,7 +96,8 @@ extension Cluster {
         for key in Self.replacedKeys where plan.replaces {
             let partition = key.withView { Slots.partition(of: $0) }
             let shown = node.core.view(key, at: node.core.moment([partition]))
-            guard case .string(let bytes) = shown.value, let removes = replaced[bytes] else { continue }
+            guard node.phase(partition).isHeld, case .string(let bytes) = shown.value, let removes = replaced[bytes]
+            else { continue }
             let versions = node.versions(partition)
             guard let remove = removes.first(where: { versions.covers($0) }) else { continue }
             fail("\(when), \(text(key)) at \(slots[index].number) is \(text(shown)) again, removed by \(remove)")
@@ -135,7 +137,7 @@ extension Cluster {
     }
 
     /// The last of what this process has written to its backlog, by watched partition.
-    private func writtenStamps(_ node: ClusterNode) -> [(partition: Int, stamp: Stamp)] {
+    func writtenStamps(_ node: ClusterNode) -> [(partition: Int, stamp: Stamp)] {
         Self.watchedPartitions.compactMap { partition in
             let last = node.core.sent.last { $0.header.partition == partition }
             return last.map { (partition, $0.header.stamp) }
@@ -158,7 +160,11 @@ extension Cluster {
             }
             if header.stamp <= header.prev { fail("\(header) is not later than the one before") }
             if header.prev != chain.latest {
-                if chain.life == (index, node.life) { fail("\(header) does not follow \(chain.latest)") }
+                // A partition whose holders were all lost begins again.
+                let mayBeginAgain = spreading.hasLostDisk && node.dropped.contains(header.partition)
+                if chain.life == (index, node.life), !mayBeginAgain {
+                    fail("\(header) does not follow \(chain.latest)")
+                }
                 if !header.prev.isZero, !chain.stamps.contains(header.prev) { fail("\(header) follows what never was") }
                 lose(replica, header.partition, from: header.prev, to: chain.latest, before: node.life, of: index)
                 // Neither a copy nor a node without a disk knows the lost stamps. `lose` has checked that no node holds them.
@@ -207,7 +213,7 @@ extension Cluster {
         for index in ledger.entries.indices {
             let entry = ledger.entries[index]
             guard entry.partition == partition, entry.stamp.replica == replica, entry.stamp > from else { continue }
-            if entry.slot == slot, entry.life == life { continue }
+            if entry.slot == slot, entry.life == life, !isSpread { continue }
             if entry.stamp <= to { ledger.entries[index].isLost = true }
         }
     }
@@ -240,6 +246,7 @@ extension Cluster {
             for right in running[(position + 1)...] {
                 guard let one = slots[left].node, let other = slots[right].node else { continue }
                 for partition in Self.watchedPartitions where one.versions(partition) == other.versions(partition) {
+                    if !one.phase(partition).isHeld || !other.phase(partition).isHeld { continue }
                     if [one, other].contains(where: { $0.core.partition(partition).pointee.causal.showsMore }) {
                         continue
                     }
@@ -277,7 +284,7 @@ extension Cluster {
     /// The cut of a node is nowhere ahead of what those it counts have applied, once they had it.
     private func checkCuts() {
         for index in members {
-            guard let node = slots[index].node, node.takesWrites else { continue }
+            guard let node = slots[index].node, node.takesWrites, !isSpread || !spreading.hasLostDisk else { continue }
             let counted = node.report.counted
             for other in members where other != index {
                 // Who still asks for its past has lost what it announced before.
@@ -286,8 +293,12 @@ extension Cluster {
                 else { continue }
                 guard peer.isComplete, peer.cluster.id == node.cluster.id else { continue }
                 let pair = CutPair(node: index, life: node.life, other: other, otherLife: peer.life)
-                let missing = missingBelowCut(node, counted) { peer.versions(Self.watchedPartitions[$0]) }
-                if let synced = slots[other].disk?.synced, missingBelowCut(node, counted, { synced[$0] }) == nil {
+                let missing = missingBelowCut(node, counted) {
+                    peer.phase(Self.watchedPartitions[$0]).isComplete ? peer.versions(Self.watchedPartitions[$0]) : nil
+                }
+                if !isSpread, let synced = slots[other].disk?.synced,
+                    missingBelowCut(node, counted, { synced[$0] }) == nil
+                {
                     coveredOnDisk.insert(pair)
                 }
                 if missing == nil {
@@ -300,12 +311,11 @@ extension Cluster {
     }
 
     private func missingBelowCut(
-        _ node: ClusterNode, _ counted: [Replica], _ versionsAt: (Int) -> VersionVector
+        _ node: ClusterNode, _ counted: [Replica], _ versionsAt: (Int) -> VersionVector?
     ) -> String? {
         for (position, partition) in Self.watchedPartitions.enumerated() {
             let cut = node.core.partition(partition).pointee.announcedCut
-            if cut.isZero { continue }
-            let versions = versionsAt(position)
+            guard !cut.isZero, let versions = versionsAt(position) else { continue }
             for author in members {
                 guard let origin = slots[author].node, counted.contains(origin.replica),
                     origin.report.counted.contains(node.replica)
@@ -352,7 +362,9 @@ extension Cluster {
                 return "\(name) counts \(report.counted), not \(replicas)"
             }
             if report.framesHeldBytes > 0 { return "\(name) holds frames" }
-            for partition in 0..<Slots.partitionCount where node.versions(partition) != model.versions(partition) {
+            if isSpread, let reason = unfinishedMove(node) { return "\(name) \(reason)" }
+            for partition in 0..<Slots.partitionCount
+            where !isSpread && node.versions(partition) != model.versions(partition) {
                 return "\(name) has \(node.versions(partition)) of partition \(partition), node "
                     + "\(slots[first].number) \(model.versions(partition))"
             }
@@ -390,6 +402,7 @@ extension Cluster {
         let start = now
         check("at rest")
         checkSessions()
+        if isSpread { checkNothingLost() }
         // Comparing all data finds nothing.
         for index in members {
             slots[index].node?.stack.request(.sync(node: nil), moment(index))
@@ -429,7 +442,7 @@ extension Cluster {
             return slot.node == nil ? peer.membership == "member" : slot.crashedAt ?? .min >= isSilentUntil
         }
         if isLost { return }
-        for partition in Self.watchedPartitions {
+        for partition in Self.watchedPartitions where node.phase(partition).isHeld {
             let latest = node.core.partition(partition).pointee.latestOwnStamp
             if !others.contains(where: { $0.versions(partition).covers(latest) }) {
                 fail("node \(slots[index].number) has left, and nobody has \(latest) of partition \(partition)")

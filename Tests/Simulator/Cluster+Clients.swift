@@ -60,11 +60,15 @@ extension Cluster {
         workload.now = moment(index).unixMilliseconds
         renewLease(index)
         if node.isGivenUp, node.takesWrites { return }
+        if isSpread, node.isAskedToLeave || !node.phase(Workload.partitions[0]).takesClients && !node.takesWrites {
+            return
+        }
         guard node.takesWrites, !node.isOutside else { return readOnly(index, node) }
         counts.commands += 1
         switch plan.replaces && chance(40) ? -1 : random.below(100) {
         case -1: replace(index, node)
-        case 40..<100 where plan.hasShortLivedKeys: useShortLivedKey(index, node)
+        case 40..<100 where plan.hasShortLivedKeys:
+            if serves(node, [Workload.keys[0]]) { useShortLivedKey(index, node) }
         case 80..<90 where plan.undoes: _ = workload.putBack(on: node.core)
         case 90..<100 where plan.undoes: changeStream(node)
         case 0..<30: count(index, node)
@@ -96,7 +100,7 @@ extension Cluster {
     }
 
     private func expect(_ model: RedisModel, _ index: Int, _ node: ClusterNode, _ command: String) {
-        for key in Workload.keys + Workload.pair {
+        for key in Workload.keys + Workload.pair where serves(node, [key]) {
             let shown = node.core.view(key, at: model.now)
             let wanted = model.keys[key] ?? KeyView()
             if shown != wanted {
@@ -108,6 +112,7 @@ extension Cluster {
 
     private func command(_ index: Int, _ node: ClusterNode) {
         let command = workload.command()
+        guard serves(node, command.filter(Workload.keys.contains)) else { return }
         let time = node.core.now
         var model = model(node, at: time)
         let expected = model.run(command)
@@ -121,6 +126,7 @@ extension Cluster {
 
     private func transaction(_ index: Int, _ node: ClusterNode) {
         let commands = workload.transaction()
+        guard serves(node, commands.joined().filter((Workload.keys + Workload.pair).contains)) else { return }
         let time = node.core.now
         var model = model(node, at: time)
         _ = node.core.run([Array("MULTI".utf8)])
@@ -141,12 +147,14 @@ extension Cluster {
         let size = chance(15) ? 20_000 : 500 + random.below(3000)
         let value = [UInt8](repeating: UInt8(97 + random.below(26)), count: size)
         let key = pick(Self.bigKeys)
+        guard serves(node, [key]) else { return }
         note("\(slots[index].number): SET \(text(key)) of \(size) bytes")
         if node.core.run([Array("SET".utf8), key, value]) != .ok { fail("SET of \(size) bytes failed") }
     }
 
     /// More at once than the backlog holds, so that whoever has not read it by now has lost its place.
     private func overrun(_ index: Int, _ node: ClusterNode) {
+        guard serves(node, [Self.bigKeys[0]]) else { return }
         note("\(slots[index].number) writes a backlog full")
         for round in 0..<plan.backlogBytes / 2000 {
             let value = [UInt8](repeating: UInt8(97 + round % 26), count: 3000)
@@ -162,6 +170,7 @@ extension Cluster {
     /// Replaces or deletes what the node shows.
     private func replace(_ index: Int, _ node: ClusterNode) {
         let key = pick(Self.replacedKeys)
+        guard serves(node, [key]) else { return }
         checkReplaced(index, node, "before it is written")
         let partition = key.withView { Slots.partition(of: $0) }
         let seen = node.core.view(key, at: node.core.moment([partition])).value
@@ -177,6 +186,7 @@ extension Cluster {
 
     private func count(_ index: Int, _ node: ClusterNode) {
         let key = random.below(plan.appends ? Ledger.keys.count : Ledger.keys.count - Ledger.texts.count)
+        guard serves(node, [Ledger.keys[key]]) else { return }
         let partition = Ledger.partitions[key]
         let before = node.core.partition(partition).pointee.latestOwnStamp
         var amount: Int64 = 0

@@ -14,6 +14,7 @@ struct ClusterWalk {
     let start: Int
     let countsOthers: Bool
     let replica: Replica
+    let holding: Holding
     var states: [Int: [UInt8]] = [:]
     var partition = 0
     var export: StateExport?
@@ -149,7 +150,7 @@ extension Cluster {
     /// Out of turn: a client or a peer waits for it.
     func syncNow(_ index: Int, _ node: ClusterNode) {
         drain(index)
-        guard let disk = slots[index].disk else { return }
+        guard let disk = slots[index].disk, !spreading.stalledDisks.contains(index) else { return }
         slots[index].disk?.batchesSynced = disk.batchesWritten
         node.core.node.backlog.log?.noteDurable(upTo: node.core.drainedPosition)
         finishWalk(index, node)
@@ -161,7 +162,7 @@ extension Cluster {
         guard let disk = slots[index].disk else { return }
         let milliseconds =
             switch disk.sync {
-            case .always: random.below(20)
+            case .always, .often: random.below(20)
             case .everySecond: random.below(1000)
             case .slow: random.below(5000)
             case .never: 3_600_000
@@ -177,6 +178,7 @@ extension Cluster {
             beginWalk(index, node)
         }
         let isDone = stepWalk(node)
+        if isDone { node.core.node.cluster.holdings.endSnapshot() }
         drain(index)
         if isDone, let walk = node.walk, !walk.countsOthers, !node.core.partition(0).pointee.isStandalone {
             // Met meanwhile, it has written some partitions as one that is alone, and some not.
@@ -202,7 +204,7 @@ extension Cluster {
         drain(index)
         node.walk = ClusterWalk(
             start: slots[index].disk?.batchesWritten ?? 0, countsOthers: !node.core.partition(0).pointee.isStandalone,
-            replica: node.replica)
+            replica: node.replica, holding: node.core.node.cluster.holdings.beginSnapshot { 0 }.holding)
     }
 
     /// A slice of a partition that clients write to, or some of the others. Returns whether that was the last.
@@ -259,7 +261,7 @@ extension Cluster {
         node.walk = nil
         note("node \(slots[index].number) has a snapshot")
         slots[index].disk?.snapshot = ClusterDisk.Snapshot(
-            states: walk.states, countsOthers: walk.countsOthers, replica: walk.replica)
+            states: walk.states, countsOthers: walk.countsOthers, replica: walk.replica, holding: walk.holding)
         if plan.undoes, let snapshot = slots[index].disk?.snapshot {
             let time = moment(index).unixMilliseconds
             slots[index].disk?.archivedSnapshots.append((snapshot, walk.start, time))
@@ -309,6 +311,7 @@ extension Cluster {
         copy.moments = []
         copy.isCopy = true
         counts.setBack += 1
+        spreading.hasLostDisk = true
         slots[index].disk = copy
         slots[index].lifeSetBack = slots[index].lives + 1
         coveredOnDisk = coveredOnDisk.filter { $0.other != index }
@@ -321,6 +324,7 @@ extension Cluster {
     /// The operator empties the directory.
     func wipe(_ index: Int) {
         slots[index].copy = nil
+        if spreading.left.remove(index) == nil { spreading.hasLostDisk = true }
         if let disk = slots[index].disk { slots[index].disk = ClusterDisk(replica: disk.founder, sync: disk.sync) }
     }
 

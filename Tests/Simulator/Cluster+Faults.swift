@@ -34,6 +34,7 @@ extension Cluster {
         case .expel: expel()
         case .step: step(Int64(random.below(6001)) - 3000)
         case .leap: leap()
+        case .ownPlan, .replan, .longDeath, .crashInPhase: disturbPlacement(fault)
         case .flip:
             if let number = anyConnection {
                 connections[number].pipes[random.below(2)].bytesToFlip = random.below(4000)
@@ -119,6 +120,7 @@ extension Cluster {
         note("node \(slots[index].number) crashes")
         counts.crashes += 1
         slots[index].crashedAt = now
+        if slots[index].disk == nil { spreading.hasLostDisk = true }
         let isSilent = chance(30)
         end(index, node, isSilent: isSilent)
         if returns { planReturn(index) }
@@ -134,6 +136,7 @@ extension Cluster {
         guard let node = slots[index].node else { return }
         note("node \(slots[index].number) ends in order")
         counts.restarts += 1
+        if slots[index].disk == nil { spreading.hasLostDisk = true }
         node.stack.request(.goodbye, moment(index))
         obey(index)
         drain(index)
@@ -175,7 +178,10 @@ extension Cluster {
     /// The process of a node that has left ends.
     func stop(_ index: Int, returns: Bool) {
         guard let node = slots[index].node, node.isOutside else { return }
+        // It gives its partitions away first.
+        if isSpread, node.isAskedToLeave, !node.hasLeft { return queue.insert(.stop(node: index), at: now + 1000) }
         note("node \(slots[index].number) ends")
+        if node.hasLeft { spreading.left.insert(index) }
         end(index, node, isSilent: false)
         wipe(index)
         if returns {
@@ -206,7 +212,7 @@ extension Cluster {
         note("node \(slots[index].number) leaves")
         counts.departures += 1
         node.stack.request(.leave, moment(index))
-        node.isOutside = true
+        (node.isOutside, node.isAskedToLeave) = (true, true)
         obey(index)
         planTurn(index, in: 0)
         queue.insert(.stop(node: index), at: now + 6000)
@@ -220,6 +226,7 @@ extension Cluster {
         }
         if slots[index].node != nil { crash(index, returns: false) }
         counts.departures += 1
+        spreading.hasLostDisk = true
         note("node \(slots[by].number) expels \(slots[index].number)")
         slots[by].node?.stack.request(.expel(node: slots[index].number, isForced: chance(50)), moment(by))
         slots[index].isGone = !slots[index].isToRestart
@@ -313,6 +320,7 @@ extension Cluster {
     func quiesce() {
         note("all is put right")
         isQuiescing = true
+        followRealPlan()
         for from in slots.indices {
             for to in slots.indices where cuts[from][to] { heal(from, to) }
             slots[from].clock.skewMilliseconds = min(max(slots[from].clock.skewMilliseconds, -50), 50)
@@ -338,6 +346,7 @@ extension Cluster {
             round += 1
             if round % 10 == 0 { expelTheGone() }
             if round % 10 == 5 { restartTheRefused() }
+            if round % 10 == 7 { retireTheNameless() }
             if round % 20 == 18 { helpTheWaiting() }
             guard let reason = reasonForUnrest() else { return checkRest() }
             unrest = reason

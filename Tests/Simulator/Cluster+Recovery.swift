@@ -24,6 +24,7 @@ extension Cluster {
         if let shown = disk.shown {
             let views = shownKeys(node.core, at: shown.at)
             for (position, key) in Self.everyKey.enumerated() where views[position] != shown.views[position] {
+                guard node.phase(key.withView { Slots.partition(of: $0) }).isHeld else { continue }
                 fail(
                     "\(name) came back with \(text(key)) being \(text(views[position])), not "
                         + text(shown.views[position]))
@@ -41,14 +42,14 @@ extension Cluster {
 
     /// Exactly what its log says, and nothing less than was synced.
     private func checkExtent(_ name: String, _ node: ClusterNode, _ disk: ClusterDisk) {
-        for (position, partition) in Self.watchedPartitions.enumerated() {
+        for (position, partition) in Self.watchedPartitions.enumerated() where node.phase(partition).isHeld {
             let versions = node.versions(partition)
             if let last = disk.batches.last?.versions[position] {
                 if disk.isCut ? !versions.stamps.allSatisfy(last.covers) : versions != last {
                     fail("\(name) came back at \(versions) of \(partition), its log ends at \(last)")
                 }
             }
-            guard !disk.floor.isEmpty else { continue }
+            guard !disk.floor.isEmpty, node.phase(partition) != .filling else { continue }
             for stamp in disk.floor[position].stamps where !versions.covers(stamp) {
                 fail("\(name) came back at \(versions) of \(partition), \(stamp) had been synced")
             }
@@ -86,7 +87,7 @@ extension Cluster {
     private func checkWhole(_ index: Int, _ node: ClusterNode) {
         for other in members where other != index {
             guard let peer = slots[other].node, peer.cluster.id == node.cluster.id else { continue }
-            for partition in Self.watchedPartitions {
+            for partition in Self.watchedPartitions where node.phase(partition).takesClients {
                 let told = peer.versions(partition)[node.replica]
                 if !node.versions(partition).covers(told) {
                     fail("node \(slots[index].number) came back without \(told), which \(slots[other].number) has")

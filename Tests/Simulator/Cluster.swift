@@ -51,6 +51,9 @@ public final class Cluster {
         public var setBack = 0
         /// Short-lived keys that a sweep has removed by a frame.
         public var sweptKeys = 0
+        /// Of the partitions that clients use.
+        public var takes = 0
+        public var drops = 0
 
         public static func += (left: inout Counts, right: Counts) {
             left.milliseconds += right.milliseconds
@@ -78,6 +81,8 @@ public final class Cluster {
             left.snapshots += right.snapshots
             left.setBack += right.setBack
             left.sweptKeys += right.sweptKeys
+            left.takes += right.takes
+            left.drops += right.drops
         }
     }
 
@@ -126,8 +131,7 @@ public final class Cluster {
     /// The same, by what the other had on its disk.
     var coveredOnDisk: Set<CutPair> = []
     var pipeIsSlow = false
-
-    static let nodesMax = 7
+    var spreading = Spreading()
 
     public init(seed: UInt64, plan: ClusterPlan) {
         self.plan = plan
@@ -135,16 +139,16 @@ public final class Cluster {
         prefersFreedNames = seed % 2 == 0
         workload = Workload(random: SeededRandom(seed: random.next()))
         if plan.patchesMostly { workload.types = .patches }
-        cuts = Array(repeating: Array(repeating: false, count: Self.nodesMax), count: Self.nodesMax)
+        cuts = Array(repeating: Array(repeating: false, count: plan.placeCount), count: plan.placeCount)
         delays = []
-        for number in 0..<Self.nodesMax {
+        for number in 0..<plan.placeCount {
             let clock = SimClock(
                 skewMilliseconds: Int64(random.below(Int(2 * plan.skewMilliseconds + 1))) - plan.skewMilliseconds,
                 drift: Int64(random.below(2 * plan.driftMax + 1) - plan.driftMax), now: now,
                 monotonicStart: Int64(random.below(1_000_000)))
             slots.append(
                 Slot(number: plan.assignsNodeIDs ? 0 : UInt8(number + 1), address: Self.address(number), clock: clock))
-            delays.append((0..<Self.nodesMax).map { _ in [0, 1, 5, 40][random.below(4)] })
+            delays.append((0..<plan.placeCount).map { _ in [0, 1, 5, 40][random.below(4)] })
         }
         if plan.profile == .unequalDelays {
             delays = delays.map { $0.map { _ in 1 } }
@@ -266,7 +270,7 @@ public final class Cluster {
 
     func start(_ index: Int, seeds: [Int]) {
         var settings = ReplicationSettings(
-            nodeNumber: plan.assignsNodeIDs ? 1 : slots[index].number, name: "node\(index + 1)", region: "",
+            nodeNumber: plan.assignsNodeIDs ? 1 : slots[index].number, name: "node\(index + 1)", region: region(index),
             cluster: "simulated",
             incarnation: UInt128(random.next()), advertise: slots[index].address,
             seeds: seeds.map { slots[$0].address }, linkKey: plan.hasSecret ? [UInt8](1...32) : [])
@@ -275,6 +279,7 @@ public final class Cluster {
             mayHaveTwoClusters = true
         }
         settings.timing = plan.timing
+        settings.placement = placement(index)
         settings.bounds.linkOutputBytesMax = plan.outputBytesMax
         settings.bounds.stateMessageBytesMax = plan.stateMessageBytesMax
         slots[index].lives += 1
@@ -288,7 +293,9 @@ public final class Cluster {
             if !plan.mergeFaults.isEmpty { node.core.leaveOut(plan.mergeFaults) }
             node.stack.leaveOut(ofQuotas: plan.faultsOfQuotas)
             node.stack.leaveOut(plan.faultsOfReplication.union(prefersFreedNames ? .prefersFreedNames : []))
+            if let forced = spreading.keptPlans[index] { node.stack.force(plan: forced) }
         #endif
+        node.formerHolding = Holding(of: node.core.node.partitions)
         node.stack.start(moment(index))
         obey(index)
         planTurn(index, in: 0)
@@ -302,8 +309,9 @@ public final class Cluster {
     }
 
     func planTurn(_ index: Int, in milliseconds: Int64) {
-        guard let node = slots[index].node, now + milliseconds < node.nextTurn else { return }
-        node.nextTurn = now + milliseconds
+        let due = (now + milliseconds + plan.turnMilliseconds - 1) / plan.turnMilliseconds * plan.turnMilliseconds
+        guard let node = slots[index].node, due < node.nextTurn else { return }
+        node.nextTurn = due
         queue.insert(.turn(node: index, life: node.life), at: node.nextTurn)
     }
 
@@ -340,6 +348,7 @@ public final class Cluster {
         drain(index)
         pump(index)
         planTurn(index, in: max(wanted - moment.monotonicMilliseconds, 1) + Int64(random.below(3)))
+        if isSpread { notePhases(index, node) }
     }
 
     /// What the node's replication wants done.
@@ -447,7 +456,9 @@ public final class Cluster {
         } else if let disk = slots[other].disk, disk.cluster.id == node.cluster.id {
             theirs = (disk.isCut ? nil : disk.batches.last?.versions) ?? disk.synced ?? []
         }
-        return zip(theirs, Self.watchedPartitions).contains { $0[node.replica] > node.versions($1)[node.replica] }
+        return zip(theirs, Self.watchedPartitions).contains {
+            node.phase($1).takesClients && $0[node.replica] > node.versions($1)[node.replica]
+        }
     }
 
     /// Adds up what a process has counted.

@@ -31,7 +31,7 @@ public struct DiskFaults: OptionSet, Sendable {
 }
 
 struct ClusterDisk {
-    enum Sync: String { case always, everySecond, slow, never }
+    enum Sync: String { case always, often, everySecond, slow, never }
 
     /// What was entered between two looks, and what of the watched partitions the node had then.
     struct Batch {
@@ -46,6 +46,7 @@ struct ClusterDisk {
         let states: [Int: [UInt8]]
         let countsOthers: Bool
         let replica: Replica
+        var holding = Holding.everything
     }
 
     let sync: Sync
@@ -143,6 +144,7 @@ struct ClusterDisk {
             var replayer = LogReplayer<PlainLending>(
                 node: node.node, cluster: "simulated", share: share, of: shares,
                 countsOthers: snapshot?.countsOthers ?? false, nowMilliseconds: nowMilliseconds)
+            if let snapshot { replayer.hold(snapshot.holding) }
             for partition in 0..<Slots.partitionCount {
                 guard let state = snapshot?.states[partition] else { continue }
                 try state.withView { bytes throws(ReplayFailure) in try replayer.reload(partition, bytes) }

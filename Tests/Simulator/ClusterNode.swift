@@ -61,6 +61,11 @@ final class ClusterNode {
     /// A peer has refused it, and it is about to be ended and emptied. Others may take it, so its gate may be open; its
     /// clients have been sent elsewhere.
     var isGivenUp = false
+    var isAskedToLeave = false
+    /// Its holding when it was last looked at.
+    var formerHolding = Holding.everything
+    /// The partitions that this process has dropped.
+    var dropped = PartitionSet()
     /// Asked to leave, and not gone before all it has is with somebody else.
     var isHandingOver: Bool { core.node.writeGate?.text.hasPrefix("READONLY this node is leaving") == true }
     /// The hand-over is complete. No member will link with this process again.
@@ -136,6 +141,8 @@ final class ClusterNode {
     }
 
     func versions(_ partition: Int) -> VersionVector { core.partition(partition).pointee.versions }
+
+    func phase(_ partition: Int) -> HoldingPhase { core.partition(partition).pointee.phase }
 
     var report: ClusterReport { core.node.cluster.withLock { $0 } }
 }

@@ -103,6 +103,13 @@ public struct ClusterPlan: Sendable {
     public var hasQuotas = false
     public var faultsOfQuotas: QuotaFaults = []
     public var faultsOfDisk: DiskFaults = []
+    /// Nil: every node holds everything.
+    public var copies: UInt8?
+    public var regionCount = 1
+    /// The most nodes that can run.
+    public var placeCount = 7
+    /// Turns happen at multiples of this, so that a large cluster handles many messages in each.
+    public var turnMilliseconds: Int64 = 1
     #if DEBUG
         /// Rules left out.
         public var mergeFaults: Faults = []
@@ -167,6 +174,19 @@ public struct ClusterPlan: Sendable {
             disturbMilliseconds = 2000
             faults = [(.crash, 3), (.isolate, 2), (.cut, 1)]
         }
+    }
+
+    /// The same profile with each partition on some of four to seven nodes.
+    public init(spread profile: Profile, random: inout SeededRandom) {
+        self.init(profile, nodes: [4, 4, 4, 5, 5, 6, 7][random.below(7)])
+        copies = [1, 2, 2, 2, 3][random.below(5)]
+        regionCount = nodes > 3 && random.below(4) == 0 ? 2 : 1
+        (timing.planDelayMilliseconds, timing.replaceAfterMilliseconds) = (300, 1500)
+        milliseconds += 4000
+        restMilliseconds += 80_000
+        let weight = max(faults.reduce(0) { $0 + $1.1 } / 8, 1)
+        faults += [(.ownPlan, 2 * weight), (.replan, weight)]
+        if faults.contains(where: { $0.0 == .crash }) { faults += [(.longDeath, 1), (.crashInPhase, weight)] }
     }
 
     /// Every link begins with proofs, and is sealed from then on.
@@ -270,4 +290,12 @@ public enum ClusterFault: Sendable {
     /// A wall clock is minutes off, for a while.
     case leap
     case flip
+    /// Some nodes follow a random plan of their own for the partitions that clients use.
+    case ownPlan
+    /// A node's weight or `copies` changes.
+    case replan
+    /// A process stays away until it has substitutes.
+    case longDeath
+    /// The next node that has a partition of the clients in some phase crashes.
+    case crashInPhase
 }

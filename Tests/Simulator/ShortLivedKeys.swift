@@ -44,7 +44,8 @@ struct ShortLivedKeys {
 
 extension Cluster {
     func useShortLivedKey(_ index: Int, _ node: ClusterNode) {
-        if chance(4) { return openSession(index, node) }
+        // A session needs one keeper that holds it throughout.
+        if chance(4), !isSpread { return openSession(index, node) }
         let number = Int(now / 1200 % 1000) + random.below(3)
         let key = Array("{a}x\(number)".utf8)
         let timeToLive = pick([20, 300, 2000] as [Int64])

@@ -45,14 +45,38 @@ private func environment(_ name: String) -> UInt64? {
         if needsName { #expect(counts.namesFreed > 0 && counts.namesTaken > 0) }
     }
 
-    private func run(_ profile: ClusterPlan.Profile, seed: UInt64) -> Cluster {
-        let cluster = Cluster(seed: seed, plan: Self.plan(profile, seed: seed))
+    static func spreadPlan(_ profile: ClusterPlan.Profile, seed: UInt64) -> ClusterPlan {
+        var random = SeededRandom(seed: seed ^ 0x5EED)
+        var plan = ClusterPlan(spread: profile, random: &random)
+        if seed % 5 == 2 { plan.sweepsMeanwhile = true }
+        return plan
+    }
+
+    @Test("So do clusters whose partitions are spread and move", arguments: ClusterPlan.Profile.allCases)
+    func spread(profile: ClusterPlan.Profile) {
+        if let wanted = getenv("A2_SIM_PROFILE"), !String(cString: wanted).split(separator: ",").contains("\(profile)")
+        {
+            return
+        }
+        let first = environment("A2_SIM_SEED") ?? 0
+        for seed in first..<first + (environment("A2_SIM_RUNS") ?? 1) {
+            let cluster = run(profile, seed: seed, isSpread: true)
+            if getenv("A2_SIM_COUNTS") != nil { print(profile, seed, cluster.counts) }
+            if !cluster.failures.isEmpty, getenv("A2_SIM_GOES_ON") == nil { return }
+        }
+    }
+
+    private func run(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool = false) -> Cluster {
+        let cluster = Cluster(
+            seed: seed, plan: isSpread ? Self.spreadPlan(profile, seed: seed) : Self.plan(profile, seed: seed))
         if getenv("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
         if let key = getenv("A2_SIM_KEY") { cluster.watchedKey = Array(String(cString: key).utf8) }
         cluster.run()
         if !cluster.failures.isEmpty {
             Issue.record("\(profile), seed \(seed): \(cluster.failures.prefix(5).joined(separator: "\n"))")
-            Issue.record("replay: A2_SIM_PROFILE=\(profile) A2_SIM_SEED=\(seed) swift test --filter ClusterTests")
+            let test = isSpread ? "spread" : "agreement"
+            Issue.record(
+                "replay: A2_SIM_PROFILE=\(profile) A2_SIM_SEED=\(seed) swift test --filter ClusterTests/\(test)")
         }
         return cluster
     }

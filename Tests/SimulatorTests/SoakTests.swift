@@ -55,8 +55,10 @@ import Testing
         var seed = Self.environment("A2_SIM_SEED") ?? 1000
         let first = seed
         while Self.seconds() - start < Self.minutes * 60 {
-            for profile in ClusterPlan.Profile.allCases {
-                let cluster = Cluster(seed: seed, plan: ClusterTests.plan(profile, seed: seed))
+            for (profile, isSpread) in ClusterPlan.Profile.allCases.flatMap({ [($0, false), ($0, true)] }) {
+                let plan =
+                    isSpread ? ClusterTests.spreadPlan(profile, seed: seed) : ClusterTests.plan(profile, seed: seed)
+                let cluster = Cluster(seed: seed, plan: plan)
                 cluster.run()
                 counts += cluster.counts
                 clusters += 1

@@ -178,6 +178,14 @@ private func expel(_ call: inout Invocation) throws(CommandError) {
         isDead ? call.node.quotas.roster.members.first { $0.owner.node == number && $0.retirement == nil } : nil
     if holder?.isReachable == true { throw .fixed("ERR this node has links with that one: it is not dead") }
     let node = if let holder { holder.owner.node } else { try call.peer(1) }
+    let holdings = call.node.cluster.holdings
+    if holdings.isSpread, !isForced, call.node.memberNodes.contains(node),
+        case let count = holdings.view.partitionsHeldOnly(by: node).count, count > 0
+    {
+        throw .built(
+            "ERR node \(node) may have the only copy of \(count) partitions: start it and run A2.LEAVE there, or add "
+                + "FORCE to give up their keys")
+    }
     call.ask(.expel(node: node, isForced: isForced, isDead: isDead))
 }
 

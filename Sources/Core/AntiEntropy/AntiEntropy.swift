@@ -71,6 +71,9 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
+    /// Only confirmed holders compare a partition. A leaving one must pass nothing on.
+    private func compares(_ partition: Int) -> Bool { network.holdings.own.confirmed.contains(partition) }
+
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
         switch message {
         case .digestRequest(let request) where link.isUpstream: answer(request, link)
@@ -151,7 +154,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
                 continue
             }
             // The settle cut may have passed the expiry meanwhile, and expired keys are gone then.
-            guard let link = network.link(job.link), job.survey.digest.versions != 0,
+            guard let link = network.link(job.link), job.survey.digest.versions != 0, compares(job.partition),
                 settleMilliseconds < job.expiryUnixMilliseconds
             else { continue }
             switch job.purpose {
@@ -168,11 +171,15 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func nextJobOfRound(_ now: Moment) -> SurveyScheduler.Job? {
-        surveys.takeRoundStep(now).map {
-            job(
-                .round, .partitions(isPaced: $0.isPaced), partition: $0.nextPartition,
-                expiry: comparable($0.expiryUnixMilliseconds), link: $0.link)
+        while let round = surveys.takeRoundStep(now) {
+            let partition = round.nextPartition
+            guard compares(partition), network.link(round.link)?.sending.filter.confirmed.contains(partition) == true
+            else { continue }
+            return job(
+                .round, .partitions(isPaced: round.isPaced), partition: partition,
+                expiry: comparable(round.expiryUnixMilliseconds), link: round.link)
         }
+        return nil
     }
 
     // MARK: answering
@@ -244,6 +251,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private func sendKeyStates(
         _ names: [(database: Int, name: [UInt8])], _ partition: Int, request: UInt64, _ link: PeerLink
     ) {
+        guard compares(partition) else { return }
         let output = link.bulk.waiting
         let mark = output.pointee.beginReply(.keyStates, request: request)
         output.pointee.append(varint: partition)
@@ -362,6 +370,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         guard reader.isValid, 0..<Slots.partitionCount ~= partition else {
             return network.fail(link, "malformed key states")
         }
+        guard compares(partition) else { return }
         let outcome = replicator.executor.adoptKeyStates(
             partition, reader.view(reader.remaining), limit: network.latestFollowed(now), key: clusterKey)
         switch outcome {

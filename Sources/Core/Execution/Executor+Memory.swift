@@ -62,11 +62,12 @@ extension Executor {
             let index = search.nextPartition()
             if reserved.contains(index) { continue }
             locking.acquire(index)
+            defer { locking.release(index) }
+            guard partitions[index].pointee.phase.takesClients else { continue }
             buckets += partitions[index].pointee.removal.search(
                 &partitions[index].pointee, for: search.selection, bucketsMax: ExpiredSearch.bucketsPerPartition,
                 &context.pointee)
             removed += removeSelected(index)
-            locking.release(index)
         }
         return removed * ExpiredSearch.stepsPerKeyMax >= partitionsSeen + buckets
     }
@@ -79,13 +80,16 @@ extension Executor {
             let index = (start + step * 97) & (Slots.partitionCount - 1)
             if reserved.contains(index) { continue }
             locking.acquire(index)
-            sampler.sample(&partitions[index].pointee, keysMax: node.memory.evictionSamples, &context.pointee)
+            if partitions[index].pointee.phase.takesClients {
+                sampler.sample(&partitions[index].pointee, keysMax: node.memory.evictionSamples, &context.pointee)
+            }
             locking.release(index)
             if sampler.sampledCount >= node.memory.evictionSamples { break }
         }
         guard let best = sampler.best else { return nil }
         locking.acquire(best.partition)
         defer { locking.release(best.partition) }
+        guard partitions[best.partition].pointee.phase.takesClients else { return 0 }
         let before = partitions[best.partition].pointee.usedBytes
         best.evict(from: partitions[best.partition], context)
         commitOne(best.partition)

@@ -25,11 +25,17 @@ extension Executor {
         partitions[partition].pointee.causal.members = members
         partitions[partition].pointee.adopt(cut: cut, settleCut: settleCut, fences: fences)
         partitions[partition].pointee.settleWhatIsStable(&context.pointee)
-        for key in PatchPacker.takeDueKeys(in: partitions[partition], shared: node.shutGate == nil ? shared : .zero) {
+        for key in PatchPacker.takeDueKeys(in: partitions[partition], shared: mayWrite(in: partition) ? shared : .zero)
+        {
             PatchPacker.pack(key, in: partitions[partition], shared: shared, context)
             commitOne(partition)
         }
         locking.release(partition)
+    }
+
+    /// Whether the node may write frames of its own accord. The partition must be locked.
+    func mayWrite(in partition: Int) -> Bool {
+        partitions[partition].pointee.phase.takesClients && node.shutGate == nil
     }
 
     /// Applies a peer's frame. `bytes` is the encoded frame, for the log.
@@ -59,7 +65,9 @@ extension Executor {
         for stream in streams {
             let partition = stream.key.withView { Slots.partition(of: $0) }
             locking.acquire(partition)
-            if partitions[partition].pointee.draftReceipt(for: stream, &context.pointee) { commitOne(partition) }
+            if mayWrite(in: partition), partitions[partition].pointee.draftReceipt(for: stream, &context.pointee) {
+                commitOne(partition)
+            }
             tellListeners()
             locking.release(partition)
         }
@@ -69,7 +77,7 @@ extension Executor {
     /// value hides. The partition must be locked.
     @inline(__always)
     mutating func writeAmendments(_ partition: Int) {
-        guard partitions[partition].pointee.hasAmendments, node.shutGate == nil else { return }
+        guard partitions[partition].pointee.hasAmendments, mayWrite(in: partition) else { return }
         partitions[partition].pointee.writeAmendments(&context.pointee)
         commitOne(partition)
     }

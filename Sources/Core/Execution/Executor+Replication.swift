@@ -34,12 +34,15 @@ extension Executor {
         if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
     }
 
-    /// The lowest cut among the partitions that have applied any write.
+    /// The lowest cut among the complete partitions that have applied any write.
     func lowestCut() -> Stamp {
         (0..<Slots.partitionCount).reduce(.distantFuture) { lowest, partition in
             locking.acquire(partition)
             defer { locking.release(partition) }
-            if partitions[partition].pointee.versions.stamps.isEmpty { return lowest }
+            if partitions[partition].pointee.versions.stamps.isEmpty || !partitions[partition].pointee.phase.isComplete
+            {
+                return lowest
+            }
             return min(lowest, partitions[partition].pointee.causal.recoveredCuts.cut)
         }
     }
@@ -58,6 +61,14 @@ extension Executor {
         if partition == StoredCode.partition { rereadSystemDatabases() }
         node.memory.report(partitions[partition])
         tellListeners()
+    }
+
+    /// Frees one slice of a dropped partition. Returns whether it was the last.
+    func discard(_ progress: inout PartitionDiscard, _ partition: Int) -> Bool {
+        slice(of: partition) {
+            defer { node.memory.report(partitions[partition]) }
+            return progress.step(partitions[partition], cellsMax: Self.sliceCellsMax, &context.pointee)
+        }
     }
 
     mutating func goOn(_ partition: Int, as replica: Replica) {
@@ -107,10 +118,11 @@ extension Executor {
         locking.acquire(partition)
         let isRehearsal = partitions[partition].pointee.causal.takesLargePaths
         var takesLong = isRehearsal || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
+        let hasClients = !node.isLoading && partitions[partition].pointee.phase != .filling
         locking.release(partition)
         // A loading node has no clients to protect, and an incremental join takes longer.
         let walk =
-            takesLong && !adoptsOwnWrites && !node.isLoading
+            takesLong && !adoptsOwnWrites && hasClients
             ? JoinWalk(state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax) : nil
         if let walk {
             if walk.latestStamp > limit { return .ahead(walk.latestStamp) }
@@ -155,7 +167,10 @@ extension Executor {
             walk?.finish(limit: limit, context)
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
         if case .joined = outcome {
-            if adoptsOwnWrites { partitions[partition].pointee.causal.adoptOwnWrites() }
+            // A node that takes a partition back continues its own frames there.
+            if adoptsOwnWrites || partitions[partition].pointee.phase == .filling {
+                partitions[partition].pointee.causal.adoptOwnWrites()
+            }
             enterState(partition, adoptsOwnWrites ? .adoptsOwnWrites : [], state, spare: spare)
         }
         writeAmendments(partition)

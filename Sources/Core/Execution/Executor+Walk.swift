@@ -39,15 +39,15 @@ extension Executor {
         if reserved.contains(index) { return false }
         locking.acquire(index)
         writeAmendments(index)
-        let mayWrite = !partitions[index].pointee.isStandalone && takesWrites
+        let writes = !partitions[index].pointee.isStandalone && !node.isLoading && mayWrite(in: index)
         // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
         // A node that is still loading does not know whether its cluster follows a Redis, and must keep them.
         let sweeps =
             node.memory.sweepsExpired.load(ordering: .relaxed) && !node.isLoading
-            && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, mayWrite: mayWrite, &context.pointee)
+            && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, mayWrite: writes, &context.pointee)
         removeSelected(index)
         partitions[index].pointee.settleWhatIsStable(&context.pointee)
-        let drops = partitions[index].pointee.dropSpentResets(hasAllOwnWrites: mayWrite, &context.pointee)
+        let drops = partitions[index].pointee.dropSpentResets(hasAllOwnWrites: writes, &context.pointee)
         let moves = partitions[index].pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partitions[index].pointee.freeAbandoned(bucketsMax: bucketsMax)
         node.memory.report(partitions[index])

@@ -34,6 +34,7 @@ struct FrameWriter: ~Copyable {
         isGrouped: Bool
     ) {
         if partition.pointee.draftStamp.isZero { return partition.pointee.closeEmptyDraft() }
+        assert(partition.pointee.phase.takesClients || partition.pointee.phase == .leaving, "a write without a base")
         partition.pointee.finishRecords(&context.pointee)
         assert(
             partition.pointee.causal.breaksRules || RecordCodec.namesEachCellOnce(context.pointee.records.view),

@@ -111,7 +111,7 @@ extension MessageKind {
     fileprivate var passesLanes: Bool {
         switch self {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: true
-        case .heartbeat, .acknowledgement, .piece, .probe, .probeReply: true
+        case .heartbeat, .acknowledgement, .piece, .probe, .probeReply, .alive: true
         default: false
         }
     }

@@ -26,7 +26,9 @@ extension PeerNetwork {
         case .heartbeat(let heartbeat): return .heartbeat(heartbeat.sign)
         case .versions(let report):
             // Missing writes are requested once their time has come.
-            return .versions(VersionsReport(applied: [], partitions: report.partitions))
+            var believed = VersionsReport(applied: [], partitions: report.partitions)
+            believed.holdingNumber = report.holdingNumber
+            return .versions(believed)
         case .members(let entries):
             return .members(
                 entries.map { entry in

@@ -72,6 +72,7 @@ extension PeerNetwork {
         var facts = HandshakeFacts(table: members)
         facts.holders = nodeIDs.holders(members)
         facts.linksWithPeers = linksWithPeers
+        if holdings.isAnnouncing { facts.holding = holdings.own }
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in
             peer.resumePosition.map {
@@ -162,6 +163,10 @@ extension PeerNetwork {
         }
         if let welcome { link.send(welcome) }
         link.peer = peer.identity
+        if let holding = peer.holding {
+            if link.isUpstream { link.sending.filter.adopt(holding, number: 1) }
+            link.receiving.question.sentNumber = 1
+        }
         change(replica) {
             if link.isUpstream { $0.upstream = link.number } else { $0.downstream = link.number }
         }

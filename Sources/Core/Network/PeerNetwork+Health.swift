@@ -9,6 +9,10 @@ extension PeerNetwork {
         guard health.startRound(now) else { return }
         let others = members.present.map(\.replica).filter { $0 != replica }
         if others != detector.watched { detector.watch(others, now) }
+        let interval = HeartbeatPace.intervalMilliseconds(isBusy: false, memberCount: others.count + 1, settings)
+        if interval > settings.timing.heartbeatIdleMilliseconds, health.isSignDue(settings, now) {
+            for link in links where link.isEstablished && link.unsentByteCount == 0 { link.send(.alive) }
+        }
         for event in detector.tick(now) {
             switch event {
             case .probe(let helper, let sequence, let about):
@@ -59,6 +63,17 @@ extension PeerNetwork {
         let limit = settings.timing.stabilityMilliseconds
         guard limit > 0 else { return }
         for dead in health.takeDead(before: now.monotonicMilliseconds - limit) {
+            if holdings.isSpread, case let count = node.cluster.holdings.view.partitionsHeldOnly(by: dead.node).count,
+                count > 0
+            {
+                health.note(.dead, of: dead, now)
+                log(
+                    .warning,
+                    "node \(dead) has been dead for stability-timeout, but is not expelled: it may have the only copy "
+                        + "of \(count) partitions. Start it again, or give up their keys with A2.EXPEL \(dead.node) FORCE"
+                )
+                continue
+            }
             log(
                 .error,
                 "node \(dead) has been dead for \(limit / 1000) s: expelling it (stability-timeout). "
@@ -83,12 +98,20 @@ extension PeerNetwork {
 /// When the failure detector runs, and since when members have been dead.
 struct HealthWatch {
     private var nextMilliseconds: Int64 = 0
+    private var nextSignMilliseconds: Int64 = 0
     private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
 
     /// True ten times a second.
     mutating func startRound(_ now: Moment) -> Bool {
         guard now.monotonicMilliseconds >= nextMilliseconds else { return false }
         nextMilliseconds = now.monotonicMilliseconds + 100
+        return true
+    }
+
+    /// The heartbeats of a large cluster are too rare for the detector, so short signs of life are sent between them.
+    mutating func isSignDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
+        guard now.monotonicMilliseconds >= nextSignMilliseconds else { return false }
+        nextSignMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
         return true
     }
 

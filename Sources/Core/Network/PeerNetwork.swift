@@ -180,7 +180,9 @@ public final class PeerNetwork {
     var upstreams: some Sequence<PeerLink> { links.lazy.filter { $0.isEstablished && $0.isUpstream } }
     var downstreams: some Sequence<PeerLink> { links.lazy.filter { $0.isEstablished && !$0.isUpstream } }
 
-    func link(_ number: Int) -> PeerLink? { links.first { $0.number == number } }
+    func link(_ number: Int) -> PeerLink? {
+        (links.index(of: number) { $0.number } ?? links.firstIndex { $0.number == number }).map { links[$0] }
+    }
 
     /// The link on which a peer sends its data to this node.
     func downstream(from replica: Replica) -> PeerLink? {
@@ -188,10 +190,12 @@ public final class PeerNetwork {
         return link
     }
 
-    func peer(_ replica: Replica) -> Peer? { peers.first { $0.identity.replica == replica } }
+    func peer(_ replica: Replica) -> Peer? { index(of: replica).map { peers[$0] } }
+
+    private func index(of replica: Replica) -> Int? { peers.index(of: replica) { $0.identity.replica } }
 
     func change(_ replica: Replica, _ body: (inout Peer) -> Void) {
-        guard let index = peers.firstIndex(where: { $0.identity.replica == replica }) else { return }
+        guard let index = index(of: replica) else { return }
         body(&peers[index])
     }
 

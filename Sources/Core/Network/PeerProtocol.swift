@@ -57,6 +57,8 @@ enum PeerEvent {
     case membersChanged
     case membersDeparted([Replica])
     case holdingsChanged
+    /// The node has abandoned its cluster, and is about to discard its data.
+    case startedOver
     case planChanged
     /// The node has to drop its data and wait for a cluster again.
     case mustStartOver(reason: String)

@@ -1,18 +1,53 @@
-/// The holdings of this node and the other members, as the peer thread knows them. `Moves` maintains them.
+/// The holdings of this node and the other members, as the peer thread knows them.
+///
+/// `Moves` and `HoldingExchange` maintain them. The replicator reads them, and notes the states that it joins and sends.
 import Base
 import Replication
 
 struct MemberHoldings {
     /// The holding that this node acts on and announces.
     var own = Holding.everything
-    /// The held partitions whose drop has not been logged. Only these take frames and states.
-    var receiving = PartitionSet.all
-    /// The last holding that each peer has announced in its stream. Looked up, never iterated for an order.
+    /// The holding in the log. It becomes `own` once it is durable.
+    var logged = Holding.everything
+    /// The log's end after the latest holding, until that is durable.
+    var pendingPosition: UInt64?
+    /// The last holding that each peer has announced in its stream.
     var announced: [Replica: Holding] = [:]
     var isSpread = false
     /// Once the cluster was spread, the node announces its holding until it stops.
     var isAnnouncing = false
+    /// While a partition is unconfirmed, the node announces these fences as applied, and no later ones.
+    var pausedFences: VersionVector?
+    /// The filling partitions that have joined the state of a complete holder.
+    var based = PartitionSet()
+    /// The partitions of which a state was sent since `Moves` last looked.
+    var passedOn = PartitionSet()
+    /// The disk is a copy or has lost entries, so it may lack partitions in which this replica has written.
+    var hasForgottenPartitions = false
 
     /// Nil if the peer has not announced one since this node started.
     subscript(replica: Replica) -> Holding? { announced[replica] ?? (isSpread ? nil : .everything) }
+
+    /// Whether the partition takes frames and states. After its drop is logged, nothing more of it may be.
+    @inline(__always)
+    func receives(_ partition: Int) -> Bool { !isAnnouncing || own[partition].isHeld && logged[partition].isHeld }
+
+    /// Writes that these partitions lack do not hold back a peer's heartbeats and acknowledgements.
+    var filling: PartitionSet { own.partitions(in: .filling).intersection(logged.partitions(in: .filling)) }
+}
+
+/// A downstream's side of the holdings on a link.
+struct HoldingQuestion {
+    /// The numbers of the last holding that was sent, of the last that needs an answer, and of the last answered.
+    var sentNumber: UInt64 = 0
+    var askedNumber: UInt64 = 0
+    var answeredNumber: UInt64?
+    /// The peer's holding, in order with its stream; nil if it has sent none, and so holds everything.
+    var theirs: Holding?
+    /// The peer's phase of the partition whose state is arriving.
+    var statePhase: HoldingPhase?
+    /// The peer has sent a fence, so it has recovered its own writes and reported them.
+    var hasFence = false
+
+    var isAnswered: Bool { answeredNumber.map { $0 >= askedNumber } ?? false }
 }

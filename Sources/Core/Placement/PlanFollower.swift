@@ -43,7 +43,7 @@ final class PlanFollower: PeerProtocol {
         guard network.formation.isMember || network.hasEverMet else { return }
         let isSteady = now.monotonicMilliseconds - latestSinceMilliseconds >= settings.timing.planDelayMilliseconds
         if isSteady || followed.isEmpty || !network.formation.isMember { followed = latest }
-        guard isSpread || network.plan != nil else { return }
+        guard isSpread || network.holdings.isSpread || network.plan != nil else { return }
         let overdue = overdueMembers(now)
         guard network.plan?.members != followed || overdue != replaced else { return }
         for member in overdue.subtracting(replaced).sorted() {

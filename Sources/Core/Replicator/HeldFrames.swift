@@ -61,6 +61,17 @@ struct HeldFrames {
 
     func count(origin: Replica) -> Int { counts.first { $0.replica == origin }?.count ?? 0 }
 
+    func count(origin: Replica, except ignored: PartitionSet) -> Int {
+        var count = count(origin: origin)
+        guard count > 0 else { return 0 }
+        ignored.forEach { partition in
+            for queue in partitions[partition] where queue.origin == origin {
+                count -= queue.frames.count - queue.first
+            }
+        }
+        return count
+    }
+
     /// Returns false if there is no room.
     mutating func insert(_ bytes: ByteView, _ header: FrameHeader) -> Bool {
         let (stamp, origin, partition) = (header.stamp, header.origin, header.partition)
@@ -173,6 +184,9 @@ struct HeldFrames {
         counts.removeAll { $0.replica == origin }
         grouped.removeAll { $0.origin == origin }
     }
+
+    /// Call `advanceBarrier` afterwards.
+    mutating func removeAll(partition: Int) { offer(partition: partition) { _ in true } }
 
     private mutating func change(_ origin: Replica, by amount: Int) {
         if let index = counts.firstIndex(where: { $0.replica == origin }) {

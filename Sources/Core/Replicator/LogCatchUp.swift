@@ -90,7 +90,13 @@ final class LogCatchUp {
     func finishRead(_ outcome: LogReadOutcome, _ link: PeerLink) -> Bool {
         guard exchange(&isReading, with: false) else { return true }
         switch outcome {
-        case .read(let read):
+        case .read(var read):
+            if link.sending.filter.isActive {
+                var frames = ByteBuffer()
+                frames.append(read.frames)
+                link.sending.filter.apply(to: &frames, from: 0)
+                read = LogChunk(frames: frames.array, next: read.next)
+            }
             (chunk, next) = (read, read.next)
             if read.frames.isEmpty {
                 finishChunk(link)

@@ -58,9 +58,16 @@ struct RepairPlan {
         return low
     }
 
-    func isNeeded(link: Int, ofOrigin: Bool) -> Bool {
-        needs.contains { $0.link == link && (!ofOrigin || $0.isOfOrigin) }
+    func isNeeded(link: Int, ofOrigin: Bool, except ignored: PartitionSet = PartitionSet()) -> Bool {
+        needs.contains { $0.link == link && (!ofOrigin || $0.isOfOrigin) && !ignored.contains($0.partition) }
     }
+
+    /// Without `link`: from any peer.
+    func isNeeded(partition: Int, link: Int? = nil) -> Bool {
+        needs.contains { $0.partition == partition && $0.link == link ?? $0.link }
+    }
+
+    func isRequested(partition: Int) -> Bool { needs.contains { $0.partition == partition && $0.request != nil } }
 
     func count(link: Int) -> Int { needs.count { $0.link == link } }
 
@@ -148,6 +155,11 @@ struct RepairPlan {
     func partition(request: UInt64, link: Int) -> Int? {
         needs.first { $0.request == request && $0.link == link }?.partition
     }
+
+    mutating func removeAll(partition: Int) { needs.removeAll { $0.partition == partition } }
+
+    /// The peer does not hold the partition.
+    mutating func cancel(request: UInt64, link: Int) { needs.removeAll { $0.request == request && $0.link == link } }
 
     mutating func removeAll(link: Int) { needs.removeAll { $0.link == link } }
 }

@@ -123,6 +123,7 @@ extension Replicator {
         (stability, fences, departures) = (Stability(), VersionVector(), Departures())
         (recovery, onDisk, loading) = (WriteRecovery(RecoveredState()), OnDisk(), Loading())
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
+        network.notify(.startedOver)
         if !executor.isStandalone || !executor.isUnused, !faults.contains(.keepsPartialData) {
             startCountingPartitions()
             for partition in 0..<Slots.partitionCount { executor.discardAll(partition) }

@@ -22,6 +22,11 @@ extension Replicator {
             counted.removeAll { $0 != replica && network.peer($0)?.downstream == nil }
         }
         if faults.contains(.countsMetOnly) { counted = ownCounted.filter { $0 == replica || network.peer($0) != nil } }
+        if faults.contains(.countsSharersOnly) {
+            counted.removeAll {
+                network.holdings.announced[$0]?.held.intersection(network.holdings.own.held).count == 1
+            }
+        }
         if counted != stability.counted {
             stability.count(counted)
             adoptsCuts = true

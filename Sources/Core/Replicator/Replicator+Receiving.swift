@@ -73,6 +73,7 @@ extension Replicator {
             network.fail(link, "a frame of another replica, \(header.origin)")
             return false
         }
+        guard network.holdings.receives(header.partition) else { return true }
         if network.isTooFarAhead(header.stamp, now) {
             network.counters.framesAhead &+= 1
             hold(header, bytes, link, now)
@@ -105,7 +106,10 @@ extension Replicator {
         case .gap:
             network.counters.gaps &+= 1
             hold(header, bytes, link, now)
-            if !held.isBehindBarrier(partition: header.partition, origin: header.origin) {
+            // The base of a filling partition closes the gap; see `Moves`.
+            if !held.isBehindBarrier(partition: header.partition, origin: header.origin),
+                !network.holdings.filling.subtracting(network.holdings.based).contains(header.partition)
+            {
                 need(header.partition, link, renews: false, now)
             }
         case .waitsForCut:
@@ -144,6 +148,10 @@ extension Replicator {
     func retry(_ partition: Int, _ now: Moment) {
         guard !held.isEmpty(partition: partition) else { return }
         offerHeldFrames(partition, now)
+        releaseBarriers(now)
+    }
+
+    func releaseBarriers(_ now: Moment) {
         while let released = held.advanceBarrier() {
             offerHeldFrames(released, now)
             requestGaps(released, answeredBy: nil, now)
@@ -180,8 +188,10 @@ extension Replicator {
     /// Whether any of the peer's own writes is missing. Until they arrive, its heartbeats cannot be accepted.
     func hasHoles(_ link: PeerLink) -> Bool {
         guard let peer = link.peer else { return true }
-        return link.receiving.awaitsVersions || held.count(origin: peer.replica) > 0
-            || repair.isNeeded(link: link.number, ofOrigin: true)
+        if held.isEmpty, repair.isEmpty { return link.receiving.awaitsVersions }
+        let filling = network.holdings.filling
+        return link.receiving.awaitsVersions || held.count(origin: peer.replica, except: filling) > 0
+            || repair.isNeeded(link: link.number, ofOrigin: true, except: filling)
     }
 
     /// Call after anything that may have filled a link's last gap.
@@ -199,8 +209,7 @@ extension Replicator {
     func receive(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         link.receiving.echoUnixMilliseconds = heartbeat.unixMilliseconds
         link.receiving.owesAcknowledgement = true
-        link.receiving.announcedCounted = heartbeat.counted
-        recount()
+        if exchange(&link.receiving.announcedCounted, with: heartbeat.counted) != heartbeat.counted { recount() }
         keepFormerPromise(heartbeat)
         network.observe(heartbeat, link, now)
         network.notify(.heartbeatReceived(heartbeat, link))
@@ -209,49 +218,6 @@ extension Replicator {
             if heartbeat.fenceTick > 0 || link.receiving.heartbeat == nil { link.receiving.heartbeat = heartbeat }
         } else {
             take(heartbeat, link, now)
-        }
-    }
-
-    /// Sends the peer the position up to which its backlog has been applied here.
-    func acknowledge(_ link: PeerLink) {
-        guard link.receiving.owesAcknowledgement else { return }
-        link.receiving.owesAcknowledgement = false
-        let applied = link.receiving.appliedPosition
-        link.receiving.acknowledgedDurable = durablePosition(link, applied)
-        link.send(
-            .acknowledgement(
-                Acknowledgement(
-                    appliedPosition: applied, durablePosition: link.receiving.acknowledgedDurable,
-                    echoedUnixMilliseconds: link.receiving.echoUnixMilliseconds,
-                    frameCount: link.receiving.framesApplied)))
-        link.receiving.echoUnixMilliseconds = 0
-    }
-
-    /// The position up to which the peer's backlog is both applied and durable here.
-    private func durablePosition(_ link: PeerLink, _ applied: UInt64) -> UInt64 {
-        guard let log = node.backlog.log else { return applied }
-        link.receiving.durable.note(applied, at: node.backlog.end)
-        advanceDurable(link, to: log.durablePosition)
-        return link.receiving.durable.latest
-    }
-
-    private func advanceDurable(_ link: PeerLink, to position: UInt64) {
-        link.receiving.durable.advance(to: position)
-        let latest = link.receiving.durable.latest
-        if latest > 0, let peer = link.peer { network.change(peer.replica) { $0.resumeOnDisk = latest } }
-    }
-
-    /// Acknowledges a peer's frames once they are durable, because one of its clients may be waiting for that.
-    func acknowledgeDurable() {
-        guard let log = node.backlog.log else { return }
-        let durable = log.durablePosition
-        guard durable != onDisk.acknowledgedPosition else { return }
-        onDisk.acknowledgedPosition = durable
-        for link in network.downstreams {
-            advanceDurable(link, to: durable)
-            if link.receiving.durable.latest > link.receiving.acknowledgedDurable {
-                link.receiving.owesAcknowledgement = true
-            }
         }
     }
 }

@@ -124,7 +124,21 @@ extension Replicator {
             && !repair.isNeeded(link: link.number, ofOrigin: false)
     }
 
+    /// In a spread cluster a node that has lost its disk cannot collect its former writes, because it does not hold their
+    /// partitions. The departure of its former replica id brings them to all holders instead.
+    private var needsNewName: Bool {
+        guard network.holdings.isSpread, !recovery.isWhole, !faults.contains(.keepsNameAfterLoss) else { return false }
+        return network.holdings.hasForgottenPartitions
+            || network.members.entries.contains {
+                $0.replica == replica && $0.incarnation != network.incarnation && !$0.isClosed
+            }
+    }
+
     private func openGate(isSure: Bool, _ now: Moment) {
+        // A copy must stay marked as one until its partitions are filling on the disk too.
+        guard network.holdings.pendingPosition == nil else { return }
+        let needsNewName = needsNewName
+        if needsNewName, nextName == nil { return reportLackOfNames() }
         settleHome()
         let former = replica
         let hasWritten = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }
@@ -132,7 +146,10 @@ extension Replicator {
         let mayHaveWritten = hasWritten || recovery.hadPeers
         let wasUnsure = recovery.isUnsure
         recovery.noteAnswers(areComplete: isSure)
-        if !isSure, recovery.isWhole {
+        if needsNewName, let next = nextName {
+            log(.notice, "this node has lost its partitions, and continues as \(next). It accepts writes")
+            goOn(as: next, now)
+        } else if !isSure, recovery.isWhole {
             log(
                 .notice,
                 "not all peers have answered, but the disk has all of this node's writes: this node accepts writes")
@@ -163,6 +180,15 @@ extension Replicator {
         recovery.resumableFrom = node.backlog.end + (recovery.disk == .lacking ? 1 : 0)
         if faults.contains(.resumesPastRecoveredWrites) { recovery.resumableFrom = node.backlog.end }
         for link in network.upstreams { tellAll(link) }
+    }
+
+    private func reportLackOfNames() {
+        let text =
+            "node \(replica.node) has lost its data and has no unused generation left: stop it, expel it (A2.EXPEL), "
+            + "and start it empty with another --node-id"
+        guard recoveryGate?.text.hasSuffix(text) != true else { return }
+        recoveryGate = WriteGate("READONLY \(text)")
+        log(.error, text)
     }
 
     private var isKnownUnderAnotherIncarnation: Bool {

@@ -16,7 +16,10 @@ extension Replicator {
         link.receiving.isComplete = report.isComplete
         keepFormerPromise(in: report.applied)
         link.receiving.comparison = VersionVector(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
-        for entry in report.partitions {
+        // Until the peer has answered for a new partition, its stream may have skipped frames of it.
+        let unstreamed = link.receiving.question.isAnswered ? PartitionSet() : network.holdings.own.unconfirmed
+        link.receiving.question.answeredNumber = report.holdingNumber
+        for entry in report.partitions where network.holdings.receives(entry.partition) {
             let here = executor.versions(entry.partition)
             var isOfOrigin = false
             var mayCome = true
@@ -25,9 +28,9 @@ extension Replicator {
                 if stamp <= fences[stamp.replica] { complainOfFence(stamp, here, entry.partition) }
                 if stamp.replica == peer.replica {
                     // The peer's own missing writes arrive in its stream, unless the stream restarted after them.
-                    if link.receiving.isResumed { continue }
+                    if link.receiving.isResumed, !unstreamed.contains(entry.partition) { continue }
                     isOfOrigin = true
-                    mayCome = false
+                    if !link.receiving.isResumed { mayCome = false }
                 } else if network.downstream(from: stamp.replica) == nil {
                     mayCome = false
                 }
@@ -48,7 +51,9 @@ extension Replicator {
 
     /// A peer has a write that this node considers applied. Catch-up would not fetch it, and no digest would reveal it.
     private func complainOfFence(_ stamp: Stamp, _ here: VersionVector, _ partition: Int) {
-        guard stamp.replica != replica, brokenFences.insert(stamp.replica).inserted else { return }
+        guard stamp.replica != replica, network.holdings.own[partition].isComplete,
+            brokenFences.insert(stamp.replica).inserted
+        else { return }
         log(
             .error,
             "partition \(partition) lacks writes of replica \(stamp.replica) that count as applied (fence "
@@ -103,6 +108,13 @@ extension Replicator {
         }
     }
 
+    func receive(_ phase: HoldingPhase, request: UInt64, _ link: PeerLink, _ now: Moment) {
+        if phase.isHeld { return link.receiving.question.statePhase = phase }
+        repair.cancel(request: request, link: link.number)
+        finishComparison(link, now)
+        noteProgress(link, now)
+    }
+
     func receiveState(
         _ link: PeerLink, request: UInt64, partition: Int, isLast: Bool, _ body: ByteView, _ now: Moment
     ) {
@@ -117,6 +129,7 @@ extension Replicator {
         link.state.pointee.append(body)
         guard isLast else { return }
         let ownBefore = executor.versions(partition)[replica]
+        let senderPhase = link.receiving.question.statePhase.take() ?? .absent
         let outcome = executor.join(
             partition, state: link.state.pointee.view, limit: network.latestFollowed(now),
             adoptsOwnWrites: recovery.isAsking)
@@ -131,6 +144,11 @@ extension Replicator {
             return
         case .joined(let keysChanged):
             if executor.versions(partition)[replica] > ownBefore { recovery.noteComeBack() }
+            if senderPhase.isComplete || faults.contains(.takesAnyBase) && senderPhase.takesClients,
+                network.holdings.filling.contains(partition)
+            {
+                network.holdings.based.insert(partition)
+            }
             network.counters.statesJoined &+= 1
             network.counters.keysRepaired &+= UInt64(keysChanged)
             if let peer = link.peer { network.change(peer.replica) { $0.keysRepaired &+= UInt64(keysChanged) } }
@@ -173,7 +191,9 @@ extension Replicator {
             return
         }
         link.receiving.comparison = nil
+        guard link.receiving.question.isAnswered else { return }
         if let peer = link.peer { finishDepartures(with: peer.replica) }
+        guard hasConfirmedAll(link) else { return }
         for stamp in known.stamps where stamp.replica != replica {
             // The peer's own fence may be ahead of the frames it has sent; its heartbeats arrive in order with them.
             if link.receiving.isResumed, stamp.replica == link.peer?.replica { continue }
@@ -182,9 +202,15 @@ extension Replicator {
         adoptsCuts = true
     }
 
+    /// A peer's fences speak only for the partitions that it has confirmed.
+    private func hasConfirmedAll(_ link: PeerLink) -> Bool {
+        guard let theirs = link.receiving.question.theirs, !faults.contains(.takesAnyFences) else { return true }
+        return network.holdings.own.held.isSubset(of: theirs.confirmed)
+    }
+
     /// Requests a peer's version report if its fence for some replica has been ahead of the local one for a while.
     func askAboutLeads(_ applied: VersionVector, _ link: PeerLink, _ now: Moment) {
-        guard now.monotonicMilliseconds >= link.receiving.nextLeadMilliseconds else { return }
+        guard now.monotonicMilliseconds >= link.receiving.nextLeadMilliseconds, hasConfirmedAll(link) else { return }
         let late = UInt64(settings.timing.gapMilliseconds) << Stamp.counterBits
         let leads = applied.stamps.contains {
             $0.replica != replica && network.members.current($0.replica)?.status.isGone != true

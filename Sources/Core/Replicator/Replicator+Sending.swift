@@ -58,7 +58,8 @@ extension Replicator {
         guard link.isUpstream else { return false }
         sendHeartbeat(link, now)
         let hasFrames = link.stream.isEmpty ? sendNextFrames(link, now) : network.sendPiece(of: .stream, link)
-        let hasState = link.bulk.isEmpty ? serveState(link) : network.sendPiece(of: .bulk, link)
+        let hasState =
+            link.bulk.isEmpty ? StateService(network).serve(link, executor) : network.sendPiece(of: .bulk, link)
         return hasFrames || hasState
     }
 
@@ -90,6 +91,7 @@ extension Replicator {
         heartbeat.unixMilliseconds = now.unixMilliseconds
         heartbeat.counted = ownCounted
         link.send(.heartbeat(heartbeat))
+        link.sending.filter.isPositionDue = true
         link.sending.unechoed = link.sending.unechoed.suffix(63) + [now]
     }
 
@@ -120,14 +122,27 @@ extension Replicator {
         let framesStart = link.output.pointee.count
         var isLost = false
         while link.sending.cursor < limit, link.output.pointee.count - mark < framesMessageBytesMax {
+            if case let next = link.sending.filter.nextCandidate(from: link.sending.cursor), next > link.sending.cursor
+            {
+                (link.sending.cursor, link.sending.owesPosition) = (min(next, limit), true)
+                continue
+            }
             let before = link.output.pointee.count
             switch node.backlog.read(at: link.sending.cursor, into: &link.output.pointee) {
             case .frame(let next):
                 link.sending.cursor = next
+                link.sending.filter.apply(to: &link.output.pointee, from: before)
+                if link.output.pointee.count == before { link.sending.owesPosition = true }
                 let bytes = link.output.pointee.view.dropFirst(before)
                 link.sending.framesSent &+= UInt64(FrameCodec.count(bytes))
                 continue
             case .largeFrame(let records, let next):
+                let partition = FrameCodec.partition(ofOwn: link.output.pointee.view.dropFirst(before))
+                guard link.sending.filter.wanted.contains(partition) else {
+                    link.output.pointee.truncate(to: before)
+                    (link.sending.cursor, link.sending.owesPosition) = (next, true)
+                    continue
+                }
                 link.sending.largeFrame = OutgoingFrame(records: records, next: next)
                 link.sending.framesSent &+= 1
             case .skipped(let next):
@@ -145,6 +160,7 @@ extension Replicator {
             link.output.pointee.endFrames(mark, position: link.sending.cursor)
             link.keepInOrder(from: mark)
             link.sending.owesPosition = false
+            (link.sending.filter.sentPosition, link.sending.filter.isPositionDue) = (link.sending.cursor, false)
         } else {
             link.output.pointee.truncate(to: mark)
         }
@@ -162,6 +178,8 @@ extension Replicator {
         }
         let now = executor.context.pointee.nowMilliseconds
         if !isHeartbeatNext(link) {
+            let isAwaited = node.cluster.acknowledgements.awaitedPosition > link.sending.filter.sentPosition
+            guard !link.sending.filter.isActive || link.sending.filter.isPositionDue || isAwaited else { return false }
             guard link.sending.positionSaidMilliseconds != now else { return false }
         }
         link.sending.positionSaidMilliseconds = now
@@ -192,11 +210,11 @@ extension Replicator {
         sendVersions(link)
     }
 
-    /// Sends all partitions' version vectors, and the fences, which are captured first.
+    /// Sends the version vectors of the partitions that both hold, and the fences, which are captured first.
     func sendVersions(_ link: PeerLink) {
         let applied = fences.stamps.map { AppliedFence($0.replica, tick: $0.tick) }
         var partitions: [PartitionVersions] = []
-        for partition in 0..<Slots.partitionCount {
+        for partition in network.holdings.own.held.intersection(link.sending.filter.wanted).array {
             let versions = executor.versions(partition)
             if !versions.stamps.isEmpty {
                 partitions.append(PartitionVersions(partition: partition, versions: versions))
@@ -204,68 +222,10 @@ extension Replicator {
         }
         let mark = link.output.pointee.count
         let isComplete = network.formation.isMember && !network.membership.isOut
-        link.output.pointee.append(
-            .versions(VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)))
+        var report = VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)
+        report.holdingNumber = link.sending.filter.number
+        link.output.pointee.append(.versions(report))
         link.stream.tellsUpTo = node.backlog.end
         link.keepInOrder(from: mark, hasToWait: link.stream.tellsUpTo > network.tellableEnd)
-    }
-
-    // MARK: states
-
-    func receiveStateRequest(_ link: PeerLink, request: UInt64, partition: Int, body: ByteView) {
-        guard let wanted = StateRequest.decode(body) else {
-            return network.fail(link, "a malformed state request")
-        }
-        guard link.sending.exports.count < PeerLink.Sending.exportsMax else {
-            return network.fail(link, "too many state requests")
-        }
-        link.sending.exports.append(
-            PeerLink.Export(request: request, partition: partition, export: StateExport(wanted)))
-    }
-
-    /// Sends one message of the oldest requested state. Returns whether there was one.
-    private func serveState(_ link: PeerLink) -> Bool {
-        guard !link.sending.exports.isEmpty else { return false }
-        let output = link.bulk.waiting
-        let mark = output.pointee.beginState(
-            request: link.sending.exports[0].request, partition: link.sending.exports[0].partition)
-        let isDone = executor.export(
-            &link.sending.exports[0].export, link.sending.exports[0].partition,
-            includesHead: !link.sending.exports[0].hasHead, bytesMax: settings.bounds.stateMessageBytesMax, into: output
-        )
-        link.sending.exports[0].hasHead = true
-        output.pointee.endState(mark, isLast: isDone)
-        link.sending.stateEnd = link.bulk.end
-        link.bulk.tellsUpTo = node.backlog.end
-        if isDone {
-            link.sending.exports.removeFirst()
-            network.counters.statesServed &+= 1
-        }
-        return true
-    }
-
-    // MARK: acknowledgements
-
-    func receive(_ acknowledgement: Acknowledgement, _ link: PeerLink, _ now: Moment) {
-        guard let peer = link.peer, acknowledgement.appliedPosition <= node.backlog.end else {
-            return network.fail(link, "an acknowledgement beyond the end of the backlog")
-        }
-        link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
-        link.sending.framesAcknowledged = acknowledgement.frameCount
-        node.cluster.acknowledgements.note(.applied, node: peer.replica.node, upTo: link.sending.acknowledged)
-        node.cluster.acknowledgements.note(
-            .durable, node: peer.replica.node,
-            upTo: min(acknowledgement.durablePosition, link.sending.acknowledged))
-        if let place = link.sending.unechoed.firstIndex(where: {
-            $0.unixMilliseconds == acknowledgement.echoedUnixMilliseconds
-        }) {
-            network.notify(.heartbeatAcknowledged(by: peer.replica, sent: link.sending.unechoed[place]))
-            link.sending.unechoed.removeFirst(place + 1)
-        }
-        if acknowledgement.echoedUnixMilliseconds > 0 {
-            let trip = max(now.unixMilliseconds - acknowledgement.echoedUnixMilliseconds, 0)
-            network.detector.measured(roundTripMilliseconds: trip, with: peer.replica)
-            network.change(peer.replica) { $0.roundTripMilliseconds = trip }
-        }
     }
 }

@@ -15,7 +15,9 @@ extension Replicator {
     /// Raises this node's fence to the current time in all partitions, and queues it for every peer after all earlier
     /// writes.
     func beat(_ now: Moment) {
-        pace.beat(position: node.backlog.end, framesApplied: network.counters.framesApplied, settings, now)
+        pace.beat(
+            position: node.backlog.end, framesApplied: network.counters.framesApplied,
+            memberCount: stability.counted.count, settings, now)
         network.notify(.heartbeatDue)
         guard isCounting else { return }
         raiseFences(now)
@@ -25,8 +27,8 @@ extension Replicator {
         pace.skip(to: node.backlog.end)
         // All writes up to the fence are before this position.
         let position = node.backlog.end
-        recount()
-        onDisk.fences.note(fences, at: position)
+        if isLarge { reviewMembers() } else { recount() }
+        onDisk.fences.note(appliedFences, at: position)
         onDisk.cut.note(stability.cut, at: position)
         // Members that an earlier run met are in the table and counted, so nothing is stable without them.
         guard network.hasEverMet || network.formation.hasFounded else { return }
@@ -55,9 +57,16 @@ extension Replicator {
         }
     }
 
+    /// The fences that hold for all of this node's partitions.
+    private var appliedFences: VersionVector {
+        guard var paused = network.holdings.pausedFences else { return fences }
+        paused.advance(to: fences[replica])
+        return paused
+    }
+
     /// The fences announced as applied: only those that would survive a crash.
     private var announcedFences: VersionVector {
-        guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return fences }
+        guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return appliedFences }
         onDisk.fences.advance(to: log.durablePosition)
         return onDisk.fences.latest
     }
@@ -126,17 +135,25 @@ extension Replicator {
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
     }
 
+    /// In a large cluster, work that grows with its size is done at this node's heartbeat, not at each of the peers'.
+    private var isLarge: Bool { HeartbeatPace.isLarge(memberCount: network.peers.count + 1) }
+
+    private func reviewMembers() {
+        recount()
+        promoteJoiners()
+        closeDepartures()
+    }
+
     /// Accepts a heartbeat, once none of its sender's writes is missing here.
     func take(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         if heartbeat.fenceTick > 0 { fences.advance(to: Stamp(tick: heartbeat.fenceTick, replica: peer.replica)) }
+        if heartbeat.fenceTick > 0 { link.receiving.question.hasFence = true }
         let applied = VersionVector(heartbeat.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
-        recount()
-        promoteJoiners()
-        closeDepartures()
+        if !isLarge { reviewMembers() }
         stability.note(applied: applied, cut: heartbeat.cut, by: peer.replica)
         if heartbeat.fenceTick > 0 { stability.confirm(applied: applied, by: peer.replica) }
-        adoptsCuts = true
+        if !isLarge { adoptsCuts = true }
         // Prefer the fence: a heartbeat's own time ignores the stream's progress and any time spent queued.
         let behind = fences[peer.replica]
         let lag = max(
@@ -186,7 +203,9 @@ extension Replicator {
         let shared = stability.shared(
             by: replica, with: network.links.compactMap { $0.isEstablished ? $0.peer?.replica : nil })
         let progress = stability.progress
-        for partition in 0..<Slots.partitionCount {
+        let own = network.holdings.own
+        for partition in (faults.contains(.adoptsUnconfirmed) ? own.held : own.complete).array
+        where network.holdings.receives(partition) {
             executor.adopt(
                 partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress,
                 shared: shared)

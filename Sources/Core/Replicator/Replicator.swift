@@ -12,6 +12,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [
         .frames, .jumped, .heartbeat, .acknowledgement, .versionsRequest, .versions, .stateRequest, .state,
+        .statePhase,
     ]
     /// The peer thread's only executor. The protocols that build on replication use it too.
     var executor: Executor<Locking>
@@ -32,6 +33,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var clock = ClockWatch()
     var pace = HeartbeatPace()
     var onDisk = OnDisk()
+    var acknowledger: Acknowledger
+    var sharedPass = SharedPass()
     var held: HeldFrames
     var repair = RepairPlan()
     /// Set when the process is about to end.
@@ -43,6 +46,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         self.executor = executor
         held = HeldFrames(bytesMax: network.settings.bounds.heldFrameBytesMax)
         recovery = WriteRecovery(recovered)
+        acknowledger = Acknowledger(network)
         network.describeData = { [unowned self] in describeData(&$0) }
         network.hasData = { [unowned self] in !self.executor.isUnused }
         network.latestStamp = { [unowned self] replica in
@@ -106,15 +110,15 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         checkLoading(now)
         advanceRecovery(now)
         leaveWhenAcknowledged()
-        acknowledgeDurable()
-        for link in network.downstreams { acknowledge(link) }
+        acknowledger.tick()
+        sharedPass.run(network)
     }
 
     func nextTickMilliseconds(_ now: Moment) -> Int64 {
         if recovery.phase == .opening { return now.monotonicMilliseconds }
         var next = min(pace.nextMilliseconds, repair.nextDueMilliseconds(after: now.monotonicMilliseconds) ?? .max)
-        if network.links.contains(where: { $0.sending.owesPosition && $0.stream.isEmpty }) {
-            next = min(next, now.monotonicMilliseconds + 1)
+        for link in network.links where link.sending.owesPosition && link.stream.isEmpty {
+            next = min(next, now.monotonicMilliseconds + (link.sending.filter.isActive ? 10 : 1))
         }
         return next
     }
@@ -127,10 +131,11 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         case (.versions(let report), false): receive(report, link, now)
         case (.state(let request, let partition, let isLast, let body), false):
             receiveState(link, request: request, partition: partition, isLast: isLast, body, now)
-        case (.acknowledgement(let acknowledgement), true): receive(acknowledgement, link, now)
+        case (.acknowledgement(let acknowledgement), true): acknowledger.receive(acknowledgement, link, now)
         case (.versionsRequest, true): sendVersions(link)
         case (.stateRequest(let request, let partition, let body), true):
-            receiveStateRequest(link, request: request, partition: partition, body: body)
+            StateService(network).receive(request: request, partition: partition, body: body, link)
+        case (.statePhase(let request, let phase), false): receive(phase, request: request, link, now)
         case (.heartbeat(let heartbeat), true) where faults.contains(.heartbeatOutOfBand):
             if let peer = link.peer, let other = network.downstream(from: peer.replica) {
                 receive(heartbeat, other, now)

@@ -51,6 +51,34 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     /// A published message does not wait for earlier writes.
     public static let messagesPassFrames = ReplicatorFaults(rawValue: 16384)
 
+    // Bits 32 to 44 disable the rules of moves.
+    /// The cut and the announced fences advance while a partition is unconfirmed.
+    public static let neverPauses = ReplicatorFaults(rawValue: 1 << 32)
+    /// An unconfirmed partition adopts the node's cuts and fences.
+    public static let adoptsUnconfirmed = ReplicatorFaults(rawValue: 1 << 33)
+    /// The state of a holder that is not confirmed counts as a base.
+    public static let takesAnyBase = ReplicatorFaults(rawValue: 1 << 34)
+    /// A partition is confirmed without the answers of unreachable members.
+    public static let skipsAbsentMembers = ReplicatorFaults(rawValue: 1 << 35)
+    /// The answer to an earlier holding confirms a new partition.
+    public static let acceptsOldAnswers = ReplicatorFaults(rawValue: 1 << 36)
+    /// A change of phase takes effect before it is durable.
+    public static let actsBeforeDisk = ReplicatorFaults(rawValue: 1 << 37)
+    /// The fences in a version report are adopted although the peer lacks some of this node's partitions.
+    public static let takesAnyFences = ReplicatorFaults(rawValue: 1 << 38)
+    /// The cut waits only for the members that share a partition with this node.
+    public static let countsSharersOnly = ReplicatorFaults(rawValue: 1 << 39)
+    /// A leaving partition is dropped without waiting for a cut.
+    public static let dropsAtOnce = ReplicatorFaults(rawValue: 1 << 40)
+    /// A leaving partition is dropped at the stable cut instead of the settle cut.
+    public static let dropsAtOwnCut = ReplicatorFaults(rawValue: 1 << 41)
+    /// Sending a state does not postpone the drop of its partition.
+    public static let forgetsPassedStates = ReplicatorFaults(rawValue: 1 << 42)
+    /// A planned holder that is leaving counts as one that stays.
+    public static let countsLeavingHolders = ReplicatorFaults(rawValue: 1 << 43)
+    /// A node that has lost its partitions continues under its replica id.
+    public static let keepsNameAfterLoss = ReplicatorFaults(rawValue: 1 << 44)
+
     /// Not a fault: prefers freed replica ids to unused ones, so that tests exercise their reuse.
     public static let prefersFreedNames = ReplicatorFaults(rawValue: 2048)
 }

@@ -11,6 +11,7 @@ import Replication
 public final class PeerStack<Locking: PartitionLocking> {
     public let network: PeerNetwork
     let replicator: Replicator<Locking>
+    let moves: Moves<Locking>
     private let antiEntropy: AntiEntropy<Locking>
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
@@ -27,6 +28,7 @@ public final class PeerStack<Locking: PartitionLocking> {
             node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: random.next()))
         network = PeerNetwork(node: node, settings: settings, random: random, recovered: recovered)
         replicator = Replicator(network, executor: executor, recovered: recovered)
+        moves = Moves(replicator, recovered: recovered)
         antiEntropy = AntiEntropy(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
@@ -34,6 +36,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         reporter = ClusterReporter(replicator)
         planFollower = PlanFollower(network)
         network.register(planFollower)
+        // On a link, a holding precedes the version report that it applies to.
+        network.register(moves)
         network.register(replicator)
         network.register(antiEntropy)
         network.register(quotas)
@@ -136,6 +140,9 @@ public final class PeerStack<Locking: PartitionLocking> {
             network.formation.ignoresSilentNodes = rules.contains(.foundsWithoutSilentNodes)
             network.formation.skipsPromises = rules.contains(.skipsPromises)
         }
+
+        /// By partition, the nodes that this one takes for the planned holders; nil for the real plan.
+        public func force(plan: [[UInt8]]?) { moves.forcedPlan = plan }
 
         public func leaveOut(ofQuotas rules: QuotaFaults) { quotas.shares.roster.faults = rules }
     #endif

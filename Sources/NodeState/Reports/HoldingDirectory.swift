@@ -74,6 +74,14 @@ public final class HoldingDirectory: Sendable {
         changes.add(1, ordering: .releasing)
     }
 
+    /// Call with the loaded holding, before clients are served or a snapshot begins.
+    public func resume(_ holding: Holding) {
+        disk.withLock { $0.logged = holding }
+        var view = HoldingView()
+        view.own = holding
+        publish(view, isSpread: !holding.isEverything)
+    }
+
     // MARK: Snapshots
     //
     // The log before a drop does not fit a partition that a snapshot has read after it. So a snapshot records the

@@ -135,6 +135,12 @@ public enum FrameCodec {
         return (partition, byteCount)
     }
 
+    /// The partition of a frame that this node wrote. Its records may be missing.
+    public static func partition(ofOwn bytes: ByteView) -> Int {
+        var reader = ByteReader(bytes.dropFirst(prefixBytes + 1))
+        return reader.partitionNumber()
+    }
+
     /// The replica that wrote the frame at the front of `bytes`, which need not be whole.
     @inline(__always)
     public static func origin(of bytes: ByteView) throws(Failure) -> Replica {

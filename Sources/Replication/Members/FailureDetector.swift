@@ -71,15 +71,15 @@ public struct FailureDetector: Sendable {
     public mutating func watch(_ replicas: [Replica], _ now: Moment) {
         peers.removeAll { !replicas.contains($0.replica) }
         probes.removeAll { !replicas.contains($0.about) || !replicas.contains($0.helper) }
-        for replica in replicas where replica != own && index(of: replica) == nil {
-            peers.append(PeerHearing(replica, now.monotonicMilliseconds))
+        peers += Set(replicas).filter { $0 != own && index(of: $0) == nil }.map {
+            PeerHearing($0, now.monotonicMilliseconds)
         }
         peers.sort { $0.replica < $1.replica }
     }
 
     public var watched: [Replica] { peers.map(\.replica) }
 
-    private func index(of replica: Replica) -> Int? { peers.firstIndex { $0.replica == replica } }
+    private func index(of replica: Replica) -> Int? { peers.index(of: replica) { $0.replica } }
 
     // MARK: Incoming reports
 

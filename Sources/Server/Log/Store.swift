@@ -132,6 +132,7 @@ final class Store: Sendable {
             leaseMilliseconds: Int64(identity.leaseUnixMilliseconds))
         let load = try loader.load(threads: Thread.coreCount, nowMilliseconds: SystemClock.wallMilliseconds)
         shared.node.goOn(as: replica)
+        shared.node.cluster.holdings.resume(Holding(of: shared.node.partitions))
         do throws(StorageError) {
             try beginWriting(found.log, settings)
         } catch {

@@ -11,13 +11,23 @@ struct HeartbeatPace {
     mutating func start(_ now: Moment) { nextMilliseconds = now.monotonicMilliseconds }
 
     /// Plans the next heartbeat: sooner if the node has written or applied anything since the last.
-    mutating func beat(position: UInt64, framesApplied: UInt64, _ settings: ReplicationSettings, _ now: Moment) {
+    mutating func beat(
+        position: UInt64, framesApplied: UInt64, memberCount: Int, _ settings: ReplicationSettings, _ now: Moment
+    ) {
         let isBusy = position != self.position || framesApplied != self.framesApplied
         self.position = position
         self.framesApplied = framesApplied
-        let pause = isBusy ? settings.timing.heartbeatBusyMilliseconds : settings.timing.heartbeatIdleMilliseconds
-        nextMilliseconds = now.monotonicMilliseconds + pause
+        nextMilliseconds =
+            now.monotonicMilliseconds + Self.intervalMilliseconds(isBusy: isBusy, memberCount: memberCount, settings)
     }
+
+    /// A heartbeat lists every member and goes to every member, so a large cluster sends them less often.
+    static func intervalMilliseconds(isBusy: Bool, memberCount: Int, _ settings: ReplicationSettings) -> Int64 {
+        let usual = isBusy ? settings.timing.heartbeatBusyMilliseconds : settings.timing.heartbeatIdleMilliseconds
+        return isLarge(memberCount: memberCount) ? max(usual, 10 * Int64(memberCount)) : usual
+    }
+
+    static func isLarge(memberCount: Int) -> Bool { memberCount > 25 }
 
     /// The heartbeat's own log entries do not count as activity.
     mutating func skip(to position: UInt64) { self.position = position }
@@ -72,6 +82,4 @@ struct OnDisk {
     var fences = DurableProgress<VersionVector>(VersionVector())
     var cut = DurableProgress<Stamp>(.zero)
     var cutsEntered = CutsEntered()
-    /// The log's durable position when it was last acknowledged to peers.
-    var acknowledgedPosition: UInt64 = 0
 }

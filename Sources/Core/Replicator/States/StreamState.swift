@@ -30,6 +30,7 @@ extension PeerLink {
         var exports: [Export] = []
         /// Set while the peer is served from the log, because the cursor has fallen out of the backlog.
         var fromLog: LogCatchUp?
+        var filter = StreamFilter()
         /// Far more than `RepairPlan` asks for at a time.
         static let exportsMax = 64
     }
@@ -76,5 +77,6 @@ extension PeerLink {
         var announcedCounted: [Replica]?
         /// The earliest time for the next version request.
         var nextLeadMilliseconds: Int64 = 0
+        var question = HoldingQuestion()
     }
 }

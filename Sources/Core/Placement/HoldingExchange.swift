@@ -1,0 +1,77 @@
+/// Sends this node's holding on every link, and receives those of the peers.
+///
+/// On a link that this node accepted, the holding is a filter and a question: the peer sends only frames of the held
+/// partitions, and answers with their version vectors. On a link that it dialled, the holding is news, and precedes
+/// every later heartbeat. No peer relays it.
+import Base
+import NodeState
+import Replication
+
+struct HoldingExchange {
+    let network: PeerNetwork
+
+    /// `asks`: earlier answers do not count any more, because there are new partitions, or a member has departed.
+    func announce(asks: Bool) {
+        guard network.holdings.isAnnouncing else { return }
+        for link in network.links where link.isEstablished { announce(on: link, asks: asks) }
+    }
+
+    private func announce(on link: PeerLink, asks: Bool) {
+        guard !link.isUpstream else { return link.send(.holding(number: 0, network.holdings.own)) }
+        link.receiving.question.sentNumber += 1
+        // With the table, the peer stops applying the frames of departed replicas before it answers.
+        if asks { link.tell(network.members) }
+        link.send(.holding(number: link.receiving.question.sentNumber, network.holdings.own))
+        link.receiving.owesAcknowledgement = true
+        guard asks else { return }
+        if !network.faults.contains(.acceptsOldAnswers) {
+            link.receiving.question.askedNumber = link.receiving.question.sentNumber
+        }
+        link.send(.versionsRequest)
+    }
+
+    /// A downstream's first holding was in its welcome.
+    func begin(_ link: PeerLink, hasDepartures: Bool) {
+        guard network.holdings.isAnnouncing else { return }
+        let needsAnswer = hasDepartures || !network.holdings.own.unconfirmed.isEmpty
+        if link.isUpstream || needsAnswer || link.receiving.question.sentNumber == 0 {
+            announce(on: link, asks: needsAnswer)
+        }
+    }
+
+    func receive(_ holding: Holding, number: UInt64, _ link: PeerLink) {
+        guard !link.isUpstream else { return link.sending.filter.adopt(holding, number: number) }
+        link.receiving.question.theirs = holding
+        if let peer = link.peer { network.holdings.announced[peer.replica] = holding }
+    }
+
+    /// Forgets the holdings of departed members, and of those that have restarted with everything. Returns whether
+    /// there were any.
+    func forgetOutdated() -> Bool {
+        var outdated = network.holdings.announced.keys.filter { network.members.current($0)?.status.isGone != false }
+        for link in network.downstreams
+        where link.receiving.question.theirs == nil && link.receiving.question.answeredNumber != nil {
+            if let peer = link.peer, network.holdings.announced[peer.replica] != nil { outdated.append(peer.replica) }
+        }
+        for replica in outdated { network.holdings.announced[replica] = nil }
+        return !outdated.isEmpty
+    }
+
+    /// The links to ask for the writes of a member whose own stream has stopped: those that share more than the shared
+    /// partition, and one for that partition.
+    var relayLinks: [PeerLink] {
+        let held = network.holdings.own.held
+        let links = Array(network.downstreams)
+        let sharing = links.filter { ($0.receiving.question.theirs ?? .everything).held.intersection(held).count > 1 }
+        return sharing.isEmpty && !links.isEmpty ? [links[network.random.below(links.count)]] : sharing
+    }
+
+    func publish(waits: [MoveWait]) {
+        var view = HoldingView()
+        (view.own, view.waits) = (network.holdings.own, waits)
+        for member in network.members.present {
+            if let holding = network.holdings.announced[member.replica] { view.peers[member.replica.node] = holding }
+        }
+        network.node.cluster.holdings.publish(view, isSpread: network.holdings.isSpread)
+    }
+}

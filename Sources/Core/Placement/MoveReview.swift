@@ -1,0 +1,149 @@
+/// Decides the next phase of every partition that is not where the plan wants it.
+///
+/// Taking: a partition is filling until it has the state of a complete holder, its base. That covers the node's cut,
+/// which stands still meanwhile. It is confirmed once every member has reported its version vector, and all those writes
+/// are here. No base is needed for that, so a partition whose holders were all expelled begins again, empty.
+///
+/// Dropping: a spare partition is leaving from a time `since`, which is later than all that the node has given out. It is
+/// dropped when the settle cut has passed that time. Every holder then has those writes, and this node has heard of every
+/// holder that began to leave before it.
+import Base
+import NodeState
+import Replication
+
+/// The times from which partitions have been leaving.
+struct LeavingTimes {
+    var sinceMilliseconds = [Int64?](repeating: nil, count: Slots.partitionCount)
+    /// The version of the `HoldingDirectory` that announced the latest of them.
+    var version: UInt64 = 0
+}
+
+struct MoveReview<Locking: PartitionLocking> {
+    private let replicator: Replicator<Locking>
+    private let network: PeerNetwork
+    /// By partition, the nodes of this region that should hold it; empty without a plan.
+    private let plan: [[UInt8]]
+    /// The other members, each with its link to this node.
+    private let members: [(replica: Replica, link: PeerLink?)]
+    private(set) var next: Holding
+    private(set) var waits: [MoveWait] = []
+
+    private static var fillingMax: Int { 4 }
+
+    init(_ replicator: Replicator<Locking>, plan: [[UInt8]]) {
+        let network = replicator.network
+        (self.replicator, self.network, self.plan, next) = (replicator, network, plan, network.holdings.own)
+        members = network.members.present.filter { $0.replica != network.replica }.map {
+            ($0.replica, network.downstream(from: $0.replica))
+        }
+    }
+
+    private var own: Holding { network.holdings.own }
+    private var faults: ReplicatorFaults { network.faults }
+
+    /// `planned`: the partitions that the plan gives this node.
+    mutating func run(planned: PartitionSet, _ leaving: inout LeavingTimes) {
+        // A node that is recovering its own writes may still change its replica id.
+        let mayMove = network.formation.isMember && !replicator.recovery.isAsking && !network.membership.isOut
+        for partition in own.unconfirmed.array { advanceTaken(partition, mayConfirm: mayMove) }
+        guard mayMove else { return }
+        for partition in own.confirmed.subtracting(planned).union(own.partitions(in: .leaving)).array {
+            advanceSpare(partition, &leaving)
+        }
+        if network.membership.isStaying { take(planned.subtracting(own.held)) }
+    }
+
+    private mutating func wait(_ partition: Int, _ reason: MoveWait.Reason, _ nodes: [UInt8] = []) {
+        waits.append(MoveWait(partition: partition, reason: reason, nodes: nodes))
+    }
+
+    // MARK: Taking
+
+    /// The next partitions wait until the earlier ones are confirmed, so that the cut advances in between. While a member
+    /// is away none is confirmed, and the cut stands still anyway.
+    private mutating func take(_ missing: PartitionSet) {
+        let isMemberAway = members.contains { $0.link?.receiving.question.hasFence != true }
+        var room = Self.fillingMax - next.partitions(in: .filling).count
+        if !isMemberAway, !own.unconfirmed.isEmpty { room = 0 }
+        let limitBytes = network.node.memory.limitBytes
+        let lacksMemory = limitBytes > 0 && network.node.memory.dataBytes >= limitBytes - limitBytes / 5
+        // A partition without a base keeps its place until a holder returns, so those with one go first.
+        let sourced = members.reduce(PartitionSet()) { sourced, member in
+            sourced.union(member.link?.receiving.question.theirs?.complete ?? PartitionSet())
+        }
+        for partition in missing.intersection(sourced).array + missing.subtracting(sourced).array {
+            if lacksMemory {
+                wait(partition, .memory)
+            } else if isMemberAway, !sourced.contains(partition) {
+                wait(partition, .base)
+            } else if room > 0 {
+                room -= 1
+                next[partition] = .filling
+            } else {
+                wait(partition, .turn)
+            }
+        }
+    }
+
+    private mutating func advanceTaken(_ partition: Int, mayConfirm: Bool) {
+        let awaited = members.filter { !hasAnswered($0.link) }.map(\.replica.node)
+        let lacksWrites =
+            replicator.repair.isNeeded(partition: partition) || !replicator.held.isEmpty(partition: partition)
+        if mayConfirm, awaited.isEmpty, !lacksWrites,
+            replicator.departures.isEmpty || faults.contains(.skipsAbsentMembers)
+        {
+            return next[partition] = .confirmed
+        }
+        if network.holdings.based.contains(partition) { next[partition] = .serving }
+        wait(partition, next[partition] == .filling ? .base : .answers, next[partition] == .filling ? [] : awaited)
+    }
+
+    /// A member that holds nothing of the partition must answer too: it may have taken it in the meantime.
+    private func hasAnswered(_ link: PeerLink?) -> Bool {
+        guard let link else { return faults.contains(.skipsAbsentMembers) }
+        return link.receiving.question.isAnswered && link.receiving.question.hasFence && !link.receiving.awaitsVersions
+    }
+
+    // MARK: Dropping
+
+    private mutating func advanceSpare(_ partition: Int, _ leaving: inout LeavingTimes) {
+        let holders = plan.isEmpty ? [] : plan[partition]
+        let awaited = holders.filter { !isStaying(partition, on: $0) }
+        guard !holders.isEmpty, awaited.isEmpty else {
+            next[partition] = .confirmed
+            leaving.sinceMilliseconds[partition] = nil
+            if !holders.isEmpty { wait(partition, .holders, awaited) }
+            return
+        }
+        guard own[partition] == .leaving else { return next[partition] = .leaving }
+        if mayDrop(partition, &leaving) { return next[partition] = .absent }
+        wait(partition, .settling, members.filter { $0.link == nil }.map(\.replica.node))
+    }
+
+    /// A holder that is out of reach does not count, so that this node serves the partition meanwhile.
+    private func isStaying(_ partition: Int, on node: UInt8) -> Bool {
+        let phase = members.first { $0.replica.node == node }?.link?.receiving.question.theirs?[partition]
+        return phase == .confirmed || phase == .leaving && faults.contains(.countsLeavingHolders)
+    }
+
+    private func mayDrop(_ partition: Int, _ leaving: inout LeavingTimes) -> Bool {
+        guard network.node.cluster.holdings.adoptedVersion.load(ordering: .acquiring) >= leaving.version else {
+            return false
+        }
+        let (clock, latestOwn) = replicator.executor.slice(of: partition) {
+            let stored = network.node.partitions[partition]
+            return (stored.pointee.momentMilliseconds, stored.pointee.latestOwnStamp)
+        }
+        let isSending = network.upstreams.contains { $0.sending.exports.contains { $0.partition == partition } }
+        let hasPassedOn = network.holdings.passedOn.contains(partition) && !faults.contains(.forgetsPassedStates)
+        network.holdings.passedOn.remove(partition)
+        guard let since = leaving.sinceMilliseconds[partition], !hasPassedOn, latestOwn.unixMilliseconds <= since else {
+            // The partition's clock is at or after every fence of this node.
+            leaving.sinceMilliseconds[partition] = max(clock, latestOwn.unixMilliseconds)
+            return false
+        }
+        let passed = faults.contains(.dropsAtOwnCut) ? replicator.stability.cut : replicator.stability.settleCut
+        return (passed.unixMilliseconds > since || faults.contains(.dropsAtOnce)) && !isSending
+            && !replicator.repair.isRequested(partition: partition)
+    }
+}

@@ -1,0 +1,302 @@
+/// Takes and drops partitions, so that this node holds what the plan gives it. `MoveReview` has the rules.
+///
+/// A change of phase is logged first. The node acts on it and announces it only when it is durable, because peers rely
+/// on it. Without `copies` nothing here does anything.
+import Base
+import Engine
+import NodeState
+import Replication
+
+final class Moves<Locking: PartitionLocking>: PeerProtocol {
+    /// Why the partitions on the disk may be incomplete or outdated.
+    private enum Doubt { case restored, forgotten }
+
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.holding]
+    private let replicator: Replicator<Locking>
+    private let exchange: HoldingExchange
+    private var doubt: Doubt?
+    private var plan: [[UInt8]] = []
+    private var planned = PartitionSet.all
+    private var leaving = LeavingTimes()
+    /// Dropped partitions whose memory is being freed.
+    private var discards: [(partition: Int, progress: PartitionDiscard)] = []
+    /// By partition, the link on which its base was requested.
+    private var baseLinks: [Int: Int] = [:]
+    private var waits: [MoveWait] = []
+    private var nextReviewMilliseconds = Int64.min
+    private var isReviewDeferred = false
+    private var nextRelayMilliseconds = Int64.min
+    private var isViewOutdated = false
+    /// For the simulator: it takes the place of the plan.
+    var forcedPlan: [[UInt8]]? { didSet { adoptPlan() } }
+
+    private static var reviewMilliseconds: Int64 { 10 }
+    private static var discardSlicesPerTurn: Int { 16 }
+
+    init(_ replicator: Replicator<Locking>, recovered: RecoveredState) {
+        (self.replicator, network) = (replicator, replicator.network)
+        exchange = HoldingExchange(network: network)
+        let holding = Holding(of: network.node.partitions)
+        (network.holdings.own, network.holdings.logged) = (holding, holding)
+        network.node.cluster.holdings.resume(holding)
+        guard recovered.cluster.id != nil else { return }
+        if recovered.members.isEmpty { doubt = .restored }
+        if recovered.isCopy || recovered.meters == .lostWithLog { doubt = .forgotten }
+        if !holding.unconfirmed.isEmpty { pause() }
+    }
+
+    private var holdings: MemberHoldings {
+        get { network.holdings }
+        _modify { yield &network.holdings }
+    }
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        guard case .holding(let number, let holding) = message else { return network.reject(message, link) }
+        exchange.receive(holding, number: number, link)
+        isViewOutdated = true
+        if !holdings.isSpread { reviewSpread() }
+    }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .enteredCluster, .membersChanged:
+            isViewOutdated = true
+            reviewSpread()
+        case .planChanged: adoptPlan()
+        case .linkEstablished(let link, _): exchange.begin(link, hasDepartures: !replicator.departures.isEmpty)
+        case .membersDeparted(let gone): if !gone.isEmpty { exchange.announce(asks: true) }
+        case .peerReplaced(let peer): holdings.announced[peer] = nil
+        case .startedOver: startOver()
+        default: break
+        }
+    }
+
+    func tick(_ now: Moment) {
+        if doubt != nil, network.formation.isMember, !replicator.recovery.isAsking { doubt = nil }
+        guard holdings.isAnnouncing else { return }
+        if let position = holdings.pendingPosition, node.isOnDisk(position) {
+            holdings.pendingPosition = nil
+            apply(asks: false)
+        }
+        freeDropped()
+        isReviewDeferred = now.monotonicMilliseconds < nextReviewMilliseconds
+        if !isReviewDeferred { review(now) }
+        requestBases(now)
+        relay(now)
+    }
+
+    func nextTickMilliseconds(_ now: Moment) -> Int64 {
+        if !discards.isEmpty { return now.monotonicMilliseconds }
+        if holdings.pendingPosition != nil { return now.monotonicMilliseconds + Self.reviewMilliseconds }
+        return isReviewDeferred && (isMoving || isViewOutdated) ? nextReviewMilliseconds : .max
+    }
+
+    // MARK: Deciding
+
+    private var isMoving: Bool { holdings.own.confirmed != planned || holdings.own.held != planned }
+
+    private func adoptPlan() {
+        plan = forcedPlan ?? network.plan.map { (0..<Slots.partitionCount).map($0.holders) } ?? []
+        planned = PartitionSet(plan.indices.filter { plan[$0].contains(replica.node) })
+        planned.insert(Holding.sharedPartition)
+    }
+
+    private func review(_ now: Moment) {
+        nextReviewMilliseconds = now.monotonicMilliseconds + Self.reviewMilliseconds
+        let takesWrites = replicator.executor.takesWrites
+        if takesWrites != holdings.own.takesWrites {
+            (holdings.own.takesWrites, holdings.logged.takesWrites, isViewOutdated) = (takesWrites, takesWrites, true)
+            exchange.announce(asks: false)
+        }
+        if holdings.pendingPosition == nil, discards.isEmpty { decide() }
+        guard isViewOutdated else { return }
+        reviewSpread()
+        publish()
+    }
+
+    private func decide() {
+        if plan.isEmpty { planned = holdings.own.held }
+        guard isMoving else { return note([]) }
+        var review = MoveReview(replicator, plan: plan)
+        review.run(planned: planned, &leaving)
+        note(review.waits)
+        var next = review.next
+        if next == holdings.own { return }
+        if !node.cluster.holdings.prepareToLog(next, isUrgent: false) {
+            // A snapshot is running. The other changes need not wait for it.
+            holdings.own.held.subtracting(next.held).forEach { next[$0] = .leaving }
+            guard next != holdings.own, node.cluster.holdings.prepareToLog(next, isUrgent: false) else { return }
+        }
+        enter(next)
+        if faults.contains(.actsBeforeDisk) { holdings.pendingPosition = nil }
+        if holdings.pendingPosition == nil { apply(asks: false) }
+    }
+
+    private func note(_ new: [MoveWait]) {
+        guard new != waits else { return }
+        let lacking = new.count { $0.reason == .memory }
+        if lacking > 0, !waits.contains(where: { $0.reason == .memory }) {
+            log(
+                .warning,
+                "this node uses 80% of maxmemory or more, so it does not take \(lacking) of its planned partitions. "
+                    + "Their present holders keep them: raise maxmemory, lower this node's weight, or add a node")
+        }
+        (waits, isViewOutdated) = (new, true)
+    }
+
+    private func reviewSpread() {
+        if exchange.forgetOutdated() { isViewOutdated = true }
+        holdings.isSpread =
+            network.members.isSpread || !holdings.own.isEverything
+            || holdings.announced.values.contains { !$0.isEverything }
+            || network.upstreams.contains { $0.sending.filter.confirmed != .all }
+        guard holdings.isSpread else { return }
+        let wasAnnouncing = Base.exchange(&holdings.isAnnouncing, with: true)
+        if !wasAnnouncing { holdings.own.takesWrites = replicator.executor.takesWrites }
+        let isDemoted = (doubt != nil || network.formation.isJoining && !wasAnnouncing) && demote()
+        if !wasAnnouncing, !isDemoted { exchange.announce(asks: false) }
+        if !node.cluster.holdings.isSpread { publish() }
+    }
+
+    private func publish() {
+        isViewOutdated = false
+        let version = node.cluster.holdings.version
+        exchange.publish(waits: waits)
+        if node.cluster.holdings.version != version { network.notify(.holdingsChanged) }
+    }
+
+    // MARK: Changing phases
+
+    private func enter(_ next: Holding) {
+        if !next.unconfirmed.isEmpty, holdings.pausedFences == nil { pause() }
+        let (cut, former) = (replicator.stability.cut, holdings.logged)
+        // A base covers the node's cut, also if the join found nothing new and so left the partition's cut alone.
+        next.takingClients.intersection(former.unconfirmed).forEach { partition in
+            replicator.executor.slice(of: partition) { node.partitions[partition].pointee.causal.raiseCut(to: cut) }
+        }
+        former.held.subtracting(next.held).forEach { partition in
+            replicator.repair.removeAll(partition: partition)
+            replicator.held.removeAll(partition: partition)
+        }
+        holdings.logged = next
+        replicator.releaseBarriers(
+            Moment(unixMilliseconds: replicator.executor.context.pointee.nowMilliseconds, monotonicMilliseconds: 0))
+        guard node.backlog.log != nil else { return }
+        replicator.executor.enter(.holds(next, cut: cut))
+        holdings.pendingPosition = node.backlog.end
+        if !faults.contains(.actsBeforeDisk) { network.actions.append(.syncLog) }
+    }
+
+    private func pause() {
+        guard !faults.contains(.neverPauses) else { return }
+        holdings.pausedFences = replicator.fences
+        replicator.stability.isPaused = true
+    }
+
+    /// Acts on the logged holding.
+    private func apply(asks: Bool) {
+        let former = holdings.own
+        holdings.logged.takesWrites = former.takesWrites
+        let next = holdings.logged
+        guard next != former else { return }
+        for partition in 0..<Slots.partitionCount where next[partition] != former[partition] {
+            replicator.executor.slice(of: partition) { node.partitions[partition].pointee.phase = next[partition] }
+            (leaving.sinceMilliseconds[partition], baseLinks[partition]) = (nil, nil)
+            holdings.based.remove(partition)
+            if !next[partition].isHeld { discards.append((partition, PartitionDiscard())) }
+        }
+        holdings.own = next
+        if next.unconfirmed.isEmpty { (holdings.pausedFences, replicator.stability.isPaused) = (nil, false) }
+        replicator.adoptsCuts = true
+        exchange.announce(asks: asks || !next.held.isSubset(of: former.held))
+        publish()
+        if !next.partitions(in: .leaving).isSubset(of: former.partitions(in: .leaving)) {
+            leaving.version = node.cluster.holdings.version
+        }
+        nextReviewMilliseconds = .min
+        if !plan.isEmpty, !isMoving { log(.notice, "finished moving partitions: this node holds \(next)") }
+    }
+
+    /// For changes that promise the peers nothing, and so need not wait for the disk.
+    private func changeAtOnce(to next: Holding) {
+        _ = node.cluster.holdings.prepareToLog(next, isUrgent: true)
+        enter(next)
+        apply(asks: true)
+        while !discards.isEmpty { freeDropped() }
+    }
+
+    /// A joiner holds only the shared partition. Data that it has loaded, or that a restored directory has, may lack
+    /// writes up to the cut, so those partitions are filling. Returns whether anything changed.
+    private func demote() -> Bool {
+        if doubt.take() == .forgotten { holdings.hasForgottenPartitions = true }
+        var next = holdings.own
+        for partition in next.held.array where partition != Holding.sharedPartition {
+            next[partition] = replicator.executor.versions(partition).stamps.isEmpty ? .absent : .filling
+        }
+        guard next != holdings.own else { return false }
+        // The states that are on their way were requested before the pause, and are no base.
+        for link in network.downstreams where replicator.repair.count(link: link.number) > 0 { network.close(link) }
+        changeAtOnce(to: next)
+        return true
+    }
+
+    /// The node has abandoned its cluster, and is about to discard all data.
+    private func startOver() {
+        if !holdings.logged.isEverything || !holdings.own.isEverything { changeAtOnce(to: .everything) }
+        (holdings, doubt, waits, leaving) = (MemberHoldings(), nil, [], LeavingTimes())
+        publish()
+    }
+
+    private func freeDropped() {
+        for _ in 0..<Self.discardSlicesPerTurn {
+            guard case (let partition, var progress)? = discards.popLast() else { return }
+            if !replicator.executor.discard(&progress, partition) { discards.append((partition, progress)) }
+        }
+    }
+
+    // MARK: Fetching
+
+    /// Asks a complete holder, if possible one of this region that has little to send.
+    private func requestBases(_ now: Moment) {
+        for partition in holdings.filling.subtracting(holdings.based).array {
+            if let number = baseLinks[partition], replicator.repair.isNeeded(partition: partition, link: number) {
+                continue
+            }
+            func cost(_ link: PeerLink) -> (Int, Int) {
+                (link.peer?.region == settings.region ? 0 : 1, replicator.repair.count(link: link.number))
+            }
+            let sources = network.downstreams.filter { $0.receiving.question.theirs?[partition].isComplete == true }
+            guard let source = sources.min(by: { cost($0) < cost($1) }) else {
+                // Without a base, the origins of held frames supply what precedes them.
+                if !replicator.repair.isNeeded(partition: partition) {
+                    replicator.requestGaps(partition, answeredBy: nil, now)
+                }
+                continue
+            }
+            baseLinks[partition] = source.number
+            replicator.repair.insert(
+                RepairPlan.Need(
+                    partition: partition, link: source.number, wanted: VersionVector(), isOfOrigin: false,
+                    dueMilliseconds: now.monotonicMilliseconds))
+        }
+    }
+
+    /// A fence comes only from its author, so a peer's heartbeat does not show that it has more of a silent member's
+    /// writes. The holders are asked instead.
+    private func relay(_ now: Moment) {
+        guard holdings.isSpread, now.monotonicMilliseconds >= nextRelayMilliseconds else { return }
+        nextRelayMilliseconds = now.monotonicMilliseconds + settings.timing.gapMilliseconds
+        isViewOutdated = true
+        let members = network.members.present.map(\.replica)
+        let interval = HeartbeatPace.intervalMilliseconds(isBusy: false, memberCount: members.count, settings)
+        let oldest = now.unixMilliseconds - settings.timing.gapMilliseconds - interval
+        let isSilent = members.contains {
+            $0 != replica && replicator.fences[$0].unixMilliseconds < oldest && !replicator.isCatchingUp($0, now)
+        }
+        guard isSilent else { return }
+        for link in exchange.relayLinks where link.receiving.comparison == nil && !link.receiving.awaitsVersions {
+            link.send(.versionsRequest)
+        }
+    }
+}

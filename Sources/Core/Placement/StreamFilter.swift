@@ -1,0 +1,106 @@
+/// Filters a link's stream by the partitions that its downstream holds.
+import Base
+import NodeState
+import Replication
+
+struct StreamFilter {
+    private(set) var number: UInt64 = 0
+    private(set) var confirmed = PartitionSet.all
+    private(set) var wanted = PartitionSet.all
+    private(set) var isActive = false
+    /// The holding that the peer's acknowledgements were last counted for.
+    var acknowledgedNumber: UInt64?
+    /// A link that is sent few frames is sent few positions too: after a heartbeat, or if a client waits for one.
+    var sentPosition: UInt64 = 0
+    var isPositionDue = false
+
+    /// A part of the backlog that `SharedPass` has read, and the positions of the entries in it that the peer wants.
+    fileprivate var indexed: Range<UInt64> = 0..<0
+    fileprivate var positions: ArraySlice<UInt64> = []
+
+    /// The first position from `cursor` on whose entry may be for the peer.
+    @inline(__always)
+    mutating func nextCandidate(from cursor: UInt64) -> UInt64 {
+        guard indexed.contains(cursor) else { return cursor }
+        while let first = positions.first, first < cursor { positions.removeFirst() }
+        return positions.first ?? indexed.upperBound
+    }
+
+    mutating func adopt(_ holding: Holding, number: UInt64) {
+        (indexed, positions) = (0..<0, [])
+        (self.number, confirmed, wanted) = (number, holding.confirmed, holding.held)
+        isActive = wanted != .all
+    }
+
+    /// Removes the unwanted ones of the whole frames that follow `mark`.
+    @inline(__always)
+    func apply(to buffer: inout ByteBuffer, from mark: Int) {
+        if isActive { remove(from: &buffer, mark) }
+    }
+
+    private func remove(from buffer: inout ByteBuffer, _ mark: Int) {
+        var rest = buffer.view.dropFirst(mark)
+        if let (partition, byteCount) = try? FrameCodec.place(of: rest), byteCount == rest.count {
+            if !wanted.contains(partition) { buffer.truncate(to: mark) }
+            return
+        }
+        var kept = ByteBuffer()
+        while let (partition, byteCount) = try? FrameCodec.place(of: rest) {
+            if wanted.contains(partition) { kept.append(rest.slice(0, byteCount)) }
+            rest = rest.dropFirst(byteCount)
+        }
+        assert(rest.isEmpty, "this node's own frames cannot be read")
+        buffer.truncate(to: mark)
+        buffer.append(kept.view)
+    }
+}
+
+/// Reads the new part of the backlog once for all filtered links that are up to date. Each of them wants few of the
+/// entries, and would otherwise copy them all.
+struct SharedPass {
+    private var end: UInt64 = 0
+
+    /// With fewer links the pass costs more than it saves.
+    private static var linksMin: Int { 4 }
+
+    mutating func run(_ network: PeerNetwork) {
+        let limit = network.tellableEnd
+        guard network.holdings.isSpread, limit > end else { return }
+        let links = Array(network.upstreams).filter { $0.sending.filter.isActive && $0.sending.cursor >= end }
+        guard links.count >= Self.linksMin, let start = links.map(\.sending.cursor).min() else { return end = limit }
+        let wanted = links.map(\.sending.filter.wanted)
+        var positions = [ArraySlice<UInt64>](repeating: [], count: links.count)
+        var buffer = ByteBuffer()
+        end = start
+        while end < limit, let (partitions, next) = Self.read(network.node.backlog, at: end, &buffer) {
+            if !partitions.isEmpty {
+                for index in links.indices where wanted[index].intersects(partitions) { positions[index].append(end) }
+            }
+            end = next
+        }
+        for (link, positions) in zip(links, positions) {
+            (link.sending.filter.indexed, link.sending.filter.positions) = (start..<end, positions)
+        }
+        // The slowest link has lost its place, and must not hold the next pass back.
+        if end < network.node.backlog.readableRange.lowerBound { end = limit }
+    }
+
+    /// The partitions of this node's frames in an entry; nil if it cannot be read now.
+    private static func read(
+        _ backlog: Backlog, at position: UInt64, _ buffer: inout ByteBuffer
+    ) -> (partitions: PartitionSet, next: UInt64)? {
+        buffer.removeAll()
+        switch backlog.read(at: position, into: &buffer) {
+        case .end, .lost: return nil
+        case .skipped(let next): return (PartitionSet(), next)
+        case .largeFrame(_, let next): return (PartitionSet(FrameCodec.partition(ofOwn: buffer.view)), next)
+        case .frame(let next):
+            var (partitions, rest) = (PartitionSet(), buffer.view)
+            while let (partition, byteCount) = try? FrameCodec.place(of: rest) {
+                partitions.insert(partition)
+                rest = rest.dropFirst(byteCount)
+            }
+            return (partitions, next)
+        }
+    }
+}

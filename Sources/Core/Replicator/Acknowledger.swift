@@ -1,0 +1,94 @@
+/// Acknowledgements: sends how far each peer's backlog has been applied here, and records the peers' for WAIT.
+import Base
+import NodeState
+import Replication
+
+struct Acknowledger {
+    private let network: PeerNetwork
+    /// The log's durable position when it was last acknowledged to peers.
+    private var acknowledgedPosition: UInt64 = 0
+
+    init(_ network: PeerNetwork) { self.network = network }
+
+    private var node: Node { network.node }
+
+    mutating func tick() {
+        acknowledgeDurable()
+        for link in network.downstreams { acknowledge(link) }
+    }
+
+    /// Sends the peer the position up to which its backlog has been applied here.
+    private func acknowledge(_ link: PeerLink) {
+        guard link.receiving.owesAcknowledgement else { return }
+        link.receiving.owesAcknowledgement = false
+        let applied = link.receiving.appliedPosition
+        link.receiving.acknowledgedDurable = durablePosition(link, applied)
+        var acknowledgement = Acknowledgement(
+            appliedPosition: applied, durablePosition: link.receiving.acknowledgedDurable,
+            echoedUnixMilliseconds: link.receiving.echoUnixMilliseconds, frameCount: link.receiving.framesApplied)
+        acknowledgement.holdingNumber = link.receiving.question.sentNumber
+        link.send(.acknowledgement(acknowledgement))
+        link.receiving.echoUnixMilliseconds = 0
+    }
+
+    /// The position up to which the peer's backlog is both applied and durable here.
+    private func durablePosition(_ link: PeerLink, _ applied: UInt64) -> UInt64 {
+        guard let log = node.backlog.log else { return applied }
+        link.receiving.durable.note(applied, at: node.backlog.end)
+        advanceDurable(link, to: log.durablePosition)
+        return link.receiving.durable.latest
+    }
+
+    private func advanceDurable(_ link: PeerLink, to position: UInt64) {
+        link.receiving.durable.advance(to: position)
+        let latest = link.receiving.durable.latest
+        if latest > 0, let peer = link.peer { network.change(peer.replica) { $0.resumeOnDisk = latest } }
+    }
+
+    /// Acknowledges a peer's frames once they are durable, because one of its clients may be waiting for that.
+    private mutating func acknowledgeDurable() {
+        guard let log = node.backlog.log else { return }
+        let durable = log.durablePosition
+        guard durable != acknowledgedPosition else { return }
+        acknowledgedPosition = durable
+        for link in network.downstreams {
+            advanceDurable(link, to: durable)
+            if link.receiving.durable.latest > link.receiving.acknowledgedDurable {
+                link.receiving.owesAcknowledgement = true
+            }
+        }
+    }
+
+    func receive(_ acknowledgement: Acknowledgement, _ link: PeerLink, _ now: Moment) {
+        guard let peer = link.peer, acknowledgement.appliedPosition <= node.backlog.end else {
+            return network.fail(link, "an acknowledgement beyond the end of the backlog")
+        }
+        link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
+        link.sending.framesAcknowledged = acknowledgement.frameCount
+        // It may have overtaken the holding that it names. The next one counts then.
+        if acknowledgement.holdingNumber == link.sending.filter.number {
+            count(acknowledgement, of: peer.replica.node, link)
+        }
+        if let place = link.sending.unechoed.firstIndex(where: {
+            $0.unixMilliseconds == acknowledgement.echoedUnixMilliseconds
+        }) {
+            network.notify(.heartbeatAcknowledged(by: peer.replica, sent: link.sending.unechoed[place]))
+            link.sending.unechoed.removeFirst(place + 1)
+        }
+        if acknowledgement.echoedUnixMilliseconds > 0 {
+            let trip = max(now.unixMilliseconds - acknowledgement.echoedUnixMilliseconds, 0)
+            network.detector.measured(roundTripMilliseconds: trip, with: peer.replica)
+            network.change(peer.replica) { $0.roundTripMilliseconds = trip }
+        }
+    }
+
+    private func count(_ acknowledgement: Acknowledgement, of peer: UInt8, _ link: PeerLink) {
+        let marks = node.cluster.acknowledgements
+        if link.sending.filter.acknowledgedNumber != acknowledgement.holdingNumber {
+            link.sending.filter.acknowledgedNumber = acknowledgement.holdingNumber
+            marks.restrict(node: peer, to: link.sending.filter.confirmed)
+        }
+        marks.note(.applied, node: peer, upTo: link.sending.acknowledged)
+        marks.note(.durable, node: peer, upTo: min(acknowledgement.durablePosition, link.sending.acknowledged))
+    }
+}

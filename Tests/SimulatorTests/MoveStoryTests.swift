@@ -1,0 +1,214 @@
+/// For each rule of moving partitions, a short schedule that is harmless with the rule and does harm without it. Random
+/// schedules rarely find these faults.
+#if DEBUG
+    import Base
+    import Core
+    import Engine
+    import Glibc
+    import Replication
+    import TestSupport
+    import Testing
+
+    @testable import Simulator
+
+    /// Four nodes with disks. At first nodes 1 and 2 hold the story's partition, and nodes 2 and 3 a second one.
+    ///
+    ///     t3      three heartbeats pass          1+0  1-0   node 1 increments, deletes key 0
+    ///     1>23    nothing gets from 1 to 2 or 3  1=23       it does again
+    ///     1|2     their links break              34:12      nodes 3 and 4 plan the holders 1 and 2
+    ///     1$      its disk stops syncing         1!         it crashes and returns; 1~ it does so after twenty heartbeats
+    ///     1#      it returns without its disk    1#2        it loses its disk, and 2 expels it
+    private final class MoveStory {
+        let cluster: Cluster
+        private var increments: [(key: Int, stamp: Stamp, amount: Int64)] = []
+        private var deletes: [(key: Int, stamp: Stamp, seen: VersionVector)] = []
+        private var holders: [UInt8] = [1, 2]
+
+        private static let partition = Workload.partitions[0]
+        private static let beatMilliseconds: Int64 = 200
+
+        init(without rule: ReplicatorFaults) {
+            var plan = ClusterPlan(.disks, nodes: 4)
+            (plan.copies, plan.faultsOfReplication, plan.restMilliseconds) = (2, rule, 20_000)
+            plan.timing.heartbeatIdleMilliseconds = Self.beatMilliseconds
+            plan.timing.gapMilliseconds = Self.beatMilliseconds
+            (plan.timing.linkSilenceMilliseconds, plan.timing.antiEntropyMilliseconds) = (60_000, 0)
+            (plan.skewMilliseconds, plan.driftMax, plan.timing.dialMillisecondsMax) = (0, 0, 100)
+            cluster = Cluster(seed: 1, plan: plan)
+            if getenv("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
+            cluster.delays = cluster.delays.map { $0.map { _ in 1 } }
+            for index in [1, 0, 2, 3] {
+                // Node 4 sends its writes before they are durable.
+                cluster.slots[index].disk = ClusterDisk(
+                    replica: Replica(node: UInt8(index + 1), generation: 0), sync: index == 3 ? .often : .always)
+                follow(index)
+                cluster.start(index, seeds: index == 1 ? [] : [1])
+            }
+            pass(8)
+        }
+
+        private func follow(_ index: Int) {
+            var plan = [[UInt8]](repeating: [2], count: Slots.partitionCount)
+            (plan[Self.partition], plan[Workload.partitions[1]]) = (holders, [2, 3])
+            if cluster.slots[1].isGone { plan = plan.map { $0.contains(2) ? [3] : $0 } }
+            cluster.spreading.keptPlans[index] = plan
+            cluster.force(plan, on: index)
+        }
+
+        private func pass(_ beats: Int) {
+            for _ in 0..<2 * beats {
+                cluster.advance(to: cluster.now + Self.beatMilliseconds / 2)
+                cluster.check("meanwhile")
+            }
+        }
+
+        /// Returns the harm.
+        func play(_ story: String) -> [String] {
+            for step in story.split(separator: " ") where cluster.failures.isEmpty {
+                cluster.note("step \(step)")
+                let actors = step.prefix(while: \.isNumber).compactMap(\.wholeNumberValue).map { $0 - 1 }
+                let rest = step.dropFirst(actors.count + 1)
+                if step.hasPrefix("t") { pass(Int(rest) ?? 0) }
+                for actor in actors { act(actor, Array(step)[actors.count], rest.compactMap(\.wholeNumberValue)) }
+            }
+            pass(1)
+            for index in 0..<4 {
+                follow(index)
+                cluster.spreading.stalledDisks.remove(index)
+            }
+            if cluster.failures.isEmpty { cluster.quiesce() }
+            if cluster.failures.isEmpty { judge() }
+            return cluster.failures
+        }
+
+        private func act(_ actor: Int, _ sign: Character, _ numbers: [Int]) {
+            let others = numbers.map { $0 - 1 }.filter { $0 != actor }
+            switch sign {
+            case "+", "-": write(actor, key: numbers[0], deletes: sign == "-")
+            case ">": for other in others { cluster.cuts[actor][other] = true }
+            case "=": for other in others { cluster.heal(actor, other) }
+            case "|": for other in others { disconnect(actor, other) }
+            case ":":
+                holders = numbers.map(UInt8.init)
+                follow(actor)
+            case "$": cluster.spreading.stalledDisks.insert(actor)
+            case "!", "~", "#": crash(actor, sign, witness: others.first)
+            default: preconditionFailure("no such step: \(sign)")
+            }
+        }
+
+        private func disconnect(_ one: Int, _ other: Int) {
+            for (number, connection) in cluster.connections.enumerated()
+            where Set(connection.ends.map(\.node)) == [one, other] {
+                for end in 0...1 { connection.pipes[end].truncate(chunks: 0) }
+                for end in 0...1 { cluster.lose(number, end, "Connection reset by peer") }
+            }
+        }
+
+        private func crash(_ index: Int, _ sign: Character, witness: Int?) {
+            let isStalled = cluster.spreading.stalledDisks.remove(index) != nil
+            if isStalled { cluster.loseUnsynced(index) }
+            cluster.crash(index, returns: false)
+            if isStalled { cluster.slots[index].disk?.shown = nil }
+            for other in 0..<4 where other != index { disconnect(index, other) }
+            if sign == "#" { cluster.wipe(index) }
+            guard let witness else {
+                cluster.slots[index].isToRestart = true
+                return cluster.queue.insert(
+                    .start(node: index), at: cluster.now + Self.beatMilliseconds * (sign == "~" ? 20 : 1))
+            }
+            cluster.slots[index].isGone = true
+            cluster.slots[witness].node?.stack.request(
+                .expel(node: UInt8(index + 1), isForced: false), cluster.moment(witness))
+            cluster.obey(witness)
+        }
+
+        private static func name(_ key: Int) -> [UInt8] { Array("{a}story\(key)".utf8) }
+
+        private func write(_ index: Int, key: Int, deletes isDelete: Bool) {
+            guard let node = cluster.slots[index].node, node.takesWrites, node.phase(Self.partition).takesClients else {
+                return cluster.note("node \(index + 1) does not serve the partition")
+            }
+            node.core.setClock(cluster.moment(index).unixMilliseconds)
+            cluster.renewLease(index)
+            let (seen, amount) = (node.versions(Self.partition), Int64(1) << (2 * increments.count))
+            let words = isDelete ? ["DEL"] : ["INCRBY", "\(amount)"]
+            _ = node.core.run([Array(words[0].utf8), Self.name(key)] + words.dropFirst().map { Array($0.utf8) })
+            let stamp = node.versions(Self.partition)[node.replica]
+            if isDelete { deletes.append((key, stamp, seen)) } else { increments.append((key, stamp, amount)) }
+            cluster.drain(index)
+            cluster.planTurn(index, in: 0)
+        }
+
+        /// Each key has the surviving increments that no surviving delete has seen.
+        private func judge() {
+            for node in cluster.members.compactMap({ cluster.slots[$0].node }) where node.phase(Self.partition).isHeld {
+                let versions = node.versions(Self.partition)
+                for key in Set(increments.map(\.key)).sorted() {
+                    let removers = deletes.filter { $0.key == key && versions.covers($0.stamp) }
+                    let sum = increments.filter { write in
+                        write.key == key && versions.covers(write.stamp)
+                            && !removers.contains { $0.seen.covers(write.stamp) }
+                    }.reduce(0) { $0 + $1.amount }
+                    let shown = node.core.view(Self.name(key), at: cluster.now).value
+                    guard shown != (sum == 0 ? nil : .string(Array("\(sum)".utf8))) else { continue }
+                    cluster.fail("node \(node.replica) shows \(String(describing: shown)) for key \(key), not \(sum)")
+                }
+            }
+        }
+    }
+
+    @Suite(.longRunning) struct MoveStoryTests {
+        struct Rule: Sendable, CustomStringConvertible {
+            let description: String
+            let fault: ReplicatorFaults
+            let story: String
+
+            init(_ name: String, _ fault: ReplicatorFaults, _ story: String) {
+                (description, self.fault, self.story) = (name, fault, story)
+            }
+        }
+
+        static let rules = [
+            Rule("pause", .neverPauses, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
+            Rule("adopt", .adoptsUnconfirmed, "1+0 t8 3:23 t8"),
+            Rule("base", .takesAnyBase, "1>2 1+0 t6 1>3 3:23 t6 1=2 t6 12>4 4:34 t6 1=3 t8 4-0"),
+            Rule("everyMember", .skipsAbsentMembers, "1>2 1+0 t6 1>3 3>1 1|3 3:23 t6 1=2 t8 3-0"),
+            Rule("newAnswer", .acceptsOldAnswers, "1>2 1+0 t8 1>3 3:23 t3 3-0"),
+            Rule("onDisk", .actsBeforeDisk, "4$ 4>1 4:24 t6 4+0 t1 4:12 4! t8 4=1 t8"),
+            Rule("ownFences", .takesAnyFences, "1>2 1+0 t2 2|3 t4 2>1 2+1 1|2"),
+            Rule("oneCut", .countsSharersOnly, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
+            Rule("settled", .dropsAtOnce, "1+0 3:23 t8 1>23 1-0 1:23 t3 1|2 1|3"),
+            Rule("settleCut", .dropsAtOwnCut, "1+0 3:23 t8 1>23 1-0 1:23 t6 4>1 4:24 t6 1=23 t6 4=1 t6"),
+            Rule(
+                "passedOn", .forgetsPassedStates,
+                "34:34 t8 1:34 t3 4>1 t6 2>34 2+0 t1 1>3 1|3 t2 3>1 1=3 t2 1>3 3=1 t4 4=1 t2 2#4 t6 1=3"),
+            Rule("staying", .countsLeavingHolders, "1+0 3:23 t8 1:23 2:13 3:12 t3 4>123 t6 123>123 4=123 t2"),
+            Rule("newName", .keepsNameAfterLoss, "1+0 3:23 t8 1>2 1-0 t2 1:23 1# 1=2 t8"),
+        ]
+
+        @Test("A story does harm without its rule, and none with it", arguments: rules)
+        func mutation(rule: Rule) {
+            if let wanted = getenv("A2_SIM_PROFILE"), !String(cString: wanted).split(separator: ",").contains("\(rule)")
+            {
+                return
+            }
+            #expect(MoveStory(without: []).play(rule.story) == [])
+            let harm = MoveStory(without: rule.fault).play(rule.story)
+            if getenv("A2_SIM_COUNTS") != nil { print(rule, harm.prefix(1)) }
+            #expect(!harm.isEmpty)
+        }
+
+        @Test("A substitute accepts writes while a holder is dead, and all arrive after its return") func substitute() {
+            let story = MoveStory(without: [])
+            #expect(story.play("1+0 t2 1>2 1+1 1~ 234:23 t8 3+0 3-1 t14 1=2 1234:12 t9") == [])
+            #expect(story.cluster.slots[2].node?.core.sent.isEmpty == false)
+        }
+
+        @Test("A node that takes a partition back continues its own writes there") func takesBack() {
+            let story = MoveStory(without: [])
+            #expect(story.play("1+0 1+1 1234:23 t12 2-1 1234:12 t6 1+0 1+1 t2 1! t8 1+0") == [])
+            #expect(story.cluster.counts.drops >= 2)
+        }
+    }
+#endif
