@@ -138,7 +138,10 @@ let package = Package(
         // Drives real processes; shared by every test target that does.
         .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: settings(of: "TestSupport")),
         .testTarget(
-            name: "EndToEndTests", dependencies: ["Base", "Options", "Replication", "Simulator", "TestSupport", "RDB"],
+            name: "EndToEndTests",
+            dependencies: [
+                "Base", "Options", "Replication", "NodeState", "Commands", "Simulator", "TestSupport", "RDB",
+            ],
             exclude: ["IntendedDifferences.md", "Scripts", "Shims"], swiftSettings: settings),
         .target(
             name: "Simulator",

@@ -202,6 +202,7 @@ public final class Node: Sendable {
         configuration.streams.adopt(settings)
         statistics.adopt(settings)
         cluster.keyspaces.adopt(settings)
+        cluster.routing.adopt(settings)
         refreshSlowPath()
     }
 }

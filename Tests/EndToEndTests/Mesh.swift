@@ -53,6 +53,27 @@ final class Mesh {
 
     func waitUntilAllWritable() throws { for number in nodes.indices { try waitUntilWritable(number) } }
 
+    /// Waits until no partition moves any more, and every node routes by the same plan.
+    func waitUntilPlaced() throws {
+        let clients = try nodes.indices.map(connect)
+        let isPlaced = try poll(forSeconds: 240) {
+            let maps = try clients.map { try $0.call("CLUSTER", "SLOTS") }
+            let facts = try clients.map { try $0.call("INFO", "placement").string ?? "" }
+            let shares = try clients.map { try $0.call("CLUSTER", "SHARDS").elements?.count }
+            let wanted = ["a2_spread:1\r", "a2_plan_pending:0\r", "a2_moves:0\r", "a2_partitions_unavailable:0\r"]
+            let isSettled =
+                maps.allSatisfy { $0 == maps[0] } && shares.allSatisfy { $0 == nodes.count }
+                && facts.allSatisfy { text in wanted.allSatisfy { text.utf8.firstRange(of: $0.utf8) != nil } }
+                && !facts.contains { $0.utf8.firstRange(of: "a2_partitions_home:0\r".utf8) != nil }
+            if !isSettled { usleep(200_000) }
+            return isSettled
+        }
+        guard isPlaced else {
+            throw TestSupportError("the partitions do not come to rest:\n\(nodes.compactMap { $0?.log }.joined())")
+        }
+        try waitUntilAllWritable()
+    }
+
     func clusterID() throws -> ClusterID? {
         let lines = try connect(0).call("INFO", "a2").string?.split(whereSeparator: \.isNewline) ?? []
         let digits = lines.first { $0.hasPrefix("a2_cluster_id:") }?.split(separator: ":").last ?? ""

@@ -89,6 +89,30 @@ extension EndToEnd {
             try mesh.waitUntilEqual()
         }
 
+        @Test("They are answered the same on spread data, through one node of five, with tagged keys")
+        func likeRedisWhenSpread() throws {
+            let plan = DifferencePlan.current
+            // With one copy no delay can change a home, which would fail the EXEC of a WATCH.
+            let mesh = try Mesh(5, settings: [("copies", "1"), ("hash-max-listpack-value", "1000000")])
+            try mesh.waitUntilPlaced()
+            let oracle = try ServerProcess.start(.redis)
+            let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
+            var (summary, seed) = (DifferenceSummary(), plan.firstSeed)
+            repeat {
+                let version = DifferencePlan.protocolVersion(seed: seed)
+                let run = DifferenceRun(
+                    oracle: try Endpoint(server: oracle, protocolVersion: version),
+                    subject: try Endpoint(server: try mesh.node(0), protocolVersion: version))
+                var filter = SpreadFilter(seed: seed)
+                try run.runSeed(
+                    seed, commands: plan.commandsPerSeed / 6, only: plan.only, adapting: { filter.allowed($0) },
+                    into: &summary)
+                seed += 1
+            } while summary.findings.isEmpty && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + 2))
+            print("\(summary.commands) commands compared on spread data")
+            for finding in summary.findings { Issue.record("\(finding)") }
+        }
+
         @Test("IntendedDifferences.md says what the table says")
         func intendedDifferencesPage() throws {
             let page = URL(fileURLWithPath: #filePath).deletingLastPathComponent()

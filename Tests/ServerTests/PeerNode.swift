@@ -23,8 +23,7 @@ final class PeerNode {
     private var hasEnded = false
 
     init(
-        bufferBytes: Int = 1 << 20, unauthenticatedMax: Int = 512, servesClients: Bool = false,
-        forwarder: Forwarder? = nil
+        bufferBytes: Int = 1 << 20, unauthenticatedMax: Int = 512, servesClients: Bool = false
     )
         throws
     {
@@ -60,7 +59,7 @@ final class PeerNode {
             return
         }
         loop = try Thread.start(name: "test-loop") {
-            do { try EventLoop(index: 0, shared: shared, listeners: [clients], forwarder: forwarder).run() } catch {
+            do { try EventLoop(index: 0, shared: shared, listeners: [clients]).run() } catch {
                 Issue.record(error)
             }
             Socket.close(clients)

@@ -1,4 +1,4 @@
-/// CLUSTER, which lets Redis Cluster clients spread their load over a region. No node ever replies MOVED.
+/// CLUSTER, which lets Redis Cluster clients spread their load over a region. Nodes reply MOVED only with `redirect`.
 import Base
 import Engine
 import NodeState
@@ -8,7 +8,7 @@ let clusterCommands: [Command] = [
     Command(
         name: "CLUSTER", arity: -2,
         summary:
-            "Groups the subcommands that let Redis Cluster clients spread their load over a region. Every node serves every key.",
+            "Groups the subcommands that let Redis Cluster clients spread their load over a region. Every node accepts every key.",
         since: "3.0.0",
         group: "cluster", complexity: "See each subcommand.",
         subcommands: [
@@ -21,7 +21,8 @@ let clusterCommands: [Command] = [
                 complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", keysInSlot),
             row("HELP", [], 2, "", "Lists the subcommands with their arguments.") { $0.replyHelpFromRows() },
             row(
-                "INFO", [], 2, "", "Reports a healthy cluster made of the reachable nodes in this region.", information),
+                "INFO", [], 2, "", "Reports the reachable nodes in this region, and whether every slot has one.",
+                information),
             row("KEYSLOT", [], 3, "key", "Computes which of the 16,384 slots a key belongs to, honoring {hash tags}.") {
                 $0.reply.integer(Slots.slot(of: $0.arguments[2]))
             },
@@ -52,7 +53,12 @@ let clusterCommands: [Command] = [
                 "Counts the keys in each of the slots that CLUSTER SLOTS gives to this node. The only metric is KEY-COUNT.",
                 complexity: "O(N) for N keys in those slots.", slotStatistics),
         ]),
-    mode("READONLY"), mode("READWRITE"), mode("ASKING"),
+    mode(
+        "READONLY", readsAtAnyHolder: true,
+        "While copies is set, lets this node answer reads from its own copy of a key, which may lag behind the key's home."
+    ),
+    mode("READWRITE", readsAtAnyHolder: false, "Ends READONLY: reads go to the home of their key again."),
+    mode("ASKING", readsAtAnyHolder: nil, "Has no effect, because a slot moves as a whole and no node replies ASK."),
 ]
 
 private func row(
@@ -64,12 +70,15 @@ private func row(
         group: "cluster", complexity: complexity, handler: handler)
 }
 
-private func mode(_ name: StaticString) -> Command {
+private func mode(_ name: StaticString, readsAtAnyHolder: Bool?, _ summary: StaticString) -> Command {
     Command(
-        name: name, arity: 1, flags: [.loading, .stale, .fast],
-        summary: "Has no effect, because every node serves reads and writes for every key.",
+        name: name, arity: 1, flags: [.loading, .stale, .fast, readsAtAnyHolder == nil ? [] : .stateful],
+        summary: summary,
         since: "3.0.0", group: "cluster", categories: "@connection"
-    ) { $0.reply.ok() }
+    ) { call in
+        if let readsAtAnyHolder { call.session.spread.readsAtAnyHolder = readsAtAnyHolder }
+        call.reply.ok()
+    }
 }
 
 @Sendable
@@ -84,9 +93,11 @@ private func ownID(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func information(_ call: inout Invocation) throws(CommandError) {
-    let count = SlotMap(call.node, for: call.session).homes.count
+    let map = SlotMap(call.node, for: call.session)
+    let (count, failed) = (map.homes.count, Slots.count - map.slotCount)
     let fields = [
-        "state:ok", "slots_assigned:\(Slots.count)", "slots_ok:\(Slots.count)", "slots_pfail:0", "slots_fail:0",
+        "state:\(failed == 0 ? "ok" : "fail")", "slots_assigned:\(Slots.count)", "slots_ok:\(Slots.count - failed)",
+        "slots_pfail:0", "slots_fail:\(failed)",
         "known_nodes:\(count)", "size:\(count)", "current_epoch:255", "my_epoch:\(call.node.replica.node)",
     ]
     fields.map { "cluster_\($0)\r\n" }.joined().withBytes { call.reply.verbatim("txt", $0) }

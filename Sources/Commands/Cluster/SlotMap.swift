@@ -19,16 +19,22 @@ struct SlotMap {
 
     init(_ node: Node, for session: borrowing Session) {
         let (report, settings, isEncrypted) = (node.cluster.withLock { $0 }, node.settings, session.isEncrypted)
-        let peers = report.peers.filter { $0.isPresent && $0.region == settings.text(.region) }
+        let (routed, region) = (node.cluster.routing.homes, settings.text(.region))
+        // Another region stands in for a partition whose holders in this one are all away.
+        let peers = report.peers.filter { $0.isPresent && ($0.region == region || routed.contains($0.replica.node)) }
         var entrances = [node.replica.node: node.entrance(for: session.localAddress, report, hasPeers: !peers.isEmpty)]
         for peer in peers {
             if let entrance = peer.reachableEntrance, (isEncrypted ? entrance.tlsPort : entrance.port) != 0 {
                 entrances[peer.replica.node] = entrance
             }
         }
-        let owners = Homes.spread(
-            members: [node.replica.node] + peers.map(\.replica.node), living: Set(entrances.keys),
-            partitionCount: Slots.partitionCount)
+        // This node forwards for a home that has no address for this client.
+        var owners = routed.map { $0 == 0 || entrances[$0] != nil ? $0 : node.replica.node }
+        if owners.isEmpty {
+            owners = Homes.spread(
+                members: [node.replica.node] + peers.map(\.replica.node), living: Set(entrances.keys),
+                partitionCount: Slots.partitionCount)
+        }
         homes = entrances.sorted { $0.key < $1.key }.map { number, entrance in
             var home = Home(
                 number: number, id: settings.publicID(ofNode: number), host: entrance.host,
@@ -40,5 +46,13 @@ struct SlotMap {
             }
             return home
         }
+    }
+
+    /// Without those of the partitions that have no holder in reach.
+    var slotCount: Int { homes.flatMap(\.slots).reduce(0) { $0 + $1.count } }
+
+    func partitions(of node: UInt8) -> PartitionSet {
+        let ranges = homes.filter { $0.number == node }.flatMap(\.slots)
+        return PartitionSet(ranges.flatMap { $0.lowerBound / Slots.perPartition...$0.upperBound / Slots.perPartition })
     }
 }

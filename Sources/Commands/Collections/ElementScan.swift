@@ -48,7 +48,10 @@ private let wholeCountMax = 128
 private let bucketsPerElementMax = 10
 
 private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandError) {
-    guard let cursor = call.arguments[2].scanCursor else { throw .fixed("ERR invalid cursor") }
+    guard var cursor = call.arguments[2].scanCursor else { throw .fixed("ERR invalid cursor") }
+    // The author is above the position, as far as the cursor stays below 2^53. Another process starts again.
+    let author = call.cursorAuthor.map { $0 & 0x1FFF }
+    if let author, cursor >> Partition.positionBits != author { cursor = 0 }
     // Redis parses the options only if the key exists.
     guard let collection = try call.collection(1, type) else {
         call.reply.array(2)
@@ -85,7 +88,8 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
         return position
     }
     call.reply.array(2)
-    let number = next.map { $0 >> (64 - UInt64(Partition.positionBits)) } ?? 0
+    let mark: UInt64 = (author ?? 0) << Partition.positionBits
+    let number = next.map { mark | $0 >> (64 - UInt64(Partition.positionBits)) } ?? 0
     call.reply.bulkHeader(decimalLength(number))
     call.reply.buffer.append(decimal: number)
     call.reply.lineEnd()

@@ -37,6 +37,9 @@ open class Walk {
     /// See `PartitionArray.count`.
     public var partitionCount = Slots.partitionCount
 
+    /// Nil for all partitions.
+    public private(set) var covered: PartitionSet?
+
     public init() {}
 
     /// Processes about `bucketsMax` buckets of the locked partition and sets `partition` to the one to visit next.
@@ -45,8 +48,17 @@ open class Walk {
     /// Writes the reply once `partition` is nil.
     open func finish(_ call: inout Invocation) {}
 
-    public func advance() {
-        guard let at = partition else { return }
-        partition = at + 1 < partitionCount ? at + 1 : nil
+    public func advance() { if let at = partition { move(to: at + 1) } }
+
+    /// Continues with the first covered partition from `first` on.
+    public func move(to first: Int) {
+        partition = (min(first, partitionCount)..<partitionCount).first { covered?.contains($0) ?? true }
+    }
+
+    /// Call before the first visit. Nil visits all partitions.
+    public func limited(to scope: PartitionSet?) -> Self {
+        covered = scope
+        if let at = partition { move(to: at) }
+        return self
     }
 }

@@ -49,6 +49,8 @@ public struct PeerWaitRequest: Sendable {
     public let timeoutMilliseconds: Int
     /// Also wait until the writes are durable on this node.
     public let waitsForDisk: Bool
+    /// On spread data, the partitions that the client has written.
+    public var partitions: PartitionSet?
 }
 
 /// A payload that a node hands out once, to the client that knows the secret.

@@ -114,7 +114,7 @@ public struct KeyPlacement {
     public var atomicResult: KeyspacePlacement { spanned.isEmpty ? result : .refused(.crossKeyspace) }
 
     private mutating func addWatches(of session: borrowing Session) {
-        if session.isWatching { touchesCRDTKeys = true }
+        if session.isWatching || session.spread.watch != nil { touchesCRDTKeys = true }
         guard let id = session.strong.watch?.keyspace else { return }
         if let watched = map[id] { note(watched) } else { refusal = .keyspaceNotOpen }
     }

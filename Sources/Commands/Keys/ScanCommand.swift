@@ -28,7 +28,10 @@ let scanCommands: [Command] = [
 
 /// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
 /// store numbers as doubles keep it exact. Zero is both the start and the end.
-private struct ScanCursor {
+///
+/// On spread data the lowest bits name the process that made the cursor; see `Invocation.cursorAuthor`.
+struct ScanCursor {
+    private static let authorMask: UInt64 = 0xFFFF
     private static let positionBits = Partition.positionBits
 
     let partition: Int
@@ -47,6 +50,35 @@ private struct ScanCursor {
     }
 
     var number: UInt64 { UInt64(partition) << Self.positionBits | position >> (64 - Self.positionBits) }
+
+    /// With an author the position is rounded down, so a few keys may be returned twice.
+    func number(by author: UInt64?) -> UInt64 {
+        guard let author else { return number }
+        let rounded = number & ~Self.authorMask
+        return ScanCursor(rounded)?.position == 0 ? rounded : rounded | author
+    }
+
+    /// The position of another process means nothing here, so the partition starts again.
+    func continued(by author: UInt64?) -> ScanCursor {
+        guard let author else { return self }
+        let own = number & Self.authorMask == author ? ScanCursor(number & ~Self.authorMask) : nil
+        return own ?? ScanCursor(partition: partition, position: 0)
+    }
+
+    /// Nil for an invalid cursor, and for one that has reached the strong keyspaces.
+    static func partition(ofScan arguments: Arguments) -> Int? {
+        arguments[1].scanCursor.flatMap { ScanCursor($0) }?.partition
+    }
+
+    static func partition(ofClusterScan arguments: Arguments) -> Int? {
+        guard arguments[1] == ByteView("0") else {
+            return arguments[1].string.split(separator: "-").last.flatMap { UInt64($0) }.flatMap { ScanCursor($0) }?
+                .partition
+        }
+        return (try? ScanOptions(arguments, from: 2, of: nil, takesSlot: true)).map {
+            ($0.slot ?? 0) / Slots.perPartition
+        }
+    }
 }
 
 struct ScanOptions {
@@ -93,8 +125,10 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
     let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
-    let inKeyspace = KeyspaceCursor(number)
-    if !call.partitions.isSingle, call.node.cluster.keyspaces.generation != 0 {
+    let (inKeyspace, listed) = (KeyspaceCursor(number), call.listedPartitions)
+    (walk.author, walk.stopsAtScopeEnd) = (call.cursorAuthor, call.scopedPartitions != nil)
+    let reachesStrongKeys = walk.stopsAtScopeEnd || listed?.contains(0) ?? true
+    if !call.partitions.isSingle, reachesStrongKeys, call.node.cluster.keyspaces.generation != 0 {
         let map = call.node.cluster.keyspaces.map
         let later = options.pattern.withView {
             map.keyspaces(overlapping: $0.literalPrefix, database: call.session.database)
@@ -107,11 +141,13 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     }
     let own = call.partitions.isSingle ? inKeyspace?.inner ?? number : number
     if let cursor = ScanCursor(own), cursor.partition < call.partitions.count {
-        walk.begin(at: cursor)
+        let isListed = listed?.contains(cursor.partition) ?? true
+        walk.begin(
+            at: isListed ? cursor.continued(by: walk.author) : ScanCursor(partition: cursor.partition, position: 0))
     } else {
         walk.partition = nil
     }
-    call.effect = .walk(walk)
+    call.effect = .walk(walk.limited(to: listed))
 }
 
 extension Invocation {
@@ -153,7 +189,8 @@ private func scanCluster(_ call: inout Invocation) throws(CommandError) {
         walk.finishesPartition = parts[0] != process && cursor.position != 0
         walk.begin(at: walk.finishesPartition ? ScanCursor(partition: cursor.partition, position: 0) : cursor)
     }
-    call.effect = .walk(walk)
+    walk.stopsAtScopeEnd = true
+    call.effect = .walk(walk.limited(to: call.scopedPartitions))
 }
 
 /// A hash tag for each partition.
@@ -190,6 +227,10 @@ private final class ScanWalk: Walk {
     /// Set for CLUSTERSCAN, whose cursors begin with it.
     var process: String?
     var finishesPartition = false
+    var author: UInt64?
+    /// The cursor then names the next partition, whose home continues. Otherwise other partitions are skipped.
+    var stopsAtScopeEnd = false
+    private var startNumber: UInt64 = 0
     private let database: Int
     private let options: ScanOptions
     private let listable: ListableKeys?
@@ -212,6 +253,7 @@ private final class ScanWalk: Walk {
     func begin(at cursor: ScanCursor) {
         partition = cursor.partition
         position = cursor.position
+        startNumber = cursor.number(by: author)
     }
 
     private var isSatisfied: Bool {
@@ -228,7 +270,10 @@ private final class ScanWalk: Walk {
             bucketsVisited += 1
             guard let next = visitBucket(visit) else { return leave(partition) }
             position = next
-            if isSatisfied, !finishesPartition { return stop(at: ScanCursor(partition: partition, position: next)) }
+            guard isSatisfied, !finishesPartition else { continue }
+            // A cursor that is rounded down must still advance.
+            let cursor = ScanCursor(partition: partition, position: next)
+            if cursor.number(by: author) != startNumber, cursor.number(by: author) != 0 { return stop(at: cursor) }
         }
     }
 
@@ -251,7 +296,7 @@ private final class ScanWalk: Walk {
         (position, finishesPartition) = (0, false)
         if options.slot != nil {
             partition = nil
-        } else if isSatisfied, left + 1 < partitionCount {
+        } else if left + 1 < partitionCount, isSatisfied || stopsAtScopeEnd && covered?.contains(left + 1) == false {
             stop(at: ScanCursor(partition: left + 1, position: 0))
         } else {
             advance()
@@ -259,7 +304,7 @@ private final class ScanWalk: Walk {
     }
 
     private func stop(at cursor: ScanCursor) {
-        nextCursor = cursor.number
+        nextCursor = cursor.number(by: author)
         partition = nil
     }
 

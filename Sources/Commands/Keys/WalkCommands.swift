@@ -23,7 +23,7 @@ let walkCommands: [Command] = [
         tips: "request_policy:all_shards nondeterministic_output", handler: randomKey),
     Command(
         name: "DBSIZE", arity: 1, flags: [.readOnly, .fast, .walks],
-        summary: "Reports how many keys the selected database holds on this node.", since: "1.0.0", group: "server",
+        summary: "Reports how many keys the selected database holds.", since: "1.0.0", group: "server",
         categories: "@keyspace", tips: "request_policy:all_shards response_policy:agg_sum", handler: databaseSize),
     Command(
         name: "FLUSHDB", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
@@ -59,14 +59,20 @@ private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
             + "either. Let clients SELECT the other database, or MOVE single keys")
 }
 
+extension Walk {
+    /// Where the replies of several nodes are added up, strong keys count as part of the first partition.
+    var coversStrongKeys: Bool { covered?.contains(0) ?? true }
+}
+
 // MARK: KEYS
 
 @Sendable
 private func keys(_ call: inout Invocation) throws(CommandError) {
     let pattern = try call.arguments.pattern(1).array
     let walk = KeysWalk(database: call.session.database, pattern: pattern, listable: call.listableKeys)
+    call.effect = .walk(walk.limited(to: call.listedPartitions))
+    guard walk.coversStrongKeys else { return }
     for reply in call.session.strong.gathered ?? [] { reply.withView(walk.found.append(array:)) }
-    call.effect = .walk(walk)
 }
 
 private final class KeysWalk: Walk {
@@ -104,7 +110,8 @@ private final class KeysWalk: Walk {
 
 @Sendable
 private func randomKey(_ call: inout Invocation) throws(CommandError) {
-    call.effect = .walk(RandomKeyWalk(database: call.session.database, listable: call.listableKeys))
+    let walk = RandomKeyWalk(database: call.session.database, listable: call.listableKeys)
+    call.effect = .walk(walk.limited(to: call.scopedPartitions))
 }
 
 /// Picks a partition by weighted reservoir sampling, then probes random positions in it. If those hold only expired
@@ -163,7 +170,7 @@ private final class RandomKeyWalk: Walk {
         }
         rounds += 1
         total = 0
-        partition = 0
+        move(to: 0)
         phase = rounds < Self.roundsMax ? .counting : .searching
     }
 
@@ -194,8 +201,8 @@ private final class RandomKeyWalk: Walk {
 
 @Sendable
 private func databaseSize(_ call: inout Invocation) throws(CommandError) {
-    let walk = CountWalk(database: call.session.database)
-    for report in call.partitions.isSingle ? [] : KeyspaceReport.all(on: call.node)
+    let walk = CountWalk(database: call.session.database).limited(to: call.listedPartitions)
+    for report in call.partitions.isSingle || !walk.coversStrongKeys ? [] : KeyspaceReport.all(on: call.node)
     where report.keyspace.definition.database == call.session.database {
         walk.count += report.summary.keys
     }
@@ -220,13 +227,13 @@ private final class CountWalk: Walk {
 private func flushDatabase(_ call: inout Invocation) throws(CommandError) {
     try call.checkFlushMode()
     let database = call.session.database
-    call.effect = .walk(FlushWalk(databases: database..<database + 1))
+    call.effect = .walk(FlushWalk(databases: database..<database + 1).limited(to: call.scopedPartitions))
 }
 
 @Sendable
 private func flushAll(_ call: inout Invocation) throws(CommandError) {
     try call.checkFlushMode()
-    call.effect = .walk(FlushWalk(databases: 0..<call.node.clientDatabaseCount))
+    call.effect = .walk(FlushWalk(databases: 0..<call.node.clientDatabaseCount).limited(to: call.scopedPartitions))
 }
 
 extension Invocation {

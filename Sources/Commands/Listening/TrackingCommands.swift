@@ -30,6 +30,9 @@ func clientTracking(_ call: inout Invocation) throws(CommandError) {
         )
     }
     try checkOverlap(wanted.prefixes, present?.prefixes ?? [])
+    if broadcasts, call.node.cluster.holdings.isSpread {
+        throw .fixed("ERR BCAST is not available while copies is set, because no node sees the writes to all keys")
+    }
     if broadcasts, wanted.prefixes.isEmpty { wanted.prefixes = [[]] }
     // No write to a strong key is broadcast, so a cache that other connections fill would stay stale.
     for prefix in wanted.prefixes {

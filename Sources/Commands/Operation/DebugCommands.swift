@@ -4,6 +4,7 @@ import Engine
 import NodeState
 import Options
 import RESP
+import Replication
 import Synchronization
 
 let debugCommands: [Command] = [
@@ -26,6 +27,10 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
         call.node.memory.sweepsExpired.store((call.arguments[2].canonicalInteger ?? 0) != 0, ordering: .relaxed)
         call.reply.ok()
     } else if call.arguments.isWord(1, "object"), count == 3 {
+        let holding = call.node.cluster.holdings.view.own
+        guard holding[Slots.partition(of: call.arguments[2])].takesClients else {
+            throw .fixed("ERR DEBUG OBJECT describes this node's copy of a key, and another node holds this one")
+        }
         call.effect = .walk(
             ObjectWalk(
                 key: call.arguments[2].array, database: call.session.database,
@@ -35,6 +40,9 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
     } else if call.arguments.isWord(1, "protocol"), count == 3 {
         try debugProtocol(&call)
     } else if call.arguments.isWord(1, "populate"), 3...5 ~= count {
+        if call.node.cluster.holdings.isSpread {
+            throw .fixed("ERR DEBUG POPULATE is not available while copies is set")
+        }
         call.effect = .walk(try PopulateWalk(call))
     } else {
         throw .badSubcommand(call)

@@ -145,7 +145,7 @@ extension Invocation {
         _ kind: PeerAcknowledgements.Kind, peers: Int64, _ timeoutMilliseconds: Int64, waitsForDisk: Bool = false
     ) {
         let end = node.backlog.end
-        let count = node.cluster.acknowledgements.count(kind, upTo: end)
+        let count = node.cluster.acknowledgements.count(kind, upTo: end, within: session.spread.scope)
         let isOnDisk = node.isOnDisk(end)
         if count >= peers && (isOnDisk || !waitsForDisk) || isInTransaction {
             return reply.acknowledged(kind, peers: count, isOnDisk: isOnDisk)
@@ -154,7 +154,7 @@ extension Invocation {
             .waitForPeers(
                 PeerWaitRequest(
                     kind: kind, peerCount: Int(peers), timeoutMilliseconds: Int(min(timeoutMilliseconds, .max / 4)),
-                    waitsForDisk: waitsForDisk)))
+                    waitsForDisk: waitsForDisk, partitions: session.spread.scope)))
     }
 }
 

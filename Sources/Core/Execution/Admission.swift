@@ -15,8 +15,8 @@ public enum Route {
     case queue
     /// Ask again later. The client's later commands wait too.
     case wait(WaitReason)
-    /// It runs elsewhere and its reply arrives later. The client's later commands may start meanwhile.
-    case forward
+    /// Append it to the client's batch for the homes of spread data.
+    indirect case forward(SlotPlacement)
     /// Append it to the client's request for the owner of this strong keyspace.
     case propose(Keyspace)
     /// Run it in each of these keyspaces, and then ask again.
@@ -31,7 +31,7 @@ public enum WaitReason {
     case node
     /// The client's host has sent too many wrong passwords.
     case passwordBrake
-    /// It must not overtake the client's forwarded commands, or its open request to a strong keyspace.
+    /// It must not overtake the client's open batch for other nodes, or its open request to a strong keyspace.
     case earlierReplies
 }
 
@@ -58,9 +58,8 @@ public struct LoopConditions {
     public var isScriptOverdue = false
     public var pause = Pause.off
     public var waitsForDisk = false
-    /// Commands outside transactions and scripts that name a key in these partitions are forwarded.
-    public var forwarded = PartitionSet()
-    public var hasPendingReplies = false
+    /// Nil unless the data is spread.
+    public var routes: RouteTable?
 
     public init() {}
 }
@@ -90,15 +89,19 @@ struct Admission {
             switch caller {
             case .client(let protocolVersion, let loop):
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
-                if let keyspaces,
+                if let routes = loop?.routes, !session.pointee.spread.isHosted {
+                    if let route = try call.route(by: routes, keyspaces, protocolVersion, isOutOfMemory) {
+                        return route
+                    }
+                } else if let keyspaces, session.pointee.spread.scope == nil,
                     let route = try call.route(in: keyspaces, protocolVersion, canWait: loop != nil, isOutOfMemory)
                 {
                     return route
+                } else {
+                    try call.checkClient(protocolVersion)
                 }
-                try call.checkClient(protocolVersion)
                 try call.checkNode(isOutOfMemory)
                 if try call.joinsTransaction() { return .queue }
-                if let loop, call.isForwarded(loop.forwarded) { return .forward }
             case .exec: try call.checkPermission(in: .exec)
             case .blockedClient: try call.checkPermission(in: .topLevel)
             case .script(let isReadOnly, let isShortOfMemory): try call.checkScript(isReadOnly, isShortOfMemory)
@@ -221,6 +224,36 @@ struct Admission {
         return keyspace.id == open && !CommandReach.mayBlock(command, arguments)
     }
 
+    // MARK: Spread data
+
+    /// Nil for a command that runs here, and has passed `checkClient`. This node's reasons to reject writes do not
+    /// apply to the others.
+    @inline(never)
+    private func route(
+        by routes: RouteTable, _ keyspaces: KeyspaceMap?, _ protocolVersion: UInt8,
+        _ isOutOfMemory: () -> Bool
+    ) throws(CommandError) -> Route? {
+        let spread = SpreadAdmission(
+            command: command, arguments: arguments, session: session, node: node, routes: routes)
+        if let keyspaces {
+            if session.pointee.spread.isBatchOpen, !isQueued, hasValidArity {
+                guard case .local = KeyPlacement.of(command, arguments, session.pointee, in: keyspaces) else {
+                    return .wait(.earlierReplies)
+                }
+            }
+            if let route = try self.route(in: keyspaces, protocolVersion, canWait: true, isOutOfMemory) {
+                // A flush that cannot finish must not begin with the strong keys.
+                if case .gather = route, case .reject(let error)? = spread.route { throw error }
+                return route
+            }
+        }
+        try checkClient(protocolVersion)
+        guard let route = spread.route else { return nil }
+        if node.isLoading { throw .loading }
+        if case .reject(let error) = route { SpreadAdmission.count(error, on: node) }
+        return route
+    }
+
     // MARK: Waiting
 
     private func reasonToWait(
@@ -246,7 +279,7 @@ struct Admission {
         {
             return .passwordBrake
         }
-        return loop.hasPendingReplies && !isPlainlyKeyed ? .earlierReplies : nil
+        return nil
     }
 
     private func isPaused(_ loop: LoopConditions, _ declaredRules: (ScriptCall, Arguments) -> ScriptRules?) -> Bool {
@@ -284,12 +317,5 @@ struct Admission {
         examine(command, arguments)
         return writesCopiedKey
             || reserved.intersects(flags.contains(.walks) ? .all : command.pointee.partitions(of: arguments))
-    }
-
-    /// Whether the command depends on nothing but the keys that it names.
-    private var isPlainlyKeyed: Bool { command.pointee.hasKeys && flags.isDisjoint(with: [.runsScript, .notQueued]) }
-
-    private func isForwarded(_ partitions: PartitionSet) -> Bool {
-        !partitions.isEmpty && isPlainlyKeyed && partitions.intersects(command.pointee.partitions(of: arguments))
     }
 }

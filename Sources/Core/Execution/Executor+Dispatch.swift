@@ -95,6 +95,7 @@ extension Executor {
             session.pointee.transaction = nil
             session.pointee.refreshNeedsSlowPath()
             unwatch(session)
+            if error.isOfRouting { return refuse(error, reply) }
             let prefix = Array("EXECABORT Transaction discarded because of: ".utf8)
             return refuse(.bytes(prefix + error.text.drop { $0 == UInt8(ascii: "-") }), reply)
         }

@@ -138,7 +138,7 @@ extension Executor {
 
     /// UNWATCH; also used by DISCARD, EXEC, RESET and when a connection closes.
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
-        session.pointee.strong.watch = nil
+        (session.pointee.strong.watch, session.pointee.spread.watch) = (nil, nil)
         guard session.pointee.isWatching else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }
         session.pointee.watchedPartitions = PartitionSet()
@@ -147,7 +147,8 @@ extension Executor {
 
     /// Whether a key that the client watches has been written since. The partitions must be locked.
     private func hasFailedWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
-        var hasFailed = false
+        // The data is no longer spread, and the node that watched is not asked any more.
+        var hasFailed = session.pointee.spread.watch != nil
         session.pointee.watchedPartitions.forEach {
             if partitions[$0].pointee.watchFailed(client: session.pointee.id, &context.pointee) { hasFailed = true }
         }

@@ -42,7 +42,7 @@ extension Executor {
         }
         for announcement in context.pointee.announcements {
             switch announcement {
-            case .event(let name, _, let database, let key): notify(name, database, key)
+            case .event(let name, _, let database, let key): node.notifySubscribers(name, database, key)
             case .message(let channel, let payload, let isSharded):
                 let publication = Publication(
                     Topic(isSharded ? .shardChannel : .channel, channel), payload, position: node.backlog.end)
@@ -71,14 +71,6 @@ extension Executor {
     public mutating func tellOfFlush() {
         guard exchange(&hasFlushed, with: false), node.listeners.tracking.clientCount > 0 else { return }
         for loop in node.clientEvents.loops { node.clientEvents.post(.invalidateAll, to: loop) }
-    }
-
-    /// Notifies only local subscribers: each peer notifies its own when it applies the frame.
-    private func notify(_ name: StaticString, _ database: Int, _ key: [UInt8]) {
-        Publication.forEachNotification(name, database, key, node.listeners.audience.events, position: node.backlog.end)
-        {
-            node.listeners.channels.deliver($0)
-        }
     }
 
     // MARK: command observers

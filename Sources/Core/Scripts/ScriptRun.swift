@@ -46,6 +46,14 @@ struct ScriptCaller {
     /// Memory was short when the script began, and it has written nothing yet.
     var isShortOfMemory: Bool
     let ticksAtStart: UInt64
+
+    /// On spread data, this node may hold no other slot than that of the script's KEYS.
+    @inline(__always)
+    fileprivate func leavesSlot(_ command: Command.Reference, _ arguments: Arguments, on node: Node) -> Interruption? {
+        let confinement = session.pointee.spread.confinement
+        guard confinement != .anyKey, node.cluster.holdings.isSpread else { return nil }
+        return SlotPlacement.refusal(of: command, arguments, inScript: confinement).map(Interruption.failed)
+    }
 }
 
 final class ScriptRun: ScriptHost {
@@ -177,6 +185,7 @@ extension Executor {
         }
         guard let command else { preconditionFailure("an unknown command was admitted") }
         interruption = keyspaces.interruption(command, arguments, caller.session, hasKeys: !held.isEmpty, on: node)
+        if interruption == nil { interruption = caller.leavesSlot(command, arguments, on: node) }
         if interruption != nil { return false }
         // Once a script has written, it runs to its end however full memory is.
         if caller.isShortOfMemory, command.pointee.flags.contains(.write) { caller.isShortOfMemory = false }

@@ -115,11 +115,7 @@ final class RequestBuilder {
             if scripts.contains(where: { $0 === script }) { break }
             scripts.append(script)
             request?.scriptHashes.append(script.hash.withDigits { $0.array })
-        case .unknownScript:
-            // The owner may have it from another node's EVAL. A hash that no text has makes it reply NOSCRIPT.
-            var words = arguments.words
-            words[1] = Array(repeating: UInt8(ascii: "0"), count: 40)
-            return body.append(words: words)
+        case .unknownScript: return body.append(words: CodeLookup.withUnknownHash(arguments))
         }
         body.append(command: arguments)
     }
@@ -138,7 +134,7 @@ final class RequestBuilder {
 }
 
 /// Finds the code that a call of a script needs at the owner.
-private struct CodeLookup {
+struct CodeLookup {
     enum Need {
         case nothing
         case script(Script)
@@ -152,6 +148,13 @@ private struct CodeLookup {
     private var generation: UInt64 = 0
 
     private static let loadedMax = 1000
+
+    /// The other node may have the script from a third node's EVAL. A hash that no text has makes it reply NOSCRIPT.
+    static func withUnknownHash(_ arguments: Arguments) -> [[UInt8]] {
+        var words = arguments.words
+        words[1] = Array(repeating: UInt8(ascii: "0"), count: 40)
+        return words
+    }
 
     mutating func need(
         of call: ScriptCall, _ arguments: Arguments, _ executor: inout Executor<some PartitionLocking>

@@ -48,13 +48,7 @@ final class RequestExecutor {
 
     /// Remembers the texts that the request has brought. Returns whether all its scripts are known now.
     func hasScripts(for request: StrongRequest) -> Bool {
-        for text in request.scriptTexts {
-            if let script = text.withView({ try? Script($0, ScriptHash(of: $0)) }) { node.scripts.remember(script) }
-        }
-        return !request.scriptTexts.isEmpty
-            || request.scriptHashes.allSatisfy {
-                $0.withView { ScriptHash(digits: $0) }.flatMap(node.scripts.find) != nil
-            }
+        node.scripts.knows(request.scriptHashes, afterAdding: request.scriptTexts)
     }
 
     func hasLibraries(for request: StrongRequest) -> Bool {

@@ -11,7 +11,7 @@ public final class User: Sendable {
 
     public static let standardName = Array("default".utf8)
     /// For commands that the node runs by itself. It is never checked or listed, so its rules need no commands.
-    static let unrestricted = User(standardName, .unrestricted(CommandTable([])))
+    public static let unrestricted = User(standardName, .unrestricted(CommandTable([])))
 
     init(_ name: [UInt8], _ rules: UserRules, life: UInt64 = 0) {
         (self.name, self.rules, self.life) = (name, rules, life)

@@ -71,9 +71,10 @@ public final class PeerInterest: Sendable {
 
     public func peerCount(listeningTo channel: Topic) -> Int { state.withLock { $0.nodes(listeningTo: channel).count } }
 
-    public func send(_ publication: Publication) {
+    /// With `candidates`, to no other nodes.
+    public func send(_ publication: Publication, among candidates: [UInt8]? = nil) {
         state.withLock { state in
-            let nodes = state.nodes(listeningTo: publication.channel)
+            let nodes = state.nodes(listeningTo: publication.channel).filter { candidates?.contains($0) ?? true }
             if nodes.isEmpty { return }
             guard state.news.messageBytes < Self.messageBytesMax else {
                 dropped.add(nodes.count, ordering: .relaxed)

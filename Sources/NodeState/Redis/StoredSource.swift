@@ -139,7 +139,11 @@ public final class SourceStatus: Sendable {
 extension Node {
     /// Why this cluster can neither follow a Redis server nor be followed by one; nil if it can.
     public var obstacleToRedisReplication: String? {
-        cluster.keyspaces.isInUse
+        if cluster.holdings.isSpread {
+            return
+                "this cluster spreads its data (copies is set), and Redis' replication protocol needs a node with all keys"
+        }
+        return cluster.keyspaces.isInUse
             ? "this cluster has a strong keyspace, whose keys Redis' replication protocol would miss" : nil
     }
 }

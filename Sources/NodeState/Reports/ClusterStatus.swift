@@ -6,6 +6,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
     public let acknowledgements = PeerAcknowledgements()
     public let keyspaces = KeyspaceDirectory()
     public let plans = PlanDirectory()
+    public let routing = RoutingStatus()
     public let source = SourceStatus()
     public let holdings = HoldingDirectory()
 

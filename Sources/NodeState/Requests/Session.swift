@@ -41,9 +41,10 @@ public struct Session: ~Copyable {
     public var strong = StrongSession()
     /// Set by A2.CONSISTENCY; nil for the node's setting.
     public var consistency: Consistency?
+    public var spread = SpreadSession()
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
     public var syncRequest = SyncRequest()
-    /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST, because no node redirects a client.
+    /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST: the option `redirect` decides.
     public var acceptsRedirects = false
     /// Set between the two runs of a MIGRATE.
     public var migration: MigrationOutcome?
@@ -92,6 +93,7 @@ public struct Session: ~Copyable {
         needsSlowPath =
             !isAuthenticated || transaction != nil || replyMode != .on || isMonitor || isNoTouch || isNoEvict
             || isSubscribed || tracking != nil || strong.openKeyspace != nil || consistency == .quorum
+            || spread.isBatchOpen
     }
 
     public mutating func beginTransaction() {

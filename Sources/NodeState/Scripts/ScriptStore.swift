@@ -108,6 +108,14 @@ public final class ScriptStore: Sendable {
         }
     }
 
+    /// For a request from another node, which brings the `texts` once this node has asked for them.
+    public func knows(_ hashes: [[UInt8]], afterAdding texts: [[UInt8]]) -> Bool {
+        for text in texts {
+            if let script = text.withView({ try? Script($0, ScriptHash(of: $0)) }) { remember(script) }
+        }
+        return !texts.isEmpty || hashes.allSatisfy { $0.withView { ScriptHash(digits: $0) }.flatMap(find) != nil }
+    }
+
     public func removeAll() {
         texts.withLock { $0 = Texts() }
         noteChange()

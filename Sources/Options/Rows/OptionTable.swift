@@ -162,8 +162,8 @@ public enum OptionTable {
             "Read mode of atlas.AtlasDB/Get without consistent_read. See A2.READ."),
         OptionRow(
             .clusterEnabled, section: "network", .flag, "no", changeable: true,
-            "Report cluster_enabled:1 in INFO, which some Redis Cluster clients require. The CLUSTER commands "
-                + "work either way."),
+            "Report cluster_enabled:1 in INFO, which some Redis Cluster clients require, and limit SCAN, KEYS "
+                + "and DBSIZE to this node's slots. The CLUSTER commands work either way."),
         OptionRow(
             .clusterAnnounceIP, section: "network", .text, "",
             "IP address that CLUSTER replies give for this node. Defaults to the host of advertise."),

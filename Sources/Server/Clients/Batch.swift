@@ -180,7 +180,7 @@ struct Batch: ~Copyable {
         let reply = connection.reply
         let unmeasuredBytesMax = loop.node.statistics.commandLog.unmeasuredBytesMax.load(ordering: .relaxed)
         let isMeasured = connection.pointee.query.count + connection.pointee.blocks.bytes > unmeasuredBytesMax
-        let isWatched = isMeasured || loop.isWatched || connection.pointee.refusal != nil
+        let isWatched = isMeasured || loop.isWatched || loop.spread.isActive || connection.pointee.refusal != nil
         let database = session.pointee.database
         if count > 1 {
             for index in 0..<min(count, Self.entriesAhead) { prefetchEntry(index, database, loop) }
@@ -207,7 +207,9 @@ struct Batch: ~Copyable {
                 let hasRun =
                     isMeasured
                     ? runMeasured(item.command, arguments, slot, connection, loop)
-                    : loop.runSlowPath(item.command, arguments, slot, connection)
+                    : loop.spread.isActive
+                        ? loop.spread.runAtHome(item, arguments, slot, connection, loop)
+                        : loop.runSlowPath(item.command, arguments, slot, connection)
                 guard hasRun else {
                     // It has not run, and keeps its arguments until it does.
                     connection.pointee.parser.putBack(

@@ -96,6 +96,9 @@ extension EventLoop {
             strong.unblock(
                 connection, with: withError ? .fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK") : nil, self)
             return true
+        case .forwarded(isBlocked: true):
+            spread.unblock(connection, with: withError ? .fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK") : nil)
+            return true
         default: return false
         }
         if withError {

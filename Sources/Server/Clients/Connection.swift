@@ -14,7 +14,7 @@ import TLS
 #endif
 
 struct Connection: ~Copyable {
-    /// `noSocket` for a `CallRunner`.
+    /// `noSocket` for a `CallRunner` and a `HostedClient`.
     let descriptor: Int32
     var tls: TLSStream?
     /// Nil for RESP, which `Batch` parses in place and whose replies need no translation.
@@ -33,7 +33,6 @@ struct Connection: ~Copyable {
     let reply: UnsafeMutablePointer<ReplyWriter>
     /// The bytes for the socket. With RESP this is `reply` itself.
     private(set) var output: UnsafeMutablePointer<ReplyWriter>
-    var pendingReplies = ReplyQueue()
 
     var query = ByteBuffer(capacity: 16)
     /// The socket is not read while `query` holds this much.
@@ -96,7 +95,7 @@ struct Connection: ~Copyable {
         case paused
         /// A scan of the partitions is in progress.
         case walk(Walk, Transaction)
-        /// Until all of `pendingReplies` are complete.
+        /// Until its `PendingReply` is complete.
         case replies
         /// The script thread runs its command.
         case script
@@ -110,6 +109,8 @@ struct Connection: ~Copyable {
         case blocked(Waiter)
         /// A request to a strong keyspace is under way.
         case strong(isBlocked: Bool)
+        /// A batch for the homes of spread data is under way.
+        case forwarded(isBlocked: Bool)
         /// A peer has been asked for tokens of a quota.
         case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
 
@@ -125,7 +126,7 @@ struct Connection: ~Copyable {
             switch self {
             case .timer(let until), .tokens(_, _, let until): until
             case .peers(let wait): wait.untilMilliseconds
-            case .none, .paused, .walk, .replies, .script, .migration, .blocked, .strong: nil
+            case .none, .paused, .walk, .replies, .script, .migration, .blocked, .strong, .forwarded: nil
             }
         }
     }
@@ -153,6 +154,7 @@ struct Connection: ~Copyable {
 
     mutating func speak(_ clientProtocol: any ProtocolDriver) {
         self.clientProtocol = clientProtocol
+        session.pointee.spread.seesWholeKeyspace = true
         (output, queryBytesMax) = (clientProtocol.output, clientProtocol.inputBytesMax)
     }
 
@@ -197,18 +199,17 @@ struct Connection: ~Copyable {
         }
     }
 
-    /// Drops all unsent and pending replies, and has the connection closed.
+    /// Drops all unsent replies, and has the connection closed.
     mutating func abort() {
         for writer in [reply, output] { writer.pointee.removeAll { ReplyWriter.release($0) } }
         // The rest of a reply may still be appended. The client would take it for the reply to an earlier command.
         reply.pointee.markOverflowed()
-        pendingReplies.removeAll()
         unwantedReplies = nil
         closesAfterReply = true
     }
 
     @inline(__always)
-    var unsentBytes: Int { output.pointee.outputBytes + pendingReplies.bytes }
+    var unsentBytes: Int { output.pointee.outputBytes }
 
     /// Whether a client that has never authenticated leaves more error replies unread than it may.
     @inline(__always)
@@ -226,19 +227,21 @@ struct Connection: ~Copyable {
         return true
     }
 
-    /// Whether INFO counts it as blocked. A command that merely takes several turns does not count.
+    /// Whether INFO counts it as blocked. A command that merely takes several turns does not count, and a
+    /// forwarded one counts on the node that its client has asked.
     var countsAsBlocked: Bool {
-        switch hold {
+        if session.pointee.spread.isHosted { return false }
+        return switch hold {
         case .none, .walk, .replies, .script, .migration: false
         case .paused, .timer, .peers, .blocked, .tokens: true
-        case .strong(let isBlocked): isBlocked
+        case .strong(let isBlocked), .forwarded(let isBlocked): isBlocked
         }
     }
 
     /// To clients this looks like an ordinary command that takes a while.
     var awaitsAnotherThread: Bool {
         switch hold {
-        case .replies, .script, .migration, .strong(isBlocked: false): true
+        case .replies, .script, .migration, .strong(isBlocked: false), .forwarded(isBlocked: false): true
         default: false
         }
     }
@@ -249,14 +252,14 @@ struct Connection: ~Copyable {
         switch hold {
         case .none, .paused, .blocked, .peers, .tokens, .migration: return false
         case .walk, .replies, .script, .timer: return true
-        case .strong(let isBlocked): return !isBlocked
+        case .strong(let isBlocked), .forwarded(let isBlocked): return !isBlocked
         }
     }
 
     /// The memory used by the connection, its buffers and its queued commands.
     var memoryBytes: Int {
         let buffers = query.capacity + reply.pointee.buffer.capacity + arguments.memoryBytes + blocks.bytes
-        let layers = pendingReplies.bytes + (clientProtocol?.memoryBytes ?? 0)
+        let layers = clientProtocol?.memoryBytes ?? 0
         return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
     }
 

@@ -13,7 +13,7 @@ extension EventLoop {
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
-            || holdsWrites || !reservations.isEmpty || forwarder != nil
+            || holdsWrites || !reservations.isEmpty
     }
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
@@ -36,11 +36,12 @@ extension EventLoop {
             warnings.notePassword(from: connection)
         }
         let route = route(command, arguments, connection)
+        if spread.follow(route, command, arguments, slot, connection, self) { return false }
         if strong.defers(route, command, arguments, slot, connection, self) { return false }
         if case .wait(let reason) = route {
             // Clients that have given up must not fill maxclients.
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
-            hold(slot, connection, reason == .earlierReplies ? .replies : .paused)
+            hold(slot, connection, .paused)
             return false
         }
         if command != nil {
@@ -59,21 +60,18 @@ extension EventLoop {
         }
         switch (route, found) {
         case (.reject, _): session.pointee.migration = nil
-        case (.run, let found?), (.forward, let found?), (.propose, let found?):
+        case (.run, let found?), (.propose, let found?):
             if monitors.isWanted {
                 monitors.publish(found, arguments, after: transaction, connection, &executor.monitoredCalls)
             }
             carryOut(effect, found, arguments, slot, connection)
-            if case .forward = route {
-                let blocks = modeBefore != .on || connection.pointee.clientProtocol != nil
-                forwarder?.start(arguments.words, reserveReply(slot, connection, blocksPipeline: blocks))
-            }
         case (.disconnect, _): connection.pointee.abort()
         default: break
         }
         if modeBefore != .on || session.pointee.replyMode != .on {
             suppressReply(since: flags.contains(.subscribes) ? reply.pointee.mark : mark, modeBefore, connection)
         }
+        if spread.isBatchComplete { spread.send(slot, connection, self) }
         if strong.isRequestComplete { strong.send(slot, connection, self) }
         if listens { deliverClientEvents() } else { followUsers() }
         return true
@@ -92,8 +90,7 @@ extension EventLoop {
         } else {
             loop.refusal = connection.pointee.refusal.take()
             if loop.refusal != nil { node.memory.countRefusedWrite() }
-            if let forwarder { loop.forwarded = forwarder.partitions }
-            loop.hasPendingReplies = !connection.pointee.pendingReplies.isEmpty
+            if spread.isActive { loop.routes = spread.routes }
         }
         let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)
         return executor.route(command, arguments, connection.session, from: caller)
@@ -143,6 +140,7 @@ extension EventLoop {
         // Blocked clients are not listed, because there may be ten thousand of them.
         if case .blocked = hold { return }
         if case .strong = hold { return }
+        if case .forwarded = hold { return }
         if hold.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
         if let deadline = hold.deadlineMilliseconds {
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
@@ -174,24 +172,17 @@ extension EventLoop {
         schedule(slot, connection)
     }
 
-    /// Reserves the place of a reply that another thread will complete.
-    func reserveReply(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, blocksPipeline: Bool = true)
-        -> PendingReply
-    {
-        let number = connection.pointee.pendingReplies.reserve(in: connection.reply, blocksPipeline: blocksPipeline)
-        if blocksPipeline { hold(slot, connection, .replies) }
-        return PendingReply(client: connection.session.pointee.place, number: number, mailbox: shared.mailboxes[index])
+    /// Holds the client until another thread has completed its reply.
+    func reserveReply(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) -> PendingReply {
+        hold(slot, connection, .replies)
+        return PendingReply(client: connection.session.pointee.place, mailbox: shared.mailboxes[index])
     }
 
     func complete(_ pending: PendingReply, with bytes: [UInt8], closes: Bool) {
-        guard let connection = connections[pending.client] else { return }
-        connection.pointee.pendingReplies.complete(pending.number, with: bytes, in: connection.reply)
+        guard let connection = connections[pending.client], case .replies = connection.pointee.hold else { return }
+        deliver(reply: bytes, to: connection)
         if closes { connection.pointee.closesAfterReply = true }
-        if case .replies = connection.pointee.hold, connection.pointee.pendingReplies.isEmpty {
-            return letGo(pending.client.slot, connection)
-        }
-        connection.pointee.countMemory(on: node)
-        schedule(pending.client.slot, connection)
+        letGo(pending.client.slot, connection)
     }
 
     /// Produces the outstanding answers of an EXEC in order, until one has to wait.

@@ -100,6 +100,7 @@ extension EventLoop {
             case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)
             case .scriptEnded(let job): conclude(job)
             case .strong(let events): strong.receive(events, self)
+            case .forwarded(let events): spread.receive(events, self)
             case .keyspaces(let request, let reply): strong.submit(request, reply, self)
             case .drain: drain()
             }
@@ -117,6 +118,7 @@ extension EventLoop {
     /// Executes and answers everything that has arrived, then closes the connections.
     private func drain() {
         isStopping = true
+        spread.drain(self)
         for (slot, place) in connections.slots.enumerated() {
             guard let connection = place else { continue }
             lookAfterTokens(slot, connection)

@@ -21,8 +21,7 @@ extension EventLoop {
     @inline(__always)
     func mustSendFirst(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
         let waiting = connection.pointee.unsentBytes
-        let isAhead = waiting > Self.replyBytesMax && connection.pointee.query.count < waiting
-        return (isAhead || connection.pointee.pendingReplies.isFull) && !isStopping
+        return waiting > Self.replyBytesMax && connection.pointee.query.count < waiting && !isStopping
     }
 
     /// Call after sending replies. The client's requests resume in the next turn.
@@ -67,7 +66,7 @@ extension EventLoop {
     func limitReplies(of connection: UnsafeMutablePointer<Connection>) {
         connection.reply.pointee.admits = { [unowned self] demand in
             let hardBytes = connection.pointee.outputLimit(limits.output).hardBytes
-            if hardBytes > 0, demand.outputBytes + connection.pointee.pendingReplies.bytes > hardBytes {
+            if hardBytes > 0, demand.outputBytes > hardBytes {
                 warnings.noteClosed(
                     connection, "it does not read its replies", bytes: demand.outputBytes,
                     limit: .clientOutputBufferLimit)

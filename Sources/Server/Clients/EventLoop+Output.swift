@@ -95,7 +95,6 @@ extension EventLoop {
     @inline(__always)
     private func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let output = connection.output
-        connection.pointee.pendingReplies.setAside(from: connection.reply)
         if connection.reply.pointee.hasOverflowed { return doom(slot) }
         var total = 0
         while output.pointee.hasOutput {
@@ -124,8 +123,8 @@ extension EventLoop {
     /// Whether a connection that is ending, and has sent its output, is owed nothing more.
     private func isFinished(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
         if case .strong(isBlocked: false) = connection.pointee.hold { return false }
-        let hasForwarded = !connection.pointee.pendingReplies.isEmpty && !connection.pointee.isHeld && !isStopping
-        if hasForwarded || connection.pointee.closesAfterReply { return !hasForwarded }
+        if case .forwarded(isBlocked: false) = connection.pointee.hold { return false }
+        if connection.pointee.closesAfterReply { return true }
         return !connection.pointee.isHeld && !connection.pointee.isResting && !connection.pointee.runsOnceSent
     }
 

@@ -51,7 +51,7 @@ extension EventLoop {
         let oldest = now - Int64(limits.idleSecondsMax) * 1000
         for (slot, place) in connections.slots.enumerated() {
             guard let connection = place, !connection.pointee.isHeld, !connection.pointee.isWithheld,
-                connection.pointee.pendingReplies.isEmpty,
+                !connection.session.pointee.spread.isHosted,
                 !connection.session.pointee.isMonitor, !connection.session.pointee.isSubscribed,
                 connection.pointee.lastActiveMilliseconds < oldest
             else { continue }

@@ -14,6 +14,10 @@ struct PeerWait {
     /// The backlog's end when the command ran.
     let position: UInt64
     let untilMilliseconds: Int64
+
+    func count(on node: Node) -> Int {
+        node.cluster.acknowledgements.count(request.kind, upTo: position, within: request.partitions)
+    }
 }
 
 extension EventLoop {
@@ -30,15 +34,14 @@ extension EventLoop {
     }
 
     private func isSatisfied(_ wait: PeerWait) -> Bool {
-        node.cluster.acknowledgements.count(wait.request.kind, upTo: wait.position) >= wait.request.peerCount
+        wait.count(on: node) >= wait.request.peerCount
             && (!wait.request.waitsForDisk || node.isOnDisk(wait.position))
     }
 
     /// Writes the reply, on success or timeout.
     func tell(_ wait: PeerWait, _ connection: UnsafeMutablePointer<Connection>) {
-        let count = node.cluster.acknowledgements.count(wait.request.kind, upTo: wait.position)
         connection.reply.pointee.acknowledged(
-            wait.request.kind, peers: count, isOnDisk: node.isOnDisk(wait.position))
+            wait.request.kind, peers: wait.count(on: node), isOnDisk: node.isOnDisk(wait.position))
     }
 
     /// Called when a client's wait times out, when peers have acknowledged something, and at every tick.

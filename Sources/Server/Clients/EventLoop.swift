@@ -33,7 +33,7 @@ final class EventLoop {
 
     /// Only the first loop has listeners.
     var acceptor: Acceptor
-    let forwarder: Forwarder?
+    let spread: SpreadClients
     let strong: StrongClients
     /// Slots with input to execute, and slots with output to send, in this turn.
     var ready: [Int] = []
@@ -84,16 +84,16 @@ final class EventLoop {
     private static let disregardMillisecondsMax = 2
     static let mailboxToken = UInt64.max
 
-    init(index: Int, shared: ProcessState, pump: LogPump? = nil, listeners: [Int32], forwarder: Forwarder? = nil)
+    init(index: Int, shared: ProcessState, pump: LogPump? = nil, listeners: [Int32])
         throws(SystemError)
     {
         self.index = index
         self.shared = shared
         self.pump = pump
-        self.forwarder = forwarder
         acceptor = Acceptor(shared, loopIndex: index, listeners: listeners)
         monitors = MonitorFeed(shared)
         strong = StrongClients(shared, loopIndex: index)
+        spread = SpreadClients(shared, loopIndex: index)
         subscribers = Subscribers(shared.node.listeners.channels, loopIndex: index)
         upkeep = Upkeep(loopIndex: index, loopCount: shared.mailboxes.count)
         warnings = ClientWarnings(shared.logger)
@@ -119,6 +119,7 @@ final class EventLoop {
             let count = awaitEvents()
             readClock()
             lookAtLog()
+            spread.followPlacement(self)
             // Send the replies that another thread's sync has made durable, before this turn writes more.
             if !withheld.isEmpty { sendWithheld() }
             LoopCounters.bump(counters.turns, 1)
@@ -134,6 +135,7 @@ final class EventLoop {
             if limits.clientBytesMax > 0 { ClientEviction.enforce(self, changed: ready) }
             executeReady()
             if !walking.isEmpty { stepWalks() }
+            spread.step(self)
             strong.step(self)
             if node.clientEvents.hasEvents(for: index) {
                 deliverClientEvents()
@@ -149,7 +151,9 @@ final class EventLoop {
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
             if upkeep.isBehind { upkeep.runSlice(&executor) }
             ringForListeners()
-            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, strong.isIdle {
+            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, strong.isIdle,
+                spread.isIdle
+            {
                 return
             }
         }
@@ -188,7 +192,8 @@ final class EventLoop {
             || upkeep.isBehind || !pushed.isEmpty || !handshakes.due.isEmpty || node.clientEvents.hasEvents(for: index)
         if hasWork { return 0 }
         let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds, blocked.nextDeadlineMilliseconds)
-        return max(Int(min(next, strong.nextDeadlineMilliseconds) - steadyMilliseconds), 0)
+        let remote = min(strong.nextDeadlineMilliseconds, spread.nextDeadlineMilliseconds(now: steadyMilliseconds))
+        return max(Int(min(next, remote) - steadyMilliseconds), 0)
     }
 
     @inline(__always)
@@ -253,6 +258,7 @@ final class EventLoop {
         if connection.pointee.clientProtocol == nil {
             batch.execute(slot, connection, self)
             if connection.session.pointee.strong.openKeyspace != nil { strong.send(slot, connection, self) }
+            if connection.session.pointee.spread.isBatchOpen { spread.send(slot, connection, self) }
         } else {
             connection.pointee.clientProtocol?.serve(slot, connection, on: self)
         }
@@ -328,6 +334,7 @@ final class EventLoop {
         stopListening(slot, connection)
         if case .blocked(let waiter) = connection.pointee.hold { withdraw(waiter) }
         strong.forget(connection, self)
+        spread.forget(connection)
         let client = connection.session.pointee.id
         node.listeners.tracking.addresses.withLock { $0[client] = nil }
         node.memory.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)

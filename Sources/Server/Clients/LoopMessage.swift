@@ -30,6 +30,8 @@ enum LoopMessage: Sendable {
     case scriptEnded(ScriptJob)
     /// Replies, routes and answers of the strong keyspaces.
     case strong([ConsensusEvent])
+    /// Requests, replies and links of spread data.
+    case forwarded([ConsensusEvent])
     /// For the first loop, which keeps their catalog.
     case keyspaces(KeyspaceRequest, PendingReply)
     /// Serve what has arrived, send the pending replies, then stop.

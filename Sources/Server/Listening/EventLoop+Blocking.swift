@@ -72,6 +72,7 @@ extension EventLoop {
         switch connection.pointee.hold {
         case .blocked(let waiter): withdraw(waiter)
         case .strong(isBlocked: true): strong.forget(connection, self)
+        case .forwarded(isBlocked: true): spread.forget(connection)
         default: return
         }
         connection.pointee.closesAfterReply = true
@@ -98,6 +99,7 @@ extension EventLoop {
         if connection.reply.pointee.hasOverflowed, !waiter.restitution.isEmpty {
             blocked.unreached.append(waiter)
         } else {
+            (connection.pointee.clientProtocol as? HostedClient)?.session.restitution = waiter.restitution
             waiter.restitution = []
         }
         connection.pointee.replyPosition = node.backlog.end

@@ -55,8 +55,11 @@ extension EventLoop {
     // MARK: invalidations
 
     /// Nil means all keys.
-    private func invalidate(_ keys: [[UInt8]]?, for client: ClientAddress) {
+    func invalidate(_ keys: [[UInt8]]?, for client: ClientAddress) {
         guard let connection = connections[client], let tracking = connection.session.pointee.tracking else { return }
+        if let hosted = connection.pointee.clientProtocol as? HostedClient {
+            return spread.post(.invalidate(keys), to: hosted.key)
+        }
         guard let redirect = tracking.redirect else { return sendInvalidation(keys, to: client, isRedirected: false) }
         if let target = node.listeners.tracking.addresses.withLock({ $0[redirect] }) {
             if target.loop == index { return sendInvalidation(keys, to: target, isRedirected: true) }

@@ -41,7 +41,7 @@ extension MigrationHost {
 extension Connection {
     /// The loop closes the connection as after QUIT, but the socket passes to a `ReplicaServer`.
     mutating func handOverToReplicaServer(_ shared: ProcessState) {
-        if output.pointee.hasOutput || !pendingReplies.isEmpty || clientProtocol != nil {
+        if output.pointee.hasOutput || clientProtocol != nil {
             return reply.pointee.error("ERR SYNC and PSYNC are invalid with pending output")
         }
         let (request, user, address) = (session.pointee.syncRequest, session.pointee.user, address)

@@ -1,6 +1,7 @@
 /// The node's interface to the process: its identity, its resource readings, and the effects of CONFIG SET.
 import Base
 import Commands
+import Engine
 import NodeState
 import OS
 import Options
@@ -75,6 +76,9 @@ extension ProcessInterface {
             if changed.contains(.maxclients), let objection = budget.objection(settings.integer(.maxclients)) {
                 return objection
             }
+            if changed.contains(.copies), settings.copies != nil, let objection = box.objectionToCopies() {
+                return objection
+            }
             // Last, because it takes effect.
             return box.moveListeners(settings, changed, hasPeerPort: peerPort != 0)
         }
@@ -105,6 +109,26 @@ extension SharedBox {
             return .refused(Option.port.name, reason: "peers give this port to clients: restart the node to change it")
         }
         return shared?.moveListeners(to: settings, because: option)
+    }
+
+    /// Every node needs the ledger of a quota, so on spread data it has to be in the partition that all hold.
+    fileprivate func objectionToCopies() -> ChangeError? {
+        guard let shared, shared.node.quotas.isUsed.load(ordering: .relaxed), !shared.node.cluster.holdings.isSpread
+        else { return nil }
+        for partition in 0..<Slots.partitionCount where partition != StoredCode.partition {
+            // The caller may be a transaction that holds the lock itself.
+            guard (0..<10_000).contains(where: { _ in shared.locks.tryAcquire(partition) }) else {
+                return .refused(
+                    Option.copies.name, reason: "a partition is busy and cannot be checked for quotas: try again")
+            }
+            let hasQuotas = shared.node.partitions[partition].hasQuotaLedgers
+            shared.locks.release(partition)
+            guard hasQuotas else { continue }
+            return .refused(
+                Option.copies.name,
+                reason: "with copies, quotas need keys with the hash tag {a2}: delete the other quotas first")
+        }
+        return nil
     }
 
     /// A password protects nothing if peers can connect without a secret.

@@ -156,7 +156,7 @@ final class Runtime {
         shared.log?.hasAllOwnWrites.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         shared.node.quotas.roster = QuotaRoster(
             alone: shared.node.replica.node, isAdmitted: !hasPeers && recovered.meters == .known)
-        shared.voting.setListener { [shared] in shared.runner.distribute($0, shared) }
+        shared.voting.setListener { [shared] in shared.runner.distribute(shared.distributeForwarded($0), shared) }
         try startLog()
         try startLoops()
         threads.append(

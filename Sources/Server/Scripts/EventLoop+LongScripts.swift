@@ -23,13 +23,16 @@ extension EventLoop {
         scratchClient.pointee.isSubscribed = own.pointee.isSubscribed
         scratchClient.pointee.tracking = own.pointee.tracking
         scratchClient.pointee.place = own.pointee.place
+        scratchClient.pointee.spread = own.pointee.spread
         swap(&own.pointee, &scratchClient.pointee)
+        spread.noteScriptJob(of: job.client, isRunning: true)
         job.scratchClient.reply.pointee.protocolVersion = connection.reply.pointee.protocolVersion
         hold(slot, connection, .script)
         shared.scripts.post(job)
     }
 
     func conclude(_ job: ScriptJob) {
+        spread.noteScriptJob(of: job.client, isRunning: false)
         guard let connection = connections[job.client] else {
             executor.unwatch(job.scratchClient.session)
             return node.listeners.tracking.set(nil, of: job.scratchClient.session)

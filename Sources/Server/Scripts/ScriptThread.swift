@@ -132,9 +132,11 @@ final class ScriptThread {
         setClock(executor.context, now)
         // The job may have waited a long time, so check its user again.
         let session = job.scratchClient.session
-        if let user = shared.node.users[session.pointee.user.name], user.continues(session.pointee.user) {
+        // A hosted client has the rules that its own node has sent.
+        let isHosted = session.pointee.spread.isHosted
+        if !isHosted, let user = shared.node.users[session.pointee.user.name], user.continues(session.pointee.user) {
             session.pointee.user = user
-        } else {
+        } else if !isHosted {
             session.pointee.isAuthenticated = false
         }
         executor.startTiming()

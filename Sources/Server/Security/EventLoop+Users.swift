@@ -30,7 +30,7 @@ extension EventLoop {
     func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
         let (former, slot) = (session.pointee.user, session.pointee.place.slot)
-        if former === node.users.observer { return }
+        if former === node.users.observer || session.pointee.spread.isHosted { return }
         guard let user = node.users[former.name], user.continues(former),
             user.admitsAll || !session.pointee.isOnProbation
         else { return expel(slot, connection) }
@@ -45,6 +45,7 @@ extension EventLoop {
         }
         if session.pointee.isMonitor, !access.mayMonitor { return expel(slot, connection) }
         if case .strong = connection.pointee.hold { return strong.checkPermissions(of: connection, self) }
+        if case .forwarded = connection.pointee.hold { return spread.checkPermissions(of: connection, self) }
         guard case .blocked(let waiter) = connection.pointee.hold else { return }
         waiter.command.forEach { command, arguments in
             let route = executor.route(command, arguments, session, from: .blockedClient)

@@ -1,4 +1,5 @@
-/// The interface of the voting thread and its disk thread to all other threads. Both start with the first keyspace.
+/// The interface of the voting thread and its disk thread to all other threads. Both start with the first
+/// keyspace, or once the data is spread.
 import Base
 import Consensus
 import Core
@@ -11,6 +12,9 @@ enum VotingThreadMessage: Sendable {
     case disk([DiskReply])
     case link(DirectSocket)
     case peers(DirectPeers)
+    /// Each is dropped if its link has closed, and never sent on a later one.
+    case forward([(link: LinkEnd, bytes: [UInt8])])
+    case fail(LinkEnd, reason: String)
 }
 
 enum StrongDiskMessage: Sendable {
@@ -78,7 +82,7 @@ final class VotingControl: Sendable {
         startOnce()
     }
 
-    private func startOnce() {
+    func startOnce() {
         guard !isStarted.load(ordering: .relaxed), !isStarted.exchange(true, ordering: .acquiringAndReleasing) else {
             return
         }

@@ -75,6 +75,9 @@ final class VotingThread {
                 consensus.take(input)
             case .disk(let replies): for reply in replies { consensus.take(reply) }
             case .link(let socket): adopt(socket)
+            case .forward(let parcels):
+                for (link, bytes) in parcels { sockets.first { $0.end == link }?.queue(.parcel(bytes)) }
+            case .fail(let link, let reason): sockets.first { $0.end == link }?.fail(reason)
             case .peers(let peers):
                 self.peers = peers
                 consensus.take(.members(peers.members))

@@ -5,13 +5,13 @@ struct StrongFilter {
     private var isInTransaction = [false, false]
 
     /// They concern one node, or reach other databases, and so cannot be part of a transaction on strong keys.
-    private static let outsideTransactions: Set<String> = [
+    static let outsideTransactions: Set<String> = [
         "AUTH", "CLIENT", "COMMAND", "CONFIG", "FLUSHALL", "FUNCTION", "HELLO", "INFO", "LATENCY", "LOLWUT",
         "MEMORY", "PUBSUB", "SCRIPT", "SLOWLOG", "LASTSAVE", "ACL",
     ]
 
     /// A pipeline takes many commits here, and on a busy machine it ends seconds after the oracle's.
-    private static func allowingForCommits(_ step: Step) -> Step {
+    static func allowingForCommits(_ step: Step) -> Step {
         guard case .command(let command, .near(let tolerance)) = step.action else { return step }
         var step = step
         step.action = .command(command, .near(tolerance * 30))

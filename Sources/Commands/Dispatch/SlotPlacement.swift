@@ -1,0 +1,266 @@
+/// Decides where a command or a transaction runs when the data is spread over several nodes.
+///
+/// The answer depends on the command alone, never on where the partitions are at the moment. So a program that works
+/// today does not fail after a move.
+import Base
+import Engine
+import NodeState
+import RESP
+import Replication
+
+public enum SlotPlacement {
+    /// How the replies of a command's parts become one.
+    public enum Merge: Sendable {
+        /// An array with one element for each key.
+        case values
+        case sum, allSucceed, concatenation, anyKey
+    }
+
+    /// It needs no partition, or only the one that every node holds.
+    case nodeAsked
+    /// At the home of this slot.
+    case slot(Int)
+    /// On the node asked, which holds this slot as all do. Quotas spend the share of the node that the client chose.
+    case shared(slot: Int)
+    /// In parts, each with the keys of one partition. A key comes with `step` arguments.
+    case split(Merge, step: Int)
+    case everyHome(Merge)
+    /// It names no key, and reads this partition and perhaps the following ones.
+    case scan(partition: Int)
+    /// At the nodes on which the connection has written.
+    case writtenHomes
+    case refused(CommandError)
+
+    private enum Kind: Sendable {
+        case keys, quota, sort
+        /// It describes this node's copy of a key, if there is one.
+        case copy
+        case split(Merge, step: Int)
+        case everyHome(Merge)
+        case scan, clusterScan, slotScan, wait, keyless
+    }
+
+    private static let named: [String: Kind] = [
+        "mget": .split(.values, step: 1), "mset": .split(.allSucceed, step: 2), "del": .split(.sum, step: 1),
+        "unlink": .split(.sum, step: 1), "exists": .split(.sum, step: 1), "touch": .split(.sum, step: 1),
+        "keys": .everyHome(.concatenation), "dbsize": .everyHome(.sum), "randomkey": .everyHome(.anyKey),
+        "flushdb": .everyHome(.allSucceed), "flushall": .everyHome(.allSucceed), "scan": .scan,
+        "clusterscan": .clusterScan, "cluster|countkeysinslot": .slotScan, "cluster|getkeysinslot": .slotScan,
+        "wait": .wait, "waitaof": .wait, "sort": .sort, "sort_ro": .sort, "a2.meta": .copy, "a2.debug|corrupt": .copy,
+    ]
+
+    /// By `CommandSpec.index`.
+    private static let kinds: [Kind] = CommandTable.shared.allRows.map { row in
+        if let kind = named[row.pointee.fullName] { return kind }
+        guard row.pointee.hasKeys, !row.pointee.flags.contains(.pubsub) else { return .keyless }
+        return row.pointee.group.description == "quota" ? .quota : .keys
+    }
+
+    private static var sharedTag: ByteView { ByteView("a2") }
+
+    /// Whether a command with a single key may run wherever that key's home is.
+    public static func followsKey(_ command: Command.Reference) -> Bool {
+        if case .keys = kinds[command.pointee.index] { true } else { false }
+    }
+
+    /// Whether any node that serves the key answers for itself.
+    public static func describesCopy(_ command: Command.Reference) -> Bool {
+        if case .copy = kinds[command.pointee.index] { true } else { false }
+    }
+
+    /// Whether cluster clients send it to every node and add up the replies.
+    public static func listsKeys(_ command: Command.Reference) -> Bool {
+        switch kinds[command.pointee.index] {
+        case .scan, .everyHome(.concatenation), .everyHome(.sum): true
+        default: false
+        }
+    }
+
+    /// Whether it names no key, and covers the partitions of `SpreadSession.scope`.
+    public static func takesScope(_ command: Command.Reference) -> Bool {
+        switch kinds[command.pointee.index] {
+        case .everyHome, .scan, .clusterScan, .slotScan, .wait: true
+        default: false
+        }
+    }
+
+    /// Whether its reply is that of SCAN, whose second argument is a number.
+    public static func isPlainScan(_ command: Command.Reference) -> Bool {
+        if case .scan = kinds[command.pointee.index] { true } else { false }
+    }
+
+    /// The partition at which a SCAN continues, and how many keys it asks for; nil for an invalid call.
+    public static func progress(ofScan arguments: Arguments) -> (partition: Int, count: Int64)? {
+        guard let options = try? ScanOptions(arguments, from: 2, of: nil) else { return nil }
+        return ScanCursor.partition(ofScan: arguments).map { ($0, options.count) }
+    }
+
+    /// The partition at whose start a cursor of SCAN is; nil for any other cursor, and at the end of the scan.
+    public static func partition(beginningAt cursor: ByteView) -> Int? {
+        guard let cursor = cursor.scanCursor.flatMap({ ScanCursor($0) }), cursor.position == 0 else { return nil }
+        return cursor.partition == 0 ? nil : cursor.partition
+    }
+
+    /// For a client's command, which has a valid arity.
+    public init(_ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session) {
+        var watched = SlotPlacement.nodeAsked
+        if let watch = session.spread.watch { watched = watch.isShared ? .shared(slot: watch.slot) : .slot(watch.slot) }
+        if command.pointee.flags.contains(.runsTransaction) {
+            guard let transaction = session.transaction, !transaction.isBroken else {
+                self = .nodeAsked
+                return
+            }
+            self = Self.of(transaction, watching: watched)
+        } else if session.transaction != nil {
+            // The handler rejects a WATCH inside MULTI.
+            self = command.pointee.flags.contains(.notQueued) ? .nodeAsked : Self.nested(command, arguments)
+        } else if command.pointee.flags.contains(.notQueued) {
+            self = command.pointee.hasKeys ? watched.joined(with: Self.ofKeys(command, arguments)) : .nodeAsked
+        } else {
+            self = Self.alone(command, arguments)
+        }
+    }
+
+    /// The reason why a script must not call this command.
+    public static func refusal(
+        of command: Command.Reference, _ arguments: Arguments, inScript confinement: SpreadSession.Confinement
+    ) -> CommandError? {
+        switch nested(command, arguments) {
+        case .refused(let error): return error
+        case .slot(let slot), .shared(let slot):
+            if confinement == .slot(slot) { return nil }
+            return confinement == .noKey
+                ? .fixed("CROSSSLOT A script without KEYS cannot use keys while copies is set. It was rolled back")
+                : .fixed("CROSSSLOT The script used a key outside the slot of its KEYS. It was rolled back")
+        default: return nil
+        }
+    }
+
+    public static func isShared(_ key: ByteView) -> Bool { Slots.tag(of: key) == sharedTag }
+
+    private static func alone(_ command: Command.Reference, _ arguments: Arguments) -> SlotPlacement {
+        switch kinds[command.pointee.index] {
+        case .split(let merge, let step):
+            // The handler rejects a key without its value.
+            guard (arguments.count - 1) % step == 0 else { return .nodeAsked }
+            let placement = ofKeys(command, arguments)
+            if case .refused = placement { return .split(merge, step: step) }
+            return placement
+        case .everyHome(let merge): return .everyHome(merge)
+        case .scan: return ScanCursor.partition(ofScan: arguments).map { .scan(partition: $0) } ?? .nodeAsked
+        case .clusterScan:
+            return ScanCursor.partition(ofClusterScan: arguments).map { .scan(partition: $0) } ?? .nodeAsked
+        case .slotScan: return (try? arguments.slot(2)).map { .scan(partition: $0 / Slots.perPartition) } ?? .nodeAsked
+        case .wait: return .writtenHomes
+        case .keys, .quota, .sort, .copy, .keyless: return nested(command, arguments)
+        }
+    }
+
+    /// For a command inside a transaction or a script, which runs on one node.
+    private static func nested(_ command: Command.Reference, _ arguments: Arguments) -> SlotPlacement {
+        switch kinds[command.pointee.index] {
+        case .keyless: return .nodeAsked
+        case .keys, .copy, .split: return ofKeys(command, arguments)
+        case .sort: return ofKeys(command, arguments).joined(with: ofPatterns(arguments))
+        case .quota:
+            let placement = ofKeys(command, arguments)
+            guard case .slot(let slot) = placement else { return placement }
+            if slot / Slots.perPartition == StoredCode.partition { return .shared(slot: slot) }
+            return .refused(
+                .fixed("ERR While copies is set, a quota needs a key that every node holds, such as {a2}name"))
+        case .everyHome, .scan, .clusterScan, .slotScan, .wait:
+            return .refused(
+                .built(
+                    "ERR '\(command.pointee.fullName)' needs several nodes while copies is set, "
+                        + "so it cannot run in a transaction or a script"))
+        }
+    }
+
+    private static func of(_ transaction: Transaction, watching watched: SlotPlacement) -> SlotPlacement {
+        var placement = watched
+        var ofThisNode: Command.Reference?
+        transaction.forEach { command, arguments in
+            placement = placement.joined(with: nested(command, arguments))
+            guard case .keyless = kinds[command.pointee.index] else { return }
+            let reach = CommandReach(command)
+            if reach != .anyNode, reach != .select { ofThisNode = ofThisNode ?? command }
+        }
+        guard let name = ofThisNode?.pointee.fullName else { return placement }
+        switch placement {
+        case .nodeAsked, .refused: return placement
+        default:
+            return .refused(
+                .built(
+                    "ERR While copies is set, a transaction with keys cannot contain '\(name)', which acts on one node")
+            )
+        }
+    }
+
+    private static func ofKeys(_ command: Command.Reference, _ arguments: Arguments) -> SlotPlacement {
+        var placement = SlotPlacement.nodeAsked
+        command.pointee.forEachKey(arguments) { index, _ in
+            let slot = Slots.slot(of: arguments[index])
+            let isShared = slot / Slots.perPartition == StoredCode.partition && Self.isShared(arguments[index])
+            placement = placement.joined(with: isShared ? .shared(slot: slot) : .slot(slot))
+        }
+        return placement
+    }
+
+    /// A pattern of SORT stays in one slot if its hash tag ends before the `*`.
+    private static func ofPatterns(_ arguments: Arguments) -> SlotPlacement {
+        var placement = SlotPlacement.nodeAsked
+        for index in 2..<max(arguments.count - 1, 2)
+        where arguments.isWord(index, "by") || arguments.isWord(index, "get") {
+            guard let star = arguments[index + 1].firstIndex(of: UInt8(ascii: "*")) else { continue }
+            let prefix = arguments[index + 1].slice(0, star)
+            guard Slots.tag(of: prefix).count < prefix.count else { return .refused(.crossSlot) }
+            placement = placement.joined(with: .slot(Slots.slot(of: prefix)))
+        }
+        return placement
+    }
+
+    private func joined(with other: SlotPlacement) -> SlotPlacement {
+        switch (self, other) {
+        case (.refused, _), (_, .nodeAsked): self
+        case (_, .refused), (.nodeAsked, _): other
+        case (.slot(let own), .slot(let slot)) where own == slot: self
+        case (.shared(let own), .slot(let slot)) where own == slot: self
+        case (.slot(let own), .shared(let slot)) where own == slot: other
+        case (.shared(let own), .shared(let slot)) where own == slot: self
+        default: .refused(.crossSlot)
+        }
+    }
+}
+
+extension Invocation {
+    /// The partitions whose keys KEYS, SCAN and DBSIZE report; nil for all.
+    var listedPartitions: PartitionSet? {
+        if partitions.isSingle { return nil }
+        if let scope = session.spread.scope { return scope }
+        guard node.cluster.routing.listsOwnSlots, !session.spread.seesWholeKeyspace else { return nil }
+        return SlotMap(node, for: session).partitions(of: node.replica.node)
+    }
+
+    /// The partitions that RANDOMKEY and the flushes visit; nil for all.
+    var scopedPartitions: PartitionSet? { partitions.isSingle ? nil : session.spread.scope }
+
+    /// Each process orders keys by a hash with its own seed, so on spread data a cursor names the process that made it.
+    /// Nil where a client always reaches the same process.
+    var cursorAuthor: UInt64? {
+        guard !partitions.isSingle, node.cluster.routing.hasBeenSpread else { return nil }
+        return (node.identity.runID.withBytes { keyHash($0, seed: 0) } & 0xFF) << 8 | UInt64(node.replica.node)
+    }
+}
+
+extension Node {
+    /// The MOVED error that sends a cluster client to a node; nil if that has no address for this client.
+    public func redirection(ofSlot slot: Int, to home: UInt8, for session: borrowing Session) -> CommandError? {
+        let entrance = cluster.withLock {
+            $0.peers.lazy.filter { $0.replica.node == home }.compactMap(\.reachableEntrance).first
+        }
+        guard let entrance, case let port = session.isEncrypted ? entrance.tlsPort : entrance.port, port != 0 else {
+            return nil
+        }
+        return .built("MOVED \(slot) \(entrance.host):\(port)")
+    }
+}

@@ -1,0 +1,22 @@
+/// Passes a keyspace notification to the subscribers that this node is responsible for.
+import Base
+import Engine
+import NodeState
+import Replication
+
+extension Node {
+    /// A peer notifies its own subscribers when it applies the frame. One that lacks the partition gets a message.
+    func notifySubscribers(_ name: StaticString, _ database: Int, _ key: [UInt8]) {
+        let events = listeners.audience.events
+        var nodes: [UInt8] = []
+        if cluster.holdings.isSpread {
+            nodes = cluster.routing.nodesToNotify(
+                of: key.withView { Slots.partition(of: $0) }, own: replica.node,
+                holdersNotify: events.contains(.fromPeers))
+        }
+        Publication.forEachNotification(name, database, key, events, position: backlog.end) {
+            listeners.channels.deliver($0)
+            if !nodes.isEmpty { listeners.interest.send($0, among: nodes) }
+        }
+    }
+}

@@ -1,0 +1,326 @@
+/// A connection's consecutive forwarded commands, cut into pieces that each go to one home, and their replies.
+import Base
+import Commands
+import Consensus
+import Engine
+import NodeState
+import RESP
+
+final class ForwardedBatch {
+    enum Target {
+        case slot(Int)
+        /// See `SlotPlacement.shared`.
+        case shared(slot: Int)
+        /// The homes of all these. The piece is divided before it is sent.
+        case partitions(PartitionSet)
+        /// The home of this partition, which also covers the following ones that it is the home of.
+        case scan(partition: Int)
+        /// For WAIT.
+        case link(LinkEnd, PartitionSet)
+    }
+
+    enum WatchRole {
+        case none, firstWatch, furtherWatch, guardedTransaction
+    }
+
+    enum State: Equatable {
+        case pending, sent
+        /// The place of its reply in `replies`.
+        case answered(Range<Int>)
+    }
+
+    struct Piece {
+        /// Its item in `body`.
+        var bytes: Range<Int>
+        var target: Target
+        var mayWrite = false
+        var watchRole = WatchRole.none
+        var state = State.pending
+
+        /// Nil if it has several, or needs none.
+        var partition: Int? {
+            switch target {
+            case .slot(let slot), .shared(let slot): slot / Slots.perPartition
+            case .scan(let partition): partition
+            case .partitions, .link: nil
+            }
+        }
+    }
+
+    private struct Item {
+        var firstPiece: Int
+        var merge: ReplyMerge
+    }
+
+    /// A SCAN goes on to the next home while it has found fewer keys than it asks for.
+    private struct Scan {
+        var words: [[UInt8]]
+        var missingCount: Int64
+    }
+
+    /// All that the requests have in common.
+    private(set) var template = ForwardedRequest()
+    var pieces: [Piece] = []
+    private(set) var scripts: [Script] = []
+    private(set) var plan = ReplyPlan()
+    /// It has one command, which may wait for an event: a blocking command or WAIT.
+    private(set) var mayBlock = false
+    /// No further command may join.
+    private(set) var isComplete = false
+    /// The session's database after the batch.
+    var database: Int
+    var hasOverflowed = false
+    /// A WATCH has ended with an error, so the next EXEC must fail.
+    var hasFailedWatch = false
+    private var items: [Item] = []
+    private var scan: Scan?
+    private var body = ByteBuffer()
+    private var replies = ByteBuffer()
+    /// The place in the client's output where the batch began.
+    private let start: (mark: ReplyWriter.Mark, outputBytes: Int)
+
+    private static let piecesMax = 1024
+    private static let bytesMax = 1 << 20
+
+    init(
+        _ session: borrowing Session, user: [UInt8], _ consistency: Consistency,
+        _ reply: UnsafeMutablePointer<ReplyWriter>
+    ) {
+        database = session.database
+        start = (reply.pointee.mark, reply.pointee.outputBytes)
+        template.consistency = consistency
+        (template.database, template.protocolVersion) = (session.database, reply.pointee.protocolVersion)
+        (template.isNoTouch, template.skipsOwnWrites) = (session.isNoTouch, session.tracking?.skipsOwnWrites == true)
+        (template.address, template.user) = (session.address, user)
+    }
+
+    /// For a client that has disconnected: pushes back the element that was popped for it.
+    init(restitution words: [[UInt8]], after batch: ForwardedBatch) {
+        (database, start) = (batch.database, batch.start)
+        template.database = batch.template.database
+        body.append(ItemFlags().rawValue)
+        body.append(words: words)
+        pieces = [Piece(bytes: 0..<body.count, target: batch.pieces[0].target, mayWrite: true)]
+    }
+
+    var bodyBytes: Int { body.count }
+    var replyBytes: Int { replies.count }
+
+    // MARK: Building
+
+    /// Appends a command. For EXEC it ends the session's transaction and its watch.
+    func append(
+        _ placement: SlotPlacement, _ command: Command.Reference, _ arguments: Arguments,
+        _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>,
+        _ code: inout CodeLookup, _ executor: inout Executor<some PartitionLocking>
+    ) {
+        var item = Item(firstPiece: pieces.count, merge: .single)
+        let flags: ItemFlags = session.pointee.tracking?.remembersReads == true ? .isTracked : []
+        let mayWrite = command.pointee.flags.mayWrite
+        func appendWhole(_ target: Target) {
+            pieces.append(
+                Piece(bytes: encode(flags) { $0.append(command: arguments) }, target: target, mayWrite: mayWrite))
+            isComplete = true
+        }
+        switch placement {
+        case .slot(let slot): appendKeyed(.slot(slot), command, arguments, flags, session, &code, &executor)
+        case .shared(let slot): appendKeyed(.shared(slot: slot), command, arguments, flags, session, &code, &executor)
+        case .split(let merge, let step):
+            item.merge = ReplyMerge(merge, order: appendSplit(arguments, step: step, flags, mayWrite: mayWrite))
+        case .everyHome(let merge):
+            appendWhole(.partitions(.all))
+            item.merge = ReplyMerge(merge, order: [])
+            if case .concatenation = merge {
+                for keys in session.pointee.strong.gathered ?? [] { appendAnswered(keys) }
+            }
+        case .scan(let partition):
+            appendWhole(.scan(partition: partition))
+            guard SlotPlacement.isPlainScan(command), let count = SlotPlacement.progress(ofScan: arguments)?.count
+            else { break }
+            (item.merge, scan) = (.scan, Scan(words: arguments.words, missingCount: count))
+        case .writtenHomes:
+            appendWhole(.partitions(PartitionSet()))
+            (item.merge, mayBlock) = (.lowest, true)
+        case .nodeAsked, .refused: preconditionFailure("a command for this node was forwarded")
+        }
+        // CLIENT CACHING applies to one command or transaction.
+        session.pointee.tracking?.hasException = false
+        items.append(item)
+        plan.items.append(
+            ReplyPlan.Item(
+                localEnd: reply.pointee.outputBytes - start.outputBytes, mayWrite: mayWrite,
+                isAnswered: session.pointee.replyMode == .on))
+        if pieces.count >= Self.piecesMax || body.count >= Self.bytesMax { isComplete = true }
+    }
+
+    private func encode(_ flags: ItemFlags, _ write: (inout ByteBuffer) -> Void) -> Range<Int> {
+        let first = body.count
+        body.append(flags.rawValue)
+        write(&body)
+        return first..<body.count
+    }
+
+    private func appendKeyed(
+        _ target: Target, _ command: Command.Reference, _ arguments: Arguments, _ flags: ItemFlags,
+        _ session: UnsafeMutablePointer<Session>, _ code: inout CodeLookup,
+        _ executor: inout Executor<some PartitionLocking>
+    ) {
+        var piece = Piece(bytes: body.count..<body.count, target: target, mayWrite: command.pointee.flags.mayWrite)
+        let isWatching = session.pointee.spread.watch != nil || session.pointee.isWatching
+        let watchFlag: ItemFlags = isWatching ? .usesWatch : []
+        if command.pointee.flags.contains(.runsTransaction), let transaction = session.pointee.endTransaction() {
+            body.append(flags.union(watchFlag).union(.isTransaction).rawValue)
+            body.append(varint: transaction.queue.count)
+            transaction.forEach { command, arguments in
+                if CommandReach(command) == .select { isComplete = true }
+                appendCommand(command, arguments, &code, &executor)
+            }
+            piece.mayWrite = transaction.hasWrites
+            // A later WATCH in this batch could be taken for the one that this transaction depends on.
+            if isWatching { (piece.watchRole, isComplete) = (.guardedTransaction, true) }
+            executor.unwatch(session)
+        } else if CommandReach(command) == .watch {
+            piece.bytes = encode(watchFlag) { $0.append(command: arguments) }
+            piece.watchRole = isWatching ? .furtherWatch : .firstWatch
+            if case .slot(let slot) = target { session.pointee.spread.watch = (slot, false) }
+            if case .shared(let slot) = target { session.pointee.spread.watch = (slot, true) }
+        } else {
+            body.append(flags.rawValue)
+            appendCommand(command, arguments, &code, &executor)
+            if CommandReach.mayBlock(command, arguments) {
+                (plan.blockingCommand, mayBlock, isComplete) = (Transaction(keeping: command, arguments), true, true)
+            }
+        }
+        piece.bytes = piece.bytes.lowerBound..<body.count
+        pieces.append(piece)
+    }
+
+    private func appendCommand(
+        _ command: Command.Reference, _ arguments: Arguments, _ code: inout CodeLookup,
+        _ executor: inout Executor<some PartitionLocking>
+    ) {
+        guard command.pointee.flags.contains(.runsScript), let call = try? ScriptCall(command, arguments) else {
+            return body.append(command: arguments)
+        }
+        switch code.need(of: call, arguments, &executor) {
+        case .nothing: break
+        case .libraries(let versions): template.codeVersions = versions
+        case .script(let script):
+            if scripts.contains(where: { $0 === script }) { break }
+            scripts.append(script)
+            template.scriptHashes.append(script.hash.withDigits { $0.array })
+        case .unknownScript: return body.append(words: CodeLookup.withUnknownHash(arguments))
+        }
+        body.append(command: arguments)
+    }
+
+    /// One piece for each partition, because the homes may change before all have run. Returns the piece of each key.
+    private func appendSplit(_ arguments: Arguments, step: Int, _ flags: ItemFlags, mayWrite: Bool) -> [Int] {
+        var groups: [(target: Target, keys: [Int])] = []
+        // The last place is for the keys that the node asked answers for.
+        var places = [Int?](repeating: nil, count: Slots.partitionCount + 1)
+        let order = stride(from: 1, to: arguments.count, by: step).map { index in
+            let slot = Slots.slot(of: arguments[index])
+            let isShared = SlotPlacement.isShared(arguments[index])
+            let place = isShared ? Slots.partitionCount : slot / Slots.perPartition
+            let group = places[place] ?? groups.count
+            if group == groups.count { groups.append((isShared ? .shared(slot: slot) : .slot(slot), [])) }
+            places[place] = group
+            groups[group].keys.append(index)
+            return group
+        }
+        for (target, keys) in groups {
+            let bytes = encode(flags) { body in
+                body.append(varint: 1 + keys.count * step)
+                body.appendCounted(arguments[0])
+                for key in keys {
+                    for index in key..<key + step { body.appendCounted(arguments[index]) }
+                }
+            }
+            pieces.append(Piece(bytes: bytes, target: target, mayWrite: mayWrite))
+        }
+        return order
+    }
+
+    /// Takes the local replies out of the client's output, where they would overtake the batch's.
+    func close(_ reply: UnsafeMutablePointer<ReplyWriter>) {
+        if !reply.pointee.hasOverflowed { plan.localReplies = reply.pointee.take(from: start.mark) }
+        // The client is being disconnected, and its output is gone.
+        if reply.pointee.hasOverflowed { (plan.items, plan.localReplies) = ([], []) }
+    }
+
+    // MARK: Sending
+
+    func request(for indexes: [Int], scope: PartitionSet?) -> ForwardedRequest {
+        var request = template
+        (request.scope, request.needsScope) = (scope, scope != nil && !mayBlock)
+        request.slots.reserveCapacity(indexes.count)
+        request.body.reserveCapacity(indexes.reduce(0) { $0 + pieces[$1].bytes.count })
+        for index in indexes {
+            request.body += body.view.slice(pieces[index].bytes.lowerBound, pieces[index].bytes.count).raw
+            switch pieces[index].target {
+            case .slot(let slot), .shared(let slot): request.slots.append(UInt16(slot))
+            case .partitions, .scan, .link: request.slots.append(0)
+            }
+        }
+        return request
+    }
+
+    /// The next home gets the blocked command in this form.
+    func replaceCommand(with bytes: [UInt8]) {
+        let first = body.count
+        body.append(bytes)
+        pieces[0].bytes = first..<body.count
+    }
+
+    // MARK: Replies
+
+    func answer(_ index: Int, with reply: ByteView) {
+        pieces[index].state = .answered(replies.count..<replies.count + reply.count)
+        replies.append(reply)
+        if scan != nil { continueScan(after: reply) }
+    }
+
+    func answer(_ index: Int, with reply: [UInt8]) { reply.withView { answer(index, with: $0) } }
+
+    func answer(_ index: Int, with error: CommandError) { answer(index, with: ReplyMerge.line(of: error)) }
+
+    var nullArray: [UInt8] { Array((template.protocolVersion == 3 ? "_\r\n" : "*-1\r\n").utf8) }
+
+    /// Adds a reply to the last command.
+    func appendAnswered(_ reply: [UInt8]) {
+        pieces.append(Piece(bytes: 0..<0, target: .partitions(PartitionSet())))
+        answer(pieces.count - 1, with: reply)
+    }
+
+    private func continueScan(after reply: ByteView) {
+        guard var scan = scan.take(), let page = ReplyMerge.Page(reply), page.keyCount < scan.missingCount,
+            let partition = SlotPlacement.partition(beginningAt: page.cursor)
+        else { return }
+        scan.words[1] = page.cursor.array
+        scan.missingCount -= Int64(page.keyCount)
+        pieces.append(Piece(bytes: encode([]) { $0.append(words: scan.words) }, target: .scan(partition: partition)))
+        self.scan = scan
+    }
+
+    private func reply(to piece: Piece) -> ByteView {
+        guard case .answered(let range) = piece.state else { preconditionFailure("a piece has no reply") }
+        return replies.view.slice(range.lowerBound, range.count)
+    }
+
+    /// The bytes for the client, once every piece has its reply; nil if they need too much memory.
+    func output(_ random: inout SeededRandom) -> [UInt8]? {
+        if hasOverflowed { return nil }
+        var merged = ByteBuffer(capacity: 16)
+        var next = 0
+        return plan.output { _ in
+            let item = items[next]
+            next += 1
+            if case .single = item.merge { return reply(to: pieces[item.firstPiece]) }
+            let own = pieces[item.firstPiece..<(next < items.count ? items[next].firstPiece : pieces.count)]
+            merged.removeAll()
+            item.merge.write(own.map(reply(to:)), mayWrite: own.contains(where: \.mayWrite), &random, to: &merged)
+            return merged.view
+        }
+    }
+}

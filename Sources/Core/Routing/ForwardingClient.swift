@@ -1,0 +1,104 @@
+/// The state that a `Forwarder` keeps for one of its loop's clients.
+import Base
+import Consensus
+import NodeState
+
+final class ForwardingClient {
+    /// The pieces of the batch that are under way on one link.
+    struct Part {
+        let link: LinkEnd
+        var pieces: [Int]
+        var scope: PartitionSet?
+        var hasScriptTexts = false
+        var isCancelled = false
+    }
+
+    /// Why a blocking command must not wait any longer.
+    enum Interruption {
+        case timeout
+        case error(CommandError)
+    }
+
+    /// The writes that went to one home.
+    struct Writes {
+        let link: LinkEnd
+        var partitions: PartitionSet
+        /// The reply to the latest WAIT, unless the client has written since.
+        var confirmedCount = 0
+    }
+
+    let id: UInt64
+    /// Nil once it has disconnected.
+    var address: ClientAddress?
+    var user: (user: User, rules: [UInt8])?
+    /// The links whose other ends may have a session for it.
+    var visited: [LinkEnd] = []
+    /// Where its keys are watched; nil if that watch is lost.
+    var watchLink: LinkEnd?
+
+    private(set) var batch: ForwardedBatch?
+    var parts: [Part] = []
+    var interruption: Interruption?
+    private(set) var startMilliseconds: Int64 = 0
+    /// The end of a blocking command's own timeout.
+    var timeoutMilliseconds = Int64.max
+    /// Since when homes have refused the batch without running any of it.
+    var refusedSinceMilliseconds: Int64?
+
+    private var writes: [Writes] = []
+    /// Written at homes that have passed these partitions on, and have since gone.
+    private var passedOn = PartitionSet()
+    /// The lowest count that is known for writes at homes that were lost.
+    private var lostCount: Int?
+
+    init(id: UInt64, address: ClientAddress?) { (self.id, self.address) = (id, address) }
+
+    func begin(_ batch: ForwardedBatch?, now: Int64) {
+        precondition(parts.isEmpty, "a batch is replaced while it is under way")
+        (self.batch, startMilliseconds) = (batch, now)
+        (interruption, timeoutMilliseconds, refusedSinceMilliseconds) = (nil, .max, nil)
+    }
+
+    func uses(_ link: LinkEnd, for partitions: PartitionSet) -> Bool {
+        guard let batch, let part = parts.first(where: { $0.link == link }) else { return false }
+        if let scope = part.scope { return !batch.mayBlock && scope.intersects(partitions) }
+        return part.pieces.contains { index in
+            guard case .slot(let slot) = batch.pieces[index].target else { return false }
+            return partitions.contains(slot / Slots.perPartition)
+        }
+    }
+
+    // MARK: WAIT
+
+    func noteWrite(to partitions: PartitionSet, on link: LinkEnd) {
+        guard let index = writes.firstIndex(where: { $0.link == link }) else {
+            return writes.append(Writes(link: link, partitions: partitions))
+        }
+        writes[index].partitions.formUnion(partitions)
+        writes[index].confirmedCount = 0
+    }
+
+    func noteConfirmed(_ count: Int, on link: LinkEnd) {
+        if let index = writes.firstIndex(where: { $0.link == link }) { writes[index].confirmedCount = count }
+    }
+
+    /// `held` is what the node held last. It has dropped the rest only after their planned holders had all of it.
+    func noteClosed(_ link: LinkEnd, held: PartitionSet) {
+        visited.removeAll { $0 == link }
+        guard let index = writes.firstIndex(where: { $0.link == link }) else { return }
+        let lost = writes.remove(at: index)
+        passedOn.formUnion(lost.partitions.subtracting(held))
+        if lost.partitions.intersects(held) { lostCount = min(lostCount ?? .max, lost.confirmedCount) }
+    }
+
+    /// Gives a WAIT one piece for each home that has to be asked. A lost home lowers the count of one WAIT only.
+    func aimWait(_ batch: ForwardedBatch, writtenHere: PartitionSet) {
+        if !writtenHere.isEmpty { noteWrite(to: writtenHere, on: .loopback) }
+        var targets = writes.map { ForwardedBatch.Target.link($0.link, $0.partitions) }
+        if !passedOn.isEmpty { targets.append(.partitions(passedOn)) }
+        if targets.isEmpty { targets = [.link(.loopback, PartitionSet(StoredCode.partition))] }
+        let bytes = batch.pieces[0].bytes
+        batch.pieces = targets.map { ForwardedBatch.Piece(bytes: bytes, target: $0) }
+        if let count = lostCount.take() { batch.appendAnswered(Array(":\(count)\r\n".utf8)) }
+    }
+}

@@ -1,0 +1,149 @@
+/// Puts the replies of several homes together, as one node with all keys would have replied.
+import Base
+import Commands
+import NodeState
+
+enum ReplyMerge {
+    case single
+    /// For each key, the reply whose next element is its value.
+    case values(order: [Int])
+    case sum, allSucceed, concatenation, anyKey
+    /// The pages of a SCAN, in order.
+    case scan
+    /// The integer of WAIT, or each integer of WAITAOF.
+    case lowest
+
+    /// A reply of SCAN.
+    struct Page {
+        let cursor: ByteView
+        let keyCount: Int
+        let keys: ByteView
+
+        init?(_ reply: ByteView) {
+            var reader = ValueReader(rest: reply)
+            guard reader.number(after: "*") == 2, let length = reader.number(after: "$"),
+                length >= 0, length + 2 <= reader.rest.count
+            else { return nil }
+            cursor = reader.rest.slice(0, length)
+            reader.rest = reader.rest.dropFirst(length + 2)
+            guard let count = reader.number(after: "*") else { return nil }
+            (keyCount, keys) = (count, reader.rest)
+        }
+    }
+
+    /// Reads the few forms of RESP that these commands reply with.
+    private struct ValueReader {
+        var rest: ByteView
+
+        /// Consumes a line.
+        mutating func number(after type: Unicode.Scalar) -> Int? {
+            guard let end = rest.firstIndex(of: 10), end >= 2 else { return nil }
+            defer { rest = rest.dropFirst(end + 1) }
+            guard rest[0] == UInt8(ascii: type), let number = rest.slice(1, end - 2).canonicalInteger else {
+                return nil
+            }
+            return number.magnitude < 1 << 48 ? Int(number) : nil
+        }
+
+        /// The whole encoding of a string, an integer or a null.
+        mutating func element() -> ByteView? {
+            let whole = rest
+            if whole.count > 2, whole[0] == UInt8(ascii: "_") {
+                rest = whole.dropFirst(3)
+            } else if let length = number(after: "$"), length >= 0 {
+                guard length + 2 <= rest.count else { return nil }
+                rest = rest.dropFirst(length + 2)
+            }
+            return rest.count < whole.count ? whole.slice(0, whole.count - rest.count) : nil
+        }
+    }
+
+    init(_ merge: SlotPlacement.Merge, order: [Int]) {
+        switch merge {
+        case .values: self = .values(order: order)
+        case .sum: self = .sum
+        case .allSucceed: self = .allSucceed
+        case .concatenation: self = .concatenation
+        case .anyKey: self = .anyKey
+        }
+    }
+
+    static func line(of error: CommandError) -> [UInt8] { [UInt8(ascii: "-")] + error.text + [13, 10] }
+
+    static func integer(in reply: ByteView) -> Int? {
+        var reader = ValueReader(rest: reply)
+        return reader.number(after: ":")
+    }
+
+    func write(_ replies: [ByteView], mayWrite: Bool, _ random: inout SeededRandom, to output: inout ByteBuffer) {
+        let errors = replies.filter { $0.raw.first == UInt8(ascii: "-") }
+        if let first = errors.first {
+            let uncertain = errors.first { $0.raw.starts(with: "-UNCERTAIN ".utf8) }
+            guard mayWrite, uncertain == nil, errors.count < replies.count else {
+                return output.append(uncertain ?? first)
+            }
+            output.append(
+                "-UNCERTAIN The command has run on only some of the nodes that hold its keys: " as StaticString)
+            return output.append(first.dropFirst(1))
+        }
+        guard !merge(replies, &random, into: &output) else { return }
+        output.removeAll()
+        output.append("-ERR The node that holds this data sent an unexpected reply\r\n" as StaticString)
+    }
+
+    /// False if a reply has another form than the command's.
+    private func merge(_ replies: [ByteView], _ random: inout SeededRandom, into output: inout ByteBuffer) -> Bool {
+        var readers = replies.map { ValueReader(rest: $0) }
+        func numbers(after type: Unicode.Scalar) -> [Int]? {
+            let numbers = readers.indices.compactMap { readers[$0].number(after: type) }
+            return numbers.count == readers.count ? numbers : nil
+        }
+        func header(_ type: Unicode.Scalar, _ number: Int) {
+            output.append(UInt8(ascii: type))
+            output.append(decimal: number)
+            output.append("\r\n" as StaticString)
+        }
+        switch self {
+        case .single, .allSucceed: output.append(replies[0])
+        case .values(let order):
+            guard numbers(after: "*") != nil else { return false }
+            header("*", order.count)
+            for index in order {
+                guard let element = readers[index].element() else { return false }
+                output.append(element)
+            }
+        case .sum:
+            guard let counts = numbers(after: ":") else { return false }
+            header(":", counts.reduce(0, +))
+        case .concatenation:
+            guard let counts = numbers(after: "*") else { return false }
+            header("*", counts.reduce(0, +))
+            for reader in readers { output.append(reader.rest) }
+        case .anyKey:
+            let keys = replies.filter { $0.raw.first == UInt8(ascii: "$") && !$0.raw.starts(with: "$-".utf8) }
+            output.append(keys.isEmpty ? replies[0] : keys[random.below(keys.count)])
+        case .scan:
+            let pages = replies.compactMap(Page.init)
+            guard pages.count == replies.count, let cursor = pages.last?.cursor else { return false }
+            header("*", 2)
+            header("$", cursor.count)
+            output.append(cursor)
+            output.append("\r\n" as StaticString)
+            header("*", pages.reduce(0) { $0 + $1.keyCount })
+            for page in pages { output.append(page.keys) }
+        case .lowest:
+            let isPair = replies[0].raw.first == UInt8(ascii: "*")
+            // The count that stands for a lost node is a single integer; that node has nothing on its disk.
+            if isPair, replies.contains(where: { $0.raw.first == UInt8(ascii: ":") }) {
+                output.append("*2\r\n:0\r\n:0\r\n" as StaticString)
+                return true
+            }
+            if isPair, numbers(after: "*") != nil { header("*", 2) }
+            for _ in 0..<(isPair ? 2 : 1) {
+                guard let lowest = numbers(after: ":")?.min() else { return false }
+                header(":", lowest)
+            }
+        }
+        return true
+    }
+}

@@ -1,0 +1,212 @@
+/// One loop's homes of the partitions, and their changes.
+///
+/// A client's DEL must see its earlier SET although the home has changed in between. So a *handover* holds new
+/// requests back until those under way have ended, reads the former home's version vectors, and waits until the next
+/// home has caught up with them. All times are monotonic milliseconds.
+import Base
+import Consensus
+
+public final class RouteTable {
+    enum Destination: Equatable {
+        case link(LinkEnd)
+        /// A handover is in progress.
+        case later
+        /// No holder is in reach.
+        case unreachable
+    }
+
+    private struct Handover {
+        enum Stage {
+            case draining
+            case askingVersions(untilMilliseconds: Int64)
+            case catchingUp(untilMilliseconds: Int64)
+        }
+
+        let id: UInt64
+        let from: UInt8
+        let to: UInt8
+        var partitions: PartitionSet
+        var stage = Stage.draining
+    }
+
+    /// False where every command runs on this node.
+    public private(set) var isActive = false
+    /// The partitions that take clients here, and those of them whose commands run here at once.
+    public private(set) var served = PartitionSet.all
+    public private(set) var atHome = PartitionSet.all
+    /// The homes after all handovers; empty unless `isActive`.
+    public private(set) var wanted: [UInt8] = []
+    public private(set) var view = RoutingView(own: 0, isSpread: false, holders: [], plan: nil)
+    public var faults: RoutingFaults = []
+    /// The partitions that have had no holder in reach for too long.
+    private(set) var down = PartitionSet()
+    private(set) var moving = PartitionSet()
+    /// By node, also after it has left: the partitions that it held last.
+    private(set) var lastHeld: [UInt8: PartitionSet] = [:]
+    var messages: [(link: LinkEnd, id: UInt64, content: ForwardedMessage.Content)] = []
+    /// A node may have stopped tracking keys for this loop's clients.
+    var hasLostTracking = false
+    /// The homes in use. While a partition has no holder in reach, its last home.
+    private var homes: [UInt8] = []
+    private var changedMilliseconds: [Int64] = []
+    /// The partitions whose home has been the same for long enough to send clients there.
+    private var steady = PartitionSet()
+    private var links: [UInt8: LinkEnd] = [:]
+    /// Linked nodes that are shutting down.
+    private var stopping: Set<UInt8> = []
+    private var handovers: [Handover] = []
+    private var lastHandover: UInt64 = 0
+
+    /// How long a command waits for a holder before it gets CLUSTERDOWN.
+    static let patienceMilliseconds: Int64 = 5000
+    /// The next home answers after a second at the latest. This is for a node that does not answer at all.
+    private static let stageMillisecondsMax: Int64 = 2000
+    /// Until the other nodes agree on a new home, MOVED could send a client in a circle. Forwarding cannot.
+    private static let steadyMillisecondsMin: Int64 = 2000
+
+    var isHandingOver: Bool { !handovers.isEmpty }
+
+    func destination(of partition: Int) -> Destination {
+        guard isActive else { return .link(.loopback) }
+        if moving.contains(partition) { return .later }
+        return wanted[partition] == 0 ? .unreachable : link(to: homes[partition]).map(Destination.link) ?? .unreachable
+    }
+
+    func isOpen(_ link: LinkEnd) -> Bool { link == .loopback || links[link.node] == link }
+
+    private func link(to node: UInt8) -> LinkEnd? { node == view.own ? .loopback : links[node] }
+
+    // MARK: Changes
+
+    func update(_ view: RoutingView, now: Int64) {
+        guard view != self.view else { return reconcile(now: now) }
+        if view.own != self.view.own { (isActive, handovers) = (false, []) }
+        self.view = view
+        for holder in view.holders { lastHeld[holder.node] = holder.held }
+        let former = exchange(&served, with: view[view.own]?.takingClients ?? .all)
+        if !former.isSubset(of: served) { hasLostTracking = true }
+        if view.isSpread, !isActive {
+            isActive = true
+            homes = (0..<Slots.partitionCount).map { former.contains($0) && served.contains($0) ? view.own : 0 }
+            (wanted, changedMilliseconds) = (homes, homes.map { _ in now })
+        }
+        chooseHomes(now: now)
+    }
+
+    func linkOpened(_ link: LinkEnd, now: Int64) {
+        links[link.node] = link
+        chooseHomes(now: now)
+    }
+
+    func linkClosed(_ link: LinkEnd, now: Int64) {
+        guard isOpen(link) else { return }
+        links[link.node] = nil
+        stopping.remove(link.node)
+        if isActive { hasLostTracking = true }
+        chooseHomes(now: now)
+    }
+
+    func noteStopping(_ node: UInt8, now: Int64) {
+        if stopping.insert(node).inserted { chooseHomes(now: now) }
+    }
+
+    private func chooseHomes(now: Int64) {
+        guard isActive else { return }
+        let chosen = view.homes { links[$0] != nil && !stopping.contains($0) }
+        for partition in chosen.indices where chosen[partition] != wanted[partition] {
+            changedMilliseconds[partition] = now
+        }
+        wanted = chosen
+        reconcile(now: now)
+    }
+
+    /// Starts the handovers that are due, and derives the sets of partitions.
+    private func reconcile(now: Int64) {
+        guard isActive else { return }
+        // A former home that is lost cannot be asked. If the next one is lost, the handover starts over.
+        for handover in handovers where !isLinked(handover.from) { install(handover.to, for: handover.partitions) }
+        handovers.removeAll { !isLinked($0.from) || !isLinked($0.to) }
+        moving = handovers.reduce(PartitionSet()) { $0.union($1.partitions) }
+        (atHome, down, steady) = (PartitionSet(), PartitionSet(), PartitionSet())
+        for partition in wanted.indices where !moving.contains(partition) {
+            let (home, age) = (wanted[partition], now - changedMilliseconds[partition])
+            if home == 0 {
+                if age >= Self.patienceMilliseconds { down.insert(partition) }
+                continue
+            }
+            if homes[partition] != home { beginHandover(of: partition) }
+            guard homes[partition] == home else { continue }
+            if home == view.own { atHome.insert(partition) }
+            if age >= Self.steadyMillisecondsMin { steady.insert(partition) }
+        }
+        if !view.isSpread, atHome == .all { (isActive, wanted) = (false, []) }
+    }
+
+    private func isLinked(_ node: UInt8) -> Bool { link(to: node) != nil }
+
+    private func beginHandover(of partition: Int) {
+        let (from, to) = (homes[partition], wanted[partition])
+        guard isLinked(from), !faults.contains(.skipsHandover) else { return install(to, for: PartitionSet(partition)) }
+        moving.insert(partition)
+        let joinable = handovers.firstIndex {
+            guard case .draining = $0.stage else { return false }
+            return $0.from == from && $0.to == to
+        }
+        if let joinable { return handovers[joinable].partitions.insert(partition) }
+        lastHandover += 1
+        handovers.append(Handover(id: lastHandover, from: from, to: to, partitions: PartitionSet(partition)))
+    }
+
+    private func install(_ home: UInt8, for partitions: PartitionSet) {
+        partitions.forEach { partition in
+            if exchange(&homes[partition], with: home) != 0 { hasLostTracking = true }
+        }
+    }
+
+    // MARK: Handovers
+
+    /// `isInUse` says whether a request for one of these partitions is still under way on the link.
+    func advanceHandovers(now: Int64, isInUse: (LinkEnd, PartitionSet) -> Bool) {
+        for handover in handovers {
+            switch handover.stage {
+            case .draining:
+                // The requests at a silent node may not end before its link does.
+                guard let link = link(to: handover.from),
+                    !isInUse(link, handover.partitions) || view[handover.from]?.isResponsive != true,
+                    let index = handovers.firstIndex(where: { $0.id == handover.id })
+                else { continue }
+                handovers[index].stage = .askingVersions(untilMilliseconds: now + Self.stageMillisecondsMax)
+                messages.append((link, handover.id, .askVersions(handovers[index].partitions)))
+            case .askingVersions(let until), .catchingUp(let until):
+                if now >= until { finishHandover(handover.id, now: now) }
+            }
+        }
+    }
+
+    func receive(_ versions: [Int: VersionVector], ofHandover id: UInt64, now: Int64) {
+        guard let index = handovers.firstIndex(where: { $0.id == id }), case .askingVersions = handovers[index].stage,
+            let link = link(to: handovers[index].to)
+        else { return }
+        handovers[index].stage = .catchingUp(untilMilliseconds: now + Self.stageMillisecondsMax)
+        messages.append((link, id, .awaitVersions(versions)))
+    }
+
+    func finishHandover(_ id: UInt64, now: Int64) {
+        guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
+        let handover = handovers.remove(at: index)
+        install(handover.to, for: handover.partitions)
+        reconcile(now: now)
+    }
+
+    /// The partition's home, if clients may be sent there.
+    func steadyHome(of partition: Int) -> UInt8? { steady.contains(partition) ? homes[partition] : nil }
+}
+
+/// Fault injection: each flag disables one rule, so that a test can show that the rule is needed.
+public struct RoutingFaults: OptionSet, Sendable {
+    public let rawValue: UInt8
+    public init(rawValue: UInt8) { self.rawValue = rawValue }
+
+    public static let skipsHandover = RoutingFaults(rawValue: 1)
+    public static let repeatsLostWrites = RoutingFaults(rawValue: 2)
+}

@@ -1,0 +1,83 @@
+/// The facts from which a node chooses the home of each partition.
+import Base
+import NodeState
+import Options
+import Replication
+
+public struct RoutingView: Equatable {
+    public struct Holder: Equatable {
+        public var node: UInt8
+        public var held: PartitionSet
+        public var takingClients: PartitionSet
+        /// It has sent a heartbeat lately.
+        public var isResponsive = true
+        public var takesWrites = true
+        /// 0 in this region; elsewhere it rises with the round trip to the region.
+        public var distance = 0
+
+        public init(node: UInt8, _ holding: Holding) {
+            (self.node, held, takingClients) = (node, holding.held, holding.takingClients)
+            takesWrites = holding.takesWrites
+        }
+    }
+
+    public var own: UInt8
+    public var isSpread: Bool
+    /// With this node, ascending.
+    public var holders: [Holder]
+    public var plan: Placement?
+
+    /// Round trips count in steps, so that jitter does not move homes between distant regions.
+    private static let distanceStepMilliseconds: Int64 = 20
+
+    public init(own: UInt8, isSpread: Bool, holders: [Holder], plan: Placement?) {
+        (self.own, self.isSpread, self.holders, self.plan) = (own, isSpread, holders, plan)
+    }
+
+    public init(_ node: Node) {
+        let (holdings, region) = (node.cluster.holdings.view, node.settings.text(.region))
+        let peers = node.cluster.withLock { $0.peers.filter(\.isPresent) }
+        var roundTrips: [String: Int64] = [:]
+        for peer in peers {
+            guard let milliseconds = peer.roundTripMilliseconds else { continue }
+            roundTrips[peer.region] = min(roundTrips[peer.region] ?? .max, milliseconds)
+        }
+        var holders = [Holder(node: node.replica.node, holdings.own)]
+        for peer in peers {
+            let id = peer.replica.node
+            guard let holding = holdings.peers[id], !holders.contains(where: { $0.node == id }) else { continue }
+            var holder = Holder(node: id, holding)
+            holder.isResponsive = peer.silentMilliseconds ?? .max < ClusterReport.Peer.silentMillisecondsMax
+            if peer.region != region {
+                holder.distance = 1 + Int((roundTrips[peer.region] ?? 1 << 30) / Self.distanceStepMilliseconds)
+            }
+            holders.append(holder)
+        }
+        self.init(
+            own: node.replica.node, isSpread: node.cluster.holdings.isSpread,
+            holders: holders.sorted { $0.node < $1.node }, plan: node.cluster.plans.current)
+    }
+
+    subscript(node: UInt8) -> Holder? { holders.first { $0.node == node } }
+
+    /// The other nodes of this region, with the partitions that they hold.
+    public var neighbours: [UInt8: PartitionSet] {
+        Dictionary(
+            uniqueKeysWithValues: holders.filter { $0.distance == 0 && $0.node != own }.map { ($0.node, $0.held) })
+    }
+
+    /// For each partition the first planned holder that takes clients, else another of the region, else one of the
+    /// nearest region; 0 if there is none. A holder that is silent or rejects writes comes after all others.
+    func homes(isLinked: (UInt8) -> Bool) -> [UInt8] {
+        guard isSpread else { return Array(repeating: own, count: Slots.partitionCount) }
+        let reachable = holders.filter { $0.node == own || isLinked($0.node) }
+        return (0..<Slots.partitionCount).map { partition in
+            let planned = plan?.holders(of: partition) ?? []
+            func rank(_ holder: Holder) -> (Int, Int, Int) {
+                let trouble = (holder.isResponsive ? 0 : 2) + (holder.takesWrites ? 0 : 1)
+                return (trouble, holder.distance, planned.firstIndex(of: holder.node) ?? planned.count)
+            }
+            return reachable.filter { $0.takingClients.contains(partition) }.min { rank($0) < rank($1) }?.node ?? 0
+        }
+    }
+}

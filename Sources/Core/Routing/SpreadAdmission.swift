@@ -1,0 +1,102 @@
+/// The part of `Admission` that applies while the data is spread: whether a client's command runs on this node.
+import Base
+import Commands
+import NodeState
+import Synchronization
+
+struct SpreadAdmission {
+    /// It has a valid arity.
+    let command: Command.Reference
+    let arguments: Arguments
+    let session: UnsafeMutablePointer<Session>
+    let node: Node
+    let routes: RouteTable
+
+    private var flags: CommandFlags { command.pointee.flags }
+    private var mayRedirect: Bool { !session.pointee.spread.seesWholeKeyspace }
+    private var isQueued: Bool { session.pointee.transaction != nil && !flags.contains(.notQueued) }
+
+    /// Nil if the command runs or is queued here.
+    var route: Route? {
+        let placement = SlotPlacement(command, arguments, session.pointee)
+        if case .refused(let error) = placement { return .reject(error) }
+        if isQueued { return nil }
+        if session.pointee.spread.isBatchOpen { return joinBatch(placement) }
+        switch placement {
+        case .nodeAsked, .refused: return runHere(PartitionSet(StoredCode.partition), confinement: .noKey)
+        case .shared(let slot): return keepsStateAtHome ? .forward(placement) : runHere(slot: slot)
+        case .slot(let slot): return route(slot: slot)
+        case .split(_, let step):
+            var partitions = PartitionSet()
+            for index in stride(from: 1, to: arguments.count, by: step) {
+                partitions.insert(Slots.partition(of: arguments[index]))
+            }
+            if partitions.intersects(routes.down) { return .reject(.clusterDown) }
+            return partitions.isSubset(of: local) ? runHere(partitions, confinement: .noKey) : .forward(placement)
+        case .everyHome, .scan:
+            if mayRedirect, node.cluster.routing.listsOwnSlots, SlotPlacement.listsKeys(command) { return nil }
+            if case .everyHome = placement, !routes.down.isEmpty { return .reject(.clusterDown) }
+            return .forward(placement)
+        case .writtenHomes: return .forward(placement)
+        }
+    }
+
+    /// Counts a rejection that the client is about to get.
+    static func count(_ error: CommandError, on node: Node) {
+        let text = error.text
+        if text.starts(with: "MOVED ".utf8) { node.cluster.routing.redirections.add(1, ordering: .relaxed) }
+        if text == CommandError.clusterDown.text { node.cluster.routing.clusterDownErrors.add(1, ordering: .relaxed) }
+    }
+
+    /// Commands for this node's own partitions join too, so that the parts of a pipeline run side by side.
+    private func joinBatch(_ placement: SlotPlacement) -> Route? {
+        if CommandReach(command) == .multi { return nil }
+        let hasOtherRoutes =
+            mayRedirect && node.cluster.routing.redirects || session.pointee.spread.readsAtAnyHolder
+            || SlotPlacement.describesCopy(command) || !routes.down.isEmpty
+        switch placement {
+        case .slot, .shared, .split:
+            return hasOtherRoutes || CommandReach.mayBlock(command, arguments)
+                ? .wait(.earlierReplies) : .forward(placement)
+        default: return .wait(.earlierReplies)
+        }
+    }
+
+    private func route(slot: Int) -> Route? {
+        let partition = slot / Slots.perPartition
+        if local.contains(partition) { return keepsStateAtHome ? .forward(.slot(slot)) : runHere(slot: slot) }
+        if routes.down.contains(partition) { return .reject(.clusterDown) }
+        // The client would not repeat its WATCH at the other node.
+        guard mayRedirect, node.cluster.routing.redirects, session.pointee.spread.watch == nil,
+            let home = routes.steadyHome(of: partition),
+            let moved = node.redirection(ofSlot: slot, to: home, for: session.pointee)
+        else { return .forward(.slot(slot)) }
+        return .reject(moved)
+    }
+
+    private var local: PartitionSet {
+        let readsAnywhere = session.pointee.spread.readsAtAnyHolder && flags.contains(.readOnly)
+        return readsAnywhere || SlotPlacement.describesCopy(command) ? routes.served : routes.atHome
+    }
+
+    /// WATCH, MIGRATE and blocking commands go through the loopback, so that a change of home finds them all there.
+    private var keepsStateAtHome: Bool {
+        if flags.contains(.runsTransaction) { return session.pointee.spread.watch != nil }
+        return !flags.isDisjoint(with: [.notQueued, .noMulti]) || CommandReach.mayBlock(command, arguments)
+    }
+
+    private func runHere(slot: Int) -> Route? {
+        runHere(PartitionSet(slot / Slots.perPartition), confinement: .slot(slot))
+    }
+
+    private func runHere(_ partitions: PartitionSet, confinement: SpreadSession.Confinement) -> Route? {
+        session.pointee.spread.confinement = confinement
+        let executed = flags.contains(.runsTransaction) ? session.pointee.transaction?.flags ?? [] : flags
+        // Without keys, only the commands that store users and code write.
+        let writes =
+            confinement == .noKey && !command.pointee.hasKeys
+            ? !executed.isDisjoint(with: [.managesUsers, .managesScripts]) : executed.mayWrite
+        if writes { session.pointee.spread.written.formUnion(partitions) }
+        return nil
+    }
+}

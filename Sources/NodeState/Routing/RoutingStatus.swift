@@ -1,0 +1,85 @@
+/// What the threads of a node share about the routing of requests: the homes, the options, and counters.
+import Base
+import Options
+import Synchronization
+
+public final class RoutingStatus: Sendable {
+    private struct State {
+        var homes: [UInt8] = []
+        /// The other nodes of this region, with the partitions that they hold.
+        var neighbours: [UInt8: PartitionSet] = [:]
+        /// By loop.
+        var adoptedVersions: [Int: UInt64] = [:]
+    }
+
+    private let state = Guarded(State())
+    private let wasSpread = Atomic<Bool>(false)
+    private let redirectsClients = Atomic<Bool>(false)
+    private let isClusterEnabled = Atomic<Bool>(false)
+    /// Requests that this node has sent to other nodes, and that it has run for them. One may have many commands.
+    public let forwardedRequests = Atomic<Int>(0)
+    public let hostedRequests = Atomic<Int>(0)
+    /// MOVED replies.
+    public let redirections = Atomic<Int>(0)
+    public let uncertainErrors = Atomic<Int>(0)
+    public let clusterDownErrors = Atomic<Int>(0)
+
+    public init() {}
+
+    /// The node of each partition, or 0 if no holder is in reach. Empty unless the data is spread.
+    public var homes: [UInt8] { state.withLock { $0.homes } }
+    public var hasBeenSpread: Bool { wasSpread.load(ordering: .relaxed) }
+    public var redirects: Bool { redirectsClients.load(ordering: .relaxed) }
+    /// Cluster clients add up the answers of all nodes to SCAN, KEYS and DBSIZE.
+    public var listsOwnSlots: Bool { redirects || isClusterEnabled.load(ordering: .relaxed) }
+
+    /// Passes the lowest version of all loops to `store`, under the lock, so that a higher one is never overwritten.
+    fileprivate func noteAdopted(_ version: UInt64, byLoop loop: Int, store: (UInt64) -> Void) {
+        state.withLock { state in
+            state.adoptedVersions[loop] = version
+            store(state.adoptedVersions.values.min() ?? version)
+        }
+    }
+
+    public func publish(homes: [UInt8], neighbours: [UInt8: PartitionSet], replaces: Bool) {
+        if !homes.isEmpty { wasSpread.store(true, ordering: .relaxed) }
+        state.withLock { if replaces || $0.homes.isEmpty { ($0.homes, $0.neighbours) = (homes, neighbours) } }
+    }
+
+    /// The nodes to which `own` has to send a partition's keyspace notifications. That is the task of the region's
+    /// home, so that each arrives once. With `holdersNotify`, holders derive their own from the frames.
+    public func nodesToNotify(of partition: Int, own: UInt8, holdersNotify: Bool) -> [UInt8] {
+        state.withLock { state in
+            guard !state.homes.isEmpty, state.homes[partition] == own else { return [] }
+            return state.neighbours.filter { !holdersNotify || !$0.value.contains(partition) }.map(\.key)
+        }
+    }
+
+    func adopt(_ settings: Settings) {
+        redirectsClients.store(settings.flag(.redirect), ordering: .relaxed)
+        isClusterEnabled.store(settings.flag(.clusterEnabled), ordering: .relaxed)
+    }
+}
+
+extension Node {
+    /// The loop runs no command that it admitted under an earlier `HoldingDirectory.version`, so the partitions that
+    /// stopped taking clients up to then may be dropped.
+    public func noteRouting(by version: UInt64, onLoop loop: Int) {
+        cluster.routing.noteAdopted(version, byLoop: loop) {
+            cluster.holdings.adoptedVersion.store($0, ordering: .releasing)
+        }
+    }
+}
+
+extension CommandError {
+    public static let crossSlot = CommandError.fixed("CROSSSLOT Keys in request don't hash to the same slot")
+    public static let clusterDown = CommandError.fixed(
+        "CLUSTERDOWN No node that holds this data is reachable. The command did not run")
+    public static let uncertainForward = CommandError.fixed(
+        "UNCERTAIN The node that holds this data did not answer. The command may or may not have run")
+
+    /// Cluster clients act on the code of such an error, so EXEC does not wrap it in EXECABORT.
+    public var isOfRouting: Bool {
+        ["MOVED ", "CROSSSLOT ", "CLUSTERDOWN "].contains { text.starts(with: $0.utf8) }
+    }
+}

@@ -1,0 +1,35 @@
+/// The part of a client's session that concerns data which is spread over several nodes.
+import Base
+
+public struct SpreadSession: Sendable {
+    /// The keys that the running script or transaction may use.
+    public enum Confinement: Equatable, Sendable {
+        case anyKey, noKey
+        case slot(Int)
+    }
+
+    /// Commands are being appended to a batch for other nodes.
+    public var isBatchOpen = false
+    /// READONLY: any holder of a partition may answer reads.
+    public var readsAtAnyHolder = false
+    /// It is no cluster client: it never gets MOVED, and SCAN, KEYS and DBSIZE cover all slots.
+    public var seesWholeKeyspace = false
+    /// The slot of the client's watched keys. Shared ones are watched on this node, the others at their home.
+    public var watch: (slot: Int, isShared: Bool)?
+    /// The partitions that its commands have written without being forwarded, for WAIT.
+    public var written = PartitionSet()
+    public var confinement = Confinement.anyKey
+    /// The session represents a client of another node, which has routed its commands.
+    public var isHosted = false
+    /// For such a session: the partitions that a command without keys, such as KEYS or WAIT, has to cover.
+    public var scope: PartitionSet?
+
+    public init() {}
+}
+
+extension PeerAcknowledgements {
+    /// The count that WAIT reports. `scope` is nil unless the data is spread.
+    public func count(_ kind: Kind, upTo position: UInt64, within scope: PartitionSet?) -> Int {
+        scope.map { count(kind, upTo: position, in: $0) } ?? count(kind, upTo: position)
+    }
+}

@@ -1,0 +1,22 @@
+/// A reply that arrives later, from any thread. Its client runs nothing meanwhile.
+import Base
+import Commands
+import NodeState
+import RESP
+
+struct PendingReply: Sendable {
+    let client: ClientAddress
+    let mailbox: Mailbox<LoopMessage>
+
+    /// To be called once, on any thread. Has no effect if the client has disconnected.
+    func complete(closing closes: Bool = false, _ write: (inout ReplyWriter) -> Void) {
+        var writer = ReplyWriter(capacity: 64)
+        write(&writer)
+        mailbox.post(.reply(self, bytes: writer.takeAll(), closes: closes))
+    }
+
+    /// OK, or the error.
+    func complete(failure: String?) {
+        complete { if let failure { $0.error(failure) } else { $0.ok() } }
+    }
+}

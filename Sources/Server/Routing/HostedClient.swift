@@ -1,0 +1,153 @@
+/// A client of another node, as a connection of this loop that has no socket. It is admitted, limited and held as any.
+import Base
+import Commands
+import Consensus
+import Core
+import Engine
+import NodeState
+import RESP
+import Synchronization
+
+final class HostedClient: ProtocolDriver {
+    /// Identifies the client in the cluster.
+    struct Key: Hashable {
+        let link: LinkEnd
+        let loop: Int
+        let id: UInt64
+    }
+
+    private struct Host: CommandHost {
+        let slot: Int
+        let connection: UnsafeMutablePointer<Connection>
+        let loop: EventLoop
+
+        var isHeld: Bool { connection.pointee.isHeld }
+        var served: PartitionSet { loop.node.isLoading ? PartitionSet() : loop.spread.routes.served }
+
+        func run(_ command: Command.Reference?, _ arguments: Arguments) -> Bool {
+            if let command, command.pointee.hasSingleKey, !command.pointee.isContainer {
+                let key = arguments[command.pointee.firstKey]
+                let partition = Slots.partition(of: key)
+                let hash = loop.node.partitions[partition].pointee.hash(of: key)
+                if loop.spread.runPlainly(command, arguments, partition, hash, slot, connection, loop) { return true }
+            }
+            return loop.runSlowPath(command, arguments, slot, connection)
+        }
+
+        func unwatch() { loop.executor.unwatch(connection.session) }
+        func versions(of partition: Int) -> VersionVector? { loop.spread.versions(of: partition, loop) }
+    }
+
+    private enum Phase {
+        case running(isBlockingAnnounced: Bool)
+        /// The request has ended, and its replies wait for the disk.
+        case awaitingDisk
+    }
+
+    /// Always empty.
+    let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
+    let key: Key
+    let slot: Int
+    let session: HostedSession
+    private let connection: UnsafeMutablePointer<Connection>
+    private unowned let owner: SpreadClients
+    private var phase = Phase.running(isBlockingAnnounced: false)
+    private var isCancelled = false
+
+    init(_ key: Key, address: String, for owner: SpreadClients, on loop: EventLoop) {
+        self.key = key
+        self.owner = owner
+        output.initialize(to: ReplyWriter(capacity: 16))
+        let id = loop.shared.nextClient.add(1, ordering: .relaxed).oldValue
+        var client = Session(id: id, isAuthenticated: true)
+        client.libraryName = Array("a2-forwarded".utf8)
+        slot = loop.connections.insert(
+            Connection(
+                descriptor: Connection.noSocket, session: client, address: address, localAddress: "",
+                nowMilliseconds: loop.steadyMilliseconds))
+        guard let connection = loop.connections[slot] else { preconditionFailure("a new client is gone") }
+        self.connection = connection
+        connection.session.pointee.place = ClientAddress(loop: loop.index, slot: slot, client: id)
+        session = HostedSession(connection.session, connection.reply, on: loop.node)
+        connection.pointee.speak(self)
+        loop.limitReplies(of: connection)
+    }
+
+    deinit {
+        output.deinitialize(count: 1)
+        output.deallocate()
+    }
+
+    /// False once it has been killed, or has overflowed.
+    var isOpen: Bool { !connection.pointee.closesAfterReply }
+
+    func start(_ request: ForwardedRequest, on loop: EventLoop) {
+        (phase, isCancelled) = (.running(isBlockingAnnounced: false), false)
+        connection.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
+        session.begin(request, Host(slot: slot, connection: connection, loop: loop))
+        loop.makeReady(slot, connection)
+    }
+
+    /// Ends the wait of a blocking command, now or once it begins. The origin learns that the command has not run.
+    func cancel(_ ending: ForwardedReply.Ending = .finished, on loop: EventLoop) {
+        isCancelled = session.hasRequest
+        switch connection.pointee.hold {
+        case .blocked(let waiter):
+            guard loop.withdraw(waiter) else { return }
+            session.stop(ending)
+        case .peers(let wait): loop.tell(wait, connection)
+        default: return
+        }
+        loop.letGo(slot, connection)
+    }
+
+    var isBlocked: Bool { if case .blocked = connection.pointee.hold { true } else { false } }
+
+    // MARK: For the loop
+
+    var inputBytesMax: Int { 0 }
+    var memoryBytes: Int { session.memoryBytes }
+
+    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+        guard session.hasRequest, isOpen else { return }
+        guard case .running(let isAnnounced) = phase else {
+            if !connection.pointee.isResting { owner.post(.reply(session.finish()), to: key) }
+            return
+        }
+        loop.executor.startTiming()
+        guard session.run(Host(slot: slot, connection: connection, loop: loop)) else {
+            return followWait(isAnnounced: isAnnounced, on: loop)
+        }
+        if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
+        let needsDisk = loop.executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
+        guard loop.withholds || needsDisk else { return owner.post(.reply(session.finish()), to: key) }
+        // The loop resumes a resting connection once it may send its output.
+        (phase, connection.pointee.isResting) = (.awaitingDisk, true)
+        loop.schedule(slot, connection)
+    }
+
+    private func followWait(isAnnounced: Bool, on loop: EventLoop) {
+        if isCancelled { return cancel(on: loop) }
+        guard !isAnnounced else { return }
+        switch connection.pointee.hold {
+        case .blocked(let waiter): owner.post(HostedSession.blocked(waiter), to: key)
+        case .peers: owner.post(.blocked(timeoutMilliseconds: 0, body: []), to: key)
+        default: return
+        }
+        phase = .running(isBlockingAnnounced: true)
+    }
+
+    func tick(at nowMilliseconds: Int64) {}
+    func hasTimedOut(at nowMilliseconds: Int64) -> Bool { false }
+
+    func close() {
+        guard owner.remove(self) else { return }
+        if session.hasRequest {
+            let hasOverflowed = connection.reply.pointee.hasOverflowed
+            let ending: ForwardedReply.Ending =
+                !session.hasStartedItems ? .finished : hasOverflowed ? .overflowed : .lost
+            owner.post(.reply(ForwardedReply(ending)), to: key)
+        }
+        if connection.session.pointee.tracking != nil { owner.post(.invalidate(nil), to: key) }
+    }
+}

@@ -1,0 +1,346 @@
+/// Connects a loop to the homes of spread data: its own clients through a `Forwarder`, and as a home those of others.
+import Base
+import Commands
+import Consensus
+import Core
+import Engine
+import NodeState
+import OS
+import RESP
+import Synchronization
+
+final class SpreadClients {
+    let routes: RouteTable
+    /// `RouteTable.isActive`, one load nearer to the loop.
+    private(set) var isActive = false
+    /// No further command may join the open batch.
+    private(set) var isBatchComplete = false
+    private let shared: ProcessState
+    private let loopIndex: Int
+    private let forwarder: Forwarder
+    private var hosted: [HostedClient.Key: HostedClient] = [:]
+    private var handovers = HandoverService()
+    private var parcels: [(link: LinkEnd, bytes: [UInt8])] = []
+    /// The node has been spread, or another node has taken it to be.
+    private var isInUse = false
+    /// The versions of the holdings and of the plan that `routes` follow.
+    private var adopted: (holdings: UInt64, plan: UInt64) = (0, 0)
+    private var nextViewMilliseconds: Int64 = 0
+    private var published: (homes: [UInt8], view: RoutingView)?
+    /// By client: the version of the holdings under which its job for the script thread was admitted.
+    private var scriptJobs: [UInt64: UInt64] = [:]
+    private var reportedVersion: UInt64 = 0
+
+    /// The health of the peers has no version, so it is read this often.
+    private static let viewMilliseconds: Int64 = 100
+    private static let handoverPollMilliseconds: Int64 = 2
+
+    init(_ shared: ProcessState, loopIndex: Int) {
+        (self.shared, self.loopIndex) = (shared, loopIndex)
+        forwarder = Forwarder(
+            node: shared.node, loop: loopIndex, statistics: shared.node.statistics.loops[loopIndex],
+            random: SeededRandom(seed: Entropy.seed))
+        routes = forwarder.routes
+        shared.node.noteRouting(by: 0, onLoop: loopIndex)
+    }
+
+    var isIdle: Bool { forwarder.isIdle && parcels.isEmpty && !forwarder.hasOutputs }
+
+    func nextDeadlineMilliseconds(now: Int64) -> Int64 {
+        guard isInUse else { return .max }
+        if !parcels.isEmpty || forwarder.hasOutputs { return 0 }
+        return min(forwarder.nextTickMilliseconds, handovers.isIdle ? .max : now + Self.handoverPollMilliseconds)
+    }
+
+    // MARK: The loop's own clients
+
+    /// The fast path for a command with one key, whose partition has its home here.
+    @inline(never)
+    func runAtHome(
+        _ item: Batch.Prepared, _ arguments: Arguments, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>,
+        _ loop: EventLoop
+    ) -> Bool {
+        guard let command = item.command, item.partition >= 0, routes.atHome.contains(item.partition),
+            SlotPlacement.followsKey(command), connection.pointee.refusal == nil,
+            runPlainly(command, arguments, item.partition, item.hash, slot, connection, loop)
+        else { return loop.runSlowPath(item.command, arguments, slot, connection) }
+        if command.pointee.flags.mayWrite { connection.session.pointee.spread.written.insert(item.partition) }
+        return true
+    }
+
+    /// False if the command needs the slow path.
+    @inline(__always)
+    func runPlainly(
+        _ command: Command.Reference, _ arguments: Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
+        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) -> Bool {
+        let (session, reply) = (connection.session, connection.reply)
+        guard !loop.isWatched, loop.executor.admitsPlainly(command, arguments, session) else { return false }
+        connection.pointee.lastCommand = command
+        connection.pointee.commandCount &+= 1
+        let effect = loop.executor.runSingleKey(
+            command, arguments, partition: partition, hash: hash, reply: reply, session: session)
+        if case .none = effect { return true }
+        loop.carryOut(effect, command, arguments, slot, connection)
+        return true
+    }
+
+    /// Appends a forwarded command to the client's batch. Returns whether the command has to be routed again later,
+    /// after that batch.
+    @inline(__always)
+    func follow(
+        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
+        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) -> Bool {
+        switch (route, command) {
+        case (.wait, _) where connection.session.pointee.spread.isBatchOpen:
+            send(slot, connection, loop)
+            return true
+        case (.forward(let placement), let command?):
+            let isFull = forwarder.append(
+                placement, command, arguments, session: connection.session, reply: connection.reply,
+                consistency: connection.session.pointee.consistency ?? loop.limits.consistency, &loop.executor)
+            isBatchComplete = isFull || connection.pointee.clientProtocol != nil
+        default: break
+        }
+        return false
+    }
+
+    /// Sends the client's open batch, and holds the client until it has completed.
+    func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+        isBatchComplete = false
+        forwarder.send(session: connection.session, reply: connection.reply, now: loop.steadyMilliseconds)
+        loop.hold(slot, connection, .forwarded(isBlocked: false))
+    }
+
+    func unblock(_ connection: UnsafeMutablePointer<Connection>, with error: CommandError?) {
+        forwarder.unblock(connection.session.pointee.id, with: error)
+    }
+
+    func forget(_ connection: UnsafeMutablePointer<Connection>) { forwarder.forget(connection.session.pointee.id) }
+
+    /// Disconnects a blocked client whose user may no longer run its command, so that a popped element is pushed back.
+    func checkPermissions(of connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+        forwarder.blockingCommand(of: connection.session.pointee.id)?.forEach { command, arguments in
+            guard case .reject = loop.executor.route(command, arguments, connection.session, from: .blockedClient)
+            else { return }
+            forget(connection)
+            connection.reply.pointee.error("NOPERM No permissions to access a key" as StaticString)
+            loop.forgetWaiting(connection)
+            connection.pointee.hold = .none
+            loop.expel(connection.session.pointee.place.slot, connection)
+        }
+    }
+
+    func noteScriptJob(of client: ClientAddress, isRunning: Bool) {
+        scriptJobs[client.client] = isRunning ? adopted.holdings : nil
+    }
+
+    private func deliverEvents(_ loop: EventLoop) {
+        for event in forwarder.takeEvents() {
+            switch event {
+            case .blocked(let client):
+                guard let connection = loop.connections[client],
+                    case .forwarded(isBlocked: false) = connection.pointee.hold
+                else { continue }
+                loop.hold(client.slot, connection, .forwarded(isBlocked: true))
+                loop.sendDeferredPushes(client.slot, connection)
+                if connection.pointee.peerHasClosed || connection.pointee.hasEnded
+                    || connection.pointee.closesAfterReply
+                {
+                    loop.abandonWait(client.slot, connection)
+                }
+            case .completed(let client, let output, let database):
+                guard let connection = loop.connections[client] else { continue }
+                connection.session.pointee.database = database
+                loop.deliver(reply: output, to: connection)
+                loop.letGo(client.slot, connection)
+            case .invalidated(let client, let keys): loop.invalidate(keys, for: client)
+            case .trackingLost:
+                guard loop.node.listeners.tracking.clientCount > 0 else { continue }
+                for case let connection? in loop.connections.slots where !connection.session.pointee.spread.isHosted {
+                    loop.invalidate(nil, for: connection.session.pointee.place)
+                }
+            }
+        }
+    }
+
+    // MARK: The clients of other nodes
+
+    func post(_ content: ForwardedMessage.Content, to key: HostedClient.Key) {
+        parcels.append((key.link, ForwardedMessage(loop: key.loop, id: key.id, content).encoded))
+    }
+
+    /// False if its origin no longer expects anything from it.
+    func remove(_ client: HostedClient) -> Bool {
+        guard hosted[client.key] === client else { return false }
+        hosted[client.key] = nil
+        return true
+    }
+
+    func versions(of partition: Int, _ loop: EventLoop) -> VersionVector? {
+        loop.executor.reserved.contains(partition) ? nil : loop.executor.versions(partition)
+    }
+
+    private func start(_ request: ForwardedRequest, _ key: HostedClient.Key, _ loop: EventLoop) {
+        if loop.isStopping, key.link != .loopback { return post(.reply(ForwardedReply(.stopping)), to: key) }
+        if key.link != .loopback { loop.node.cluster.routing.hostedRequests.add(1, ordering: .relaxed) }
+        if let known = hosted[key], !known.isOpen || known.session.hasRequest {
+            // Its cache has to go now, because the notice at its close would be taken for the new session's.
+            post(.invalidate(nil), to: key)
+            release(key, loop)
+        }
+        let client = hosted[key] ?? HostedClient(key, address: request.clientAddress, for: self, on: loop)
+        hosted[key] = client
+        client.start(request, on: loop)
+    }
+
+    private func release(_ key: HostedClient.Key, _ loop: EventLoop) {
+        guard let client = hosted.removeValue(forKey: key), let connection = loop.connections[client.slot] else {
+            return
+        }
+        loop.expel(client.slot, connection)
+    }
+
+    /// Call before the loop closes its connections. The origins send their blocked commands elsewhere.
+    func drain(_ loop: EventLoop) {
+        for client in hosted.values where client.isBlocked { client.cancel(.stopping, on: loop) }
+    }
+
+    // MARK: Turns
+
+    func receive(_ events: [ConsensusEvent], _ loop: EventLoop) {
+        for event in events {
+            switch event {
+            case .linkOpened(let link): forwarder.linkOpened(link, now: loop.steadyMilliseconds)
+            case .linkClosed(let link):
+                for key in hosted.keys where key.link == link { release(key, loop) }
+                forwarder.linkClosed(link, now: loop.steadyMilliseconds)
+            case .received(let bytes, let link):
+                if !exchange(&isInUse, with: true) { adoptView(loop) }
+                receive(bytes, on: link, loop)
+            default: break
+            }
+        }
+        deliverEvents(loop)
+    }
+
+    private func receive(_ bytes: [UInt8], on link: LinkEnd, _ loop: EventLoop) {
+        guard let message = ForwardedMessage(decoding: bytes) else {
+            return shared.voting.mailbox.post(.fail(link, reason: "it sent a malformed request or reply"))
+        }
+        let key = HostedClient.Key(link: link, loop: message.loop, id: message.id)
+        switch message.content {
+        case .request(let request): start(request, key, loop)
+        case .cancel: hosted[key]?.cancel(on: loop)
+        case .release: release(key, loop)
+        case .askVersions, .awaitVersions: handovers.add(message, from: link, now: loop.steadyMilliseconds)
+        default: forwarder.receive(message, on: link, now: loop.steadyMilliseconds)
+        }
+    }
+
+    /// Call at the start of a turn, before any command.
+    @inline(__always)
+    func followPlacement(_ loop: EventLoop) {
+        if loop.node.cluster.holdings.version != reportedVersion || isInUse { followChanges(loop) }
+    }
+
+    private func followChanges(_ loop: EventLoop) {
+        let hasChanged = (loop.node.cluster.holdings.version, loop.node.cluster.plans.version) != adopted
+        if hasChanged || loop.steadyMilliseconds >= nextViewMilliseconds { adoptView(loop) }
+        guard reportedVersion != adopted.holdings, loop.walking.isEmpty, loop.blocked.unreached.isEmpty else { return }
+        reportedVersion = scriptJobs.values.min() ?? adopted.holdings
+        loop.node.noteRouting(by: reportedVersion, onLoop: loopIndex)
+    }
+
+    private func adoptView(_ loop: EventLoop) {
+        adopted = (loop.node.cluster.holdings.version, loop.node.cluster.plans.version)
+        nextViewMilliseconds = loop.steadyMilliseconds + Self.viewMilliseconds
+        guard isInUse || loop.node.cluster.holdings.isSpread else { return }
+        isInUse = true
+        let served = routes.served
+        forwarder.update(RoutingView(loop.node), now: loop.steadyMilliseconds)
+        // A node that has not joined yet may still get another id.
+        if !loop.node.isLoading { shared.voting.startOnce() }
+        if routes.isActive, !isActive { endWaitsOfUnspreadClients(loop) }
+        isActive = routes.isActive
+        publish(loop)
+        guard !served.isSubset(of: routes.served) else { return }
+        for client in hosted.values
+        where client.isBlocked && client.session.partition.map(routes.served.contains) == false {
+            client.cancel(on: loop)
+        }
+    }
+
+    private func publish(_ loop: EventLoop) {
+        // The other loops only spare their clients the wait for the first one.
+        guard loopIndex == 0 || published == nil, published?.homes != routes.wanted || published?.view != routes.view
+        else { return }
+        published = (routes.wanted, routes.view)
+        loop.node.cluster.routing.publish(
+            homes: routes.wanted, neighbours: routes.view.neighbours, replaces: loopIndex == 0)
+    }
+
+    /// They may wait on keys of several homes.
+    private func endWaitsOfUnspreadClients(_ loop: EventLoop) {
+        for case (let slot, let connection?) in loop.connections.slots.enumerated() {
+            guard case .blocked(let waiter) = connection.pointee.hold, !connection.session.pointee.spread.isHosted,
+                loop.withdraw(waiter)
+            else { continue }
+            connection.reply.pointee.error(
+                "UNBLOCKED the data is now spread over several nodes: send the command again" as StaticString)
+            loop.letGo(slot, connection)
+        }
+    }
+
+    /// Call once a turn, between two commands.
+    @inline(__always)
+    func step(_ loop: EventLoop) { if isInUse { stepInUse(loop) } }
+
+    private func stepInUse(_ loop: EventLoop) {
+        let now = loop.steadyMilliseconds
+        forwarder.tick(now: now, isBusyHere: !scriptJobs.isEmpty)
+        if !handovers.isIdle { parcels += handovers.answers(now: now) { versions(of: $0, loop) } }
+        // Twice, so that a request through the loopback and its reply take one turn.
+        for _ in 0..<2 {
+            exchangeParcels(loop)
+            deliverEvents(loop)
+            loop.executeReady()
+        }
+        exchangeParcels(loop)
+        if routes.isActive != isActive { adoptView(loop) } else { publish(loop) }
+    }
+
+    private func exchangeParcels(_ loop: EventLoop) {
+        let all = exchange(&parcels, with: []) + forwarder.takeParcels()
+        let remote = all.filter { $0.link != .loopback }
+        if !remote.isEmpty { shared.voting.mailbox.post(.forward(remote)) }
+        for parcel in all where parcel.link == .loopback { receive(parcel.bytes, on: .loopback, loop) }
+    }
+}
+
+extension ProcessState {
+    /// Called on the voting thread. Passes the events of forwarding to the loops, and returns those for strong keyspaces.
+    func distributeForwarded(_ events: [ConsensusEvent]) -> [ConsensusEvent] {
+        var forLoops = [[ConsensusEvent]](repeating: [], count: mailboxes.count)
+        let others = events.filter { event in
+            switch event {
+            case .linkOpened, .linkClosed: for loop in forLoops.indices { forLoops[loop].append(event) }
+            case .received(let bytes, let link):
+                guard let loop = ForwardedMessage.receivingLoop(of: bytes, from: link.node, loopCount: mailboxes.count)
+                else { return true }
+                // The loop may have ended, and the origin would have to take the request for uncertain.
+                if isDraining.load(ordering: .acquiring), let refusal = ForwardedMessage.refusal(of: bytes) {
+                    voting.mailbox.post(.forward([(link, refusal)]))
+                } else {
+                    forLoops[loop].append(event)
+                }
+                return false
+            default: break
+            }
+            return true
+        }
+        for (mailbox, events) in zip(mailboxes, forLoops) where !events.isEmpty { mailbox.post(.forwarded(events)) }
+        return others
+    }
+}

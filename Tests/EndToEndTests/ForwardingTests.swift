@@ -1,0 +1,12 @@
+/// Commands on spread data, through a node that is not their home. The steps are in forwarding.py.
+import Testing
+
+extension EndToEnd {
+    @Suite struct Forwarding {
+        @Test("Any node answers every kind of command, or refuses it by name")
+        func commands() throws { try runSteps("commands", of: "forwarding.py") }
+
+        @Test("With cluster-enabled, the nodes' answers to SCAN, KEYS and DBSIZE add up")
+        func ownSlots() throws { try runSteps("own_slots", of: "forwarding.py") }
+    }
+}

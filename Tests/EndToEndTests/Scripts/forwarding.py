@@ -1,0 +1,357 @@
+"""Clients of a cluster that spreads its data: forwarding.py BINARY NAME.
+
+`commands` is part of every test run. With one copy no delay can change a home. The others run in .ci/nightly."""
+import json, threading, time, urllib.request
+from nodes import *
+
+
+def patiently(condition, seconds=240):
+    """A change of the plan alone takes ten seconds."""
+    end = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < end, f"not within {seconds} seconds"
+        time.sleep(0.1)
+
+
+def info(node, section):
+    return dict(line.split(":", 1) for line in node.call("INFO " + section).decode().splitlines() if ":" in line)
+
+
+def homes(node):
+    """The client port of each slot's home."""
+    ranges = node.call("CLUSTER SLOTS")
+    return {slot: home[1] for first, last, home in ranges for slot in range(first, last + 1, 64)} if isinstance(ranges, list) else {}
+
+
+class Cluster:
+    def __init__(self, count, flags):
+        self.flags, self.nodes, self.last_number = flags, [], 0
+        for _ in range(count):
+            self.add()
+        self.settle()
+
+    def add(self, number=None, flags=""):
+        self.last_number += number is None
+        peers = "".join(f" --peer 127.0.0.1:{node.peer_port}" for node in self.nodes[:1])
+        http = free_port()
+        node = Node(f"--http 127.0.0.1:{http} {self.flags} {peers} {flags}", number or self.last_number)
+        node.http = http
+        self.nodes.append(node)
+        return node
+
+    def is_settled(self):
+        maps = [homes(node) for node in self.nodes]
+        shares = [list(maps[0].values()).count(node.port) for node in self.nodes]
+        return (all(other == maps[0] for other in maps) and sum(shares) == 256 and max(shares) - min(shares) <= 12
+                and all(is_placed(node) for node in self.nodes))
+
+    def settle(self):
+        patiently(self.is_settled)
+
+    def tag(self, node):
+        """A hash tag whose home is `node`."""
+        places = homes(node)
+        return next(tag for tag in ("{%d}" % n for n in range(10000)) if places[node.call("CLUSTER KEYSLOT " + tag) // 64 * 64] == node.port)
+
+
+def is_placed(node):
+    facts = info(node, "placement")
+    return node.call("A2.READY") == b"OK" and (facts["a2_spread"], facts["a2_moves"], facts["a2_plan_pending"]) == ("1", "0", "0")
+
+
+def pipeline(client, *lines):
+    client.wire.send_packed_command(client.wire.pack_commands([line.split() for line in lines]))
+    return [client.read() for _ in lines]
+
+
+def scan(call, command="SCAN", options="COUNT 7"):
+    cursor, found = b"0", []
+    while True:
+        cursor, page = call(f"{command} {cursor.decode()} {options}")
+        assert int(cursor) < 2**53
+        found += page
+        if cursor == b"0":
+            return found
+
+
+def blocked(node):
+    return int(info(node, "clients")["blocked_clients"])
+
+
+def check_keys(call, here, far, other):
+    assert pipeline(call, f"INCR {far}n", f"INCR {here}n", f"INCR {other}n", "PING", f"INCR {far}n", "NOSUCH", f"GET {far}n")[:5] == [1, 1, 1, b"PONG", 2]
+    assert call(f"MSET {far}a 1 {here}a 2 {other}a 3 {far}b 4") == b"OK"
+    assert call(f"MGET {other}a nothing {far}b {here}a {far}a") == [b"3", None, b"4", b"2", b"1"]
+    assert call(f"EXISTS {far}a {far}a {here}a nothing") == 3 and call(f"DEL {far}a {here}a {other}a nothing") == 3
+    for line in f"RENAME {far}b {other}b", f"MSETNX {far}x 1 {here}x 1", f"BLPOP {far}x {here}x 0", f"SORT {far}x BY w*":
+        assert call(line).startswith("CROSSSLOT"), line
+    call.send("CLIENT REPLY SKIP")
+    call.send(f"INCR {far}b")
+    assert call(f"GET {far}b") == b"5"
+    large = b"x" * (3 << 20)
+    assert call(f"SET {far}large", large) == b"OK" and call(f"GET {far}large") == large
+    assert call("FLUSHALL") == b"OK" and call("DBSIZE") == 0 and call("RANDOMKEY") is None
+    keys = sorted(b"k%d" % n for n in range(300))
+    assert call("MSET " + " ".join(f"{key.decode()} 1" for key in keys)) == b"OK"
+    assert call("DBSIZE") == 300 and sorted(call("KEYS *")) == keys and call("RANDOMKEY") in keys
+    assert sorted(set(scan(call))) == keys and sorted(call("SCAN 0 COUNT 1000")[1]) == keys
+    call(f"SADD {far}set " + " ".join(map(str, range(500))))
+    assert len(set(scan(call, f"SSCAN {far}set"))) == 500 and call(f"DEL {far}set") == 1
+    assert "every node holds" in call(f"QUOTAGET {far}q") and call("QUOTAGET {a2}q") is None
+
+
+def check_transactions(call, second, here, far, other):
+    assert pipeline(call, "MULTI", f"INCR {far}t", f"INCR {far}u", "EXEC", f"GET {far}t") == [b"OK", b"QUEUED", b"QUEUED", [1, 1], b"1"]
+    assert pipeline(call, "MULTI", f"INCR {far}t", f"INCR {here}t", "EXEC")[3].startswith("CROSSSLOT")
+    assert "several nodes" in pipeline(call, "MULTI", "FLUSHALL", "DISCARD")[1] and call(f"GET {far}t") == b"1"
+    for tag in far, here:
+        assert call(f"WATCH {tag}w") == b"OK" and second(f"SET {tag}w 1") == b"OK"
+        assert pipeline(call, "MULTI", f"INCR {tag}w", "EXEC")[2] is None
+        assert pipeline(call, f"WATCH {tag}w", "MULTI", f"INCR {tag}w", "EXEC")[3] == [2]
+        assert call(f"WATCH {tag}w") == b"OK" and second(f"SET {tag}w 1") == b"OK"
+        assert pipeline(call, "UNWATCH", "MULTI", f"INCR {tag}w", "EXEC")[3] == [2]
+    assert pipeline(call, "MULTI", "SELECT 2", f"SET {far}d 2", "EXEC", f"GET {far}d", "SELECT 0", f"GET {far}d")[4:] == [b"2", b"OK", None]
+    script = "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1])"
+    assert call("EVAL", script, 1, f"{far}s", f"{far}s2") == 1
+    assert call("EVAL", script, 1, f"{far}s", f"{other}s").startswith("CROSSSLOT") and call(f"GET {far}s") == b"1"
+    assert call("EVAL", "return redis.call('get', ARGV[1])", 0, f"{here}s").startswith("CROSSSLOT")
+    text = "return #KEYS"
+    assert call("EVAL", text, 0) == 0 and call("EVALSHA", call("EVAL", "return redis.sha1hex(ARGV[1])", 0, text), 1, f"{other}s") == 1
+    assert call("FUNCTION LOAD", "#!lua name=l\nredis.register_function('f', function(k) return redis.call('incr', k[1]) end)") == b"l"
+    assert call(f"FCALL f 1 {other}f") == 1
+    assert call("ACL SETUSER limited on >pass +@all -incr ~*") == b"OK"
+
+
+def check_listeners(cluster, here, far):
+    first, home = cluster.nodes[:2]
+    call, waiter = first.call, Client(first.port)
+    for tag in far, here:
+        waiter.send(f"BLPOP {tag}l 0")
+        until(lambda: blocked(first) > 0)
+        assert home.call(f"RPUSH {tag}l a") == 1 and waiter.read() == [f"{tag}l".encode(), b"a"]
+        assert waiter(f"BLPOP {tag}l 0.01") is None
+    number = waiter("CLIENT ID")
+    waiter.send(f"XREAD BLOCK 0 STREAMS {far}x $")
+    until(lambda: call(f"CLIENT UNBLOCK {number} ERROR") == 1)
+    assert waiter.read().startswith("UNBLOCKED")
+    waiter.send(f"BLPOP {far}l 0")
+    until(lambda: blocked(first) == 1)
+    waiter.wire.disconnect()
+    until(lambda: blocked(first) == 0)
+    call(f"RPUSH {far}l b")
+    until(lambda: call(f"LRANGE {far}l 0 -1") == [b"b"])
+
+    listener, reader = Client(first.port), Client(first.port)
+    assert reader(f"CLIENT TRACKING ON REDIRECT {listener('CLIENT ID')}") == b"OK"
+    listener("SUBSCRIBE __redis__:invalidate")
+    assert "BCAST" in Client(first.port)("CLIENT TRACKING ON BCAST")
+    reader(f"GET {far}c")
+    home.call(f"SET {far}c 1")
+    until(lambda: listener.read()[2] == [f"{far}c".encode()])
+    for node in cluster.nodes:
+        node.call("CONFIG SET notify-keyspace-events E$")
+    subscriber = Client(first.port)
+    subscriber("SUBSCRIBE __keyevent@0__:set")
+    until(lambda: home.call(f"SET {far}e 1") and subscriber.wire.can_read(0.05))
+    assert subscriber.read()[2] == f"{far}e".encode()
+
+
+def check_cluster_clients(cluster, far):
+    first, home = cluster.nodes[:2]
+    total = first.call("DBSIZE")
+    for node in cluster.nodes:
+        assert node.call("CONFIG SET redirect yes") == b"OK"
+    moved = f"MOVED {first.call('CLUSTER KEYSLOT ' + far)} 127.0.0.1:{home.port}"
+    until(lambda: first.call(f"GET {far}t") == moved)
+    assert pipeline(first.call, "MULTI", f"INCR {far}t", "EXEC", "PING")[2:] == [moved, b"PONG"]
+    assert sum(node.call("DBSIZE") for node in cluster.nodes) == total == sum(len(set(scan(node.call))) for node in cluster.nodes)
+    assert sum(len(node.call("KEYS *")) for node in cluster.nodes) == total
+    request = urllib.request.Request(f"http://127.0.0.1:{first.http}/", json.dumps(["GET", f"{far}t"]).encode(), {"Content-Type": "application/json"})
+    assert b'"1"' in urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).read()
+
+
+def commands():
+    cluster = Cluster(3, "--copies 1 --fsync always")
+    first = cluster.nodes[0]
+    here, far, other = map(cluster.tag, cluster.nodes)
+    check_keys(first.call, here, far, other)
+    check_transactions(first.call, cluster.nodes[2].call, here, far, other)
+    denied = first.user("limited")("EVAL", "return redis.call('incr', KEYS[1])", 1, f"{far}s")
+    assert "permission" in denied or "can't run" in denied, denied
+    check_listeners(cluster, here, far)
+    check_cluster_clients(cluster, far)
+    cluster.nodes[1].process.kill()
+    first.call("CONFIG SET redirect no")
+    until(lambda: str(first.call(f"GET {far}t")).startswith("CLUSTERDOWN"))
+    assert first.call("FLUSHALL").startswith("CLUSTERDOWN") and first.call(f"GET {here}w") == b"2"
+
+
+def own_slots():
+    """Without copies."""
+    nodes = [Node("--cluster-enabled yes")]
+    nodes += [Node(f"--cluster-enabled yes --peer 127.0.0.1:{nodes[0].peer_port}", number) for number in (2, 3)]
+    until(lambda: nodes[0].call("MSET " + " ".join(f"k{n} 1" for n in range(300))) == b"OK")
+
+    def totals():
+        if any(len(set(homes(node).values())) != 3 or not isinstance(node.call("DBSIZE"), int) for node in nodes):
+            return None
+        return [sum(map(count, nodes)) for count in (lambda n: n.call("DBSIZE"), lambda n: len(n.call("KEYS *")), lambda n: len(scan(n.call)))]
+
+    until(lambda: totals() == [300] * 3)
+
+
+class Worker(threading.Thread):
+    """Repeats a step, and raises its failure at the end."""
+
+    def __init__(self, step):
+        super().__init__(daemon=True)
+        self.step, self.count, self.failure, self.is_running = step, 0, None, True
+        self.start()
+
+    def run(self):
+        try:
+            while self.is_running:
+                self.step(self.count + 1)
+                self.count += 1
+                time.sleep(0.02)
+        except BaseException as failure:
+            self.failure = failure
+
+    def end(self):
+        self.is_running = False
+        self.join()
+        if self.failure:
+            raise self.failure
+        return self.count
+
+
+def counting(node, name):
+    """Each reply must show all earlier writes of the session."""
+    client = Client(node.port)
+
+    def step(count):
+        replies = pipeline(client, *(f"INCR {name}{n}" for n in range(20)))
+        assert replies == [count] * 20, (count, replies)
+
+    return Worker(step)
+
+
+def leave(cluster, node):
+    node.call.send("A2.LEAVE")
+    cluster.nodes.remove(node)
+    patiently(lambda: all(node.port not in homes(other).values() for other in cluster.nodes))
+    cluster.settle()
+
+
+def await_equal_digests(cluster):
+    def are_equal():
+        held = {node: holdings(node) for node in cluster.nodes}
+        for partition in range(256):
+            holders = [node for node in cluster.nodes if partition in held[node]]
+            if len(holders) < 2 or len({str(node.call(f"A2.DIGEST {partition}")) for node in holders}) != 1:
+                return False
+        return True
+
+    patiently(are_equal)
+
+
+def holdings(node):
+    """The partitions that are serving or confirmed."""
+    return {partition for partition, phase in enumerate(info(node, "placement")["a2_partition_phases"]) if phase in "sc"}
+
+
+def resizing():
+    cluster = Cluster(3, "--copies 2")
+    targets = " ".join(f"127.0.0.1:{node.port}" for node in cluster.nodes[:2])
+    bench = cleanup.enter_context(subprocess.Popen([BINARY, *f"bench converge {targets} --duration 120s --rate 500 -c 4 --drain-timeout 60s".split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
+    cleanup.callback(bench.kill)
+    workers = [counting(node, f"c{node.number}:") for node in cluster.nodes[:2]]
+    waiter = Client(cluster.nodes[0].port)
+    waiter.send("BLPOP waited 0")
+    for _ in range(3):
+        cluster.add()
+    cluster.settle()
+    for node in cluster.nodes[2], cluster.nodes[4]:
+        leave(cluster, node)
+    assert bench.poll() is None, "the load has ended before the moves"
+    print("rounds of 20 exact increments:", [worker.end() for worker in workers])
+    assert pipeline(cluster.nodes[1].call, "RPUSH waited a", "WAIT 1 0") == [1, 1] and waiter.read() == [b"waited", b"a"]
+    report = bench.communicate()[0]
+    print(report)
+    assert bench.returncode == 0
+    await_equal_digests(cluster)
+
+
+def failures():
+    cluster = Cluster(4, "--copies 2 --replace-after 5 --fsync always")
+    first, client, acknowledged, errors = cluster.nodes[0], Client(cluster.nodes[0].port), [0] * 40, []
+
+    def step(_):
+        replies = pipeline(client, *(f"INCR f{n}" for n in range(40)))
+        for n, reply in enumerate(replies):
+            if isinstance(reply, int):
+                acknowledged[n] += 1
+            else:
+                assert reply.startswith(("UNCERTAIN", "CLUSTERDOWN")), reply
+                errors.append((n, time.monotonic()))
+
+    def copies():
+        held = list(map(holdings, cluster.nodes))
+        return min(sum(partition in one for one in held) for partition in range(256))
+
+    worker = Worker(step)
+    killed = cluster.nodes.pop(1)
+    killed.process.kill()
+    killed.process.wait()
+    start = time.monotonic()
+    patiently(lambda: copies() >= 2)
+    print(f"substituted after {time.monotonic() - start:.0f} s; {len(errors)} errors, the last after {max([start] + [when for _, when in errors]) - start:.1f} s")
+    killed.start()
+    cluster.nodes.append(killed)
+    cluster.settle()
+    worker.end()
+    await_equal_digests(cluster)
+    values = first.call("MGET " + " ".join(f"f{n}" for n in range(40)))
+    for n, value in enumerate(values):
+        assert acknowledged[n] <= int(value) <= acknowledged[n] + sum(key == n for key, _ in errors), n
+
+    replaced = cluster.nodes.pop(1)
+    replaced.process.kill()
+    replaced.process.wait()
+    subprocess.run(["rm", "-r", f"data{replaced.number}"], check=True)
+    cluster.add(replaced.number)
+    cluster.settle()
+    await_equal_digests(cluster)
+    assert cluster.nodes[-1].call("MGET " + " ".join(f"f{n}" for n in range(40))) == values
+
+
+def cluster_clients():
+    import glide_sync as glide
+    cluster = Cluster(3, "--copies 2 --redirect yes --cluster-enabled yes")
+    port = cluster.nodes[0].port
+    python = redis.RedisCluster("127.0.0.1", port, socket_timeout=40)
+    valkey = glide.GlideClusterClient.create(glide.GlideClusterClientConfiguration([glide.NodeAddress("127.0.0.1", port)], request_timeout=40000, advanced_config=glide.AdvancedGlideClusterClientConfiguration(connection_timeout=40000)))
+
+    def incrementing(client, name):
+        def step(count):
+            replies = [client.incr(f"{name}{n}") for n in range(10)]
+            assert replies == [count] * 10, (name, count, replies)
+        return Worker(step)
+
+    def benchmark(_):
+        ran = subprocess.run(f"redis-benchmark --cluster -p {port} -t set,get,incr -n 600 -c 6 -r 1000 -q".split(), capture_output=True, text=True, timeout=120)
+        assert ran.returncode == 0 and ran.stdout.count("requests per second") == 3, ran
+
+    workers = [incrementing(python, "p"), incrementing(valkey, "v"), Worker(benchmark)]
+    for _ in range(2):
+        cluster.add()
+    cluster.settle()
+    time.sleep(5)
+    print("rounds of redis-py, GLIDE and redis-benchmark:", [worker.end() for worker in workers])
+    print("MOVED replies:", [info(node, "errorstats").get("errorstat_MOVED") for node in cluster.nodes])
+    python = redis.RedisCluster("127.0.0.1", port, socket_timeout=40)
+    assert sorted(python.scan_iter("p?")) == [b"p%d" % n for n in range(10)]
+    assert len(valkey.mget([f"v{n}" for n in range(10)])) == 10
+
+
+run(globals())
