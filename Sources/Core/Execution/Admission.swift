@@ -60,6 +60,8 @@ public struct LoopConditions {
     public var waitsForDisk = false
     /// Nil unless the data is spread.
     public var routes: RouteTable?
+    /// The node was loading when the loop read its routes.
+    public var wasLoading = false
 
     public init() {}
 }
@@ -101,6 +103,7 @@ struct Admission {
                     try call.checkClient(protocolVersion)
                 }
                 try call.checkNode(isOutOfMemory)
+                if loop?.wasLoading == true, !call.flags.contains(.loading) { throw .loading }
                 if try call.joinsTransaction() { return .queue }
             case .exec: try call.checkPermission(in: .exec)
             case .blockedClient: try call.checkPermission(in: .topLevel)

@@ -90,7 +90,7 @@ extension EventLoop {
         } else {
             loop.refusal = connection.pointee.refusal.take()
             if loop.refusal != nil { node.memory.countRefusedWrite() }
-            if spread.isActive { loop.routes = spread.routes }
+            spread.describe(in: &loop)
         }
         let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)
         return executor.route(command, arguments, connection.session, from: caller)

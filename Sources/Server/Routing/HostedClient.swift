@@ -22,7 +22,7 @@ final class HostedClient: ProtocolDriver {
         let loop: EventLoop
 
         var isHeld: Bool { connection.pointee.isHeld }
-        var served: PartitionSet { loop.node.isLoading ? PartitionSet() : loop.spread.routes.served }
+        var served: PartitionSet { loop.spread.wasLoading ? PartitionSet() : loop.spread.routes.served }
 
         func run(_ command: Command.Reference?, _ arguments: Arguments) -> Bool {
             if let command, command.pointee.hasSingleKey, !command.pointee.isContainer {

@@ -11,7 +11,9 @@ import Synchronization
 
 final class SpreadClients {
     let routes: RouteTable
-    /// `RouteTable.isActive`, one load nearer to the loop.
+    /// The node was loading when this turn began, so `routes` may not know yet which partitions it lacks.
+    private(set) var wasLoading = false
+    /// No command may run without a look at `routes` and `wasLoading`.
     private(set) var isActive = false
     /// No further command may join the open batch.
     private(set) var isBatchComplete = false
@@ -23,6 +25,8 @@ final class SpreadClients {
     private var parcels: [(link: LinkEnd, bytes: [UInt8])] = []
     /// The node has been spread, or another node has taken it to be.
     private var isInUse = false
+    /// `RouteTable.isActive`, as last followed.
+    private var isRouting = false
     /// The versions of the holdings and of the plan that `routes` follow.
     private var adopted: (holdings: UInt64, plan: UInt64) = (0, 0)
     private var nextViewMilliseconds: Int64 = 0
@@ -60,12 +64,16 @@ final class SpreadClients {
         _ item: Batch.Prepared, _ arguments: Arguments, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>,
         _ loop: EventLoop
     ) -> Bool {
-        guard let command = item.command, item.partition >= 0, routes.atHome.contains(item.partition),
+        guard !wasLoading, let command = item.command, item.partition >= 0, routes.atHome.contains(item.partition),
             SlotPlacement.followsKey(command), connection.pointee.refusal == nil,
             runPlainly(command, arguments, item.partition, item.hash, slot, connection, loop)
         else { return loop.runSlowPath(item.command, arguments, slot, connection) }
         if command.pointee.flags.mayWrite { connection.session.pointee.spread.written.insert(item.partition) }
         return true
+    }
+
+    func describe(in conditions: inout LoopConditions) {
+        if isActive { (conditions.routes, conditions.wasLoading) = (isRouting ? routes : nil, wasLoading) }
     }
 
     /// False if the command needs the slow path.
@@ -242,7 +250,10 @@ final class SpreadClients {
     /// Call at the start of a turn, before any command.
     @inline(__always)
     func followPlacement(_ loop: EventLoop) {
+        // Before the version: a node publishes its holding before it ends loading.
+        wasLoading = loop.node.isLoading
         if loop.node.cluster.holdings.version != reportedVersion || isInUse { followChanges(loop) }
+        isActive = wasLoading || isRouting
     }
 
     private func followChanges(_ loop: EventLoop) {
@@ -261,9 +272,9 @@ final class SpreadClients {
         let served = routes.served
         forwarder.update(RoutingView(loop.node), now: loop.steadyMilliseconds)
         // A node that has not joined yet may still get another id.
-        if !loop.node.isLoading { shared.voting.startOnce() }
-        if routes.isActive, !isActive { endWaitsOfUnspreadClients(loop) }
-        isActive = routes.isActive
+        if !wasLoading { shared.voting.startOnce() }
+        if routes.isActive, !isRouting { endWaitsOfUnspreadClients(loop) }
+        (isRouting, isActive) = (routes.isActive, routes.isActive || wasLoading)
         publish(loop)
         guard !served.isSubset(of: routes.served) else { return }
         for client in hosted.values
@@ -308,7 +319,7 @@ final class SpreadClients {
             loop.executeReady()
         }
         exchangeParcels(loop)
-        if routes.isActive != isActive { adoptView(loop) } else { publish(loop) }
+        if routes.isActive != isRouting { adoptView(loop) } else { publish(loop) }
     }
 
     private func exchangeParcels(_ loop: EventLoop) {
