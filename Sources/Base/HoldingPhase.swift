@@ -17,6 +17,9 @@ public enum HoldingPhase: UInt8, CaseIterable, Sendable {
     /// The node's fences and cuts hold for the partition, so its state can be another node's base.
     public var isComplete: Bool { self == .confirmed || self == .leaving }
 
+    /// The copy has all earlier writes, so a tool may read it.
+    public var hasData: Bool { takesClients || isComplete }
+
     public var name: String {
         switch self {
         case .absent: "absent"

@@ -202,6 +202,12 @@ public struct MessageMaker {
                 case .keyStates: .keyStates(request: request, body: view)
                 case .probe: .probe(sequence: request, about: replica())
                 case .probeReply: .probeReply(sequence: request, report: report())
+                case .quorumQuestion: .quorumQuestion(round: request, partitions: versions().map(\.partition))
+                case .quorumAnswer:
+                    .quorumAnswer(
+                        QuorumAnswer(
+                            round: request,
+                            copies: versions().map { .init($0, phase: HoldingPhase.allCases[random.below(5)]) }))
                 case .relayRequest: .relayRequest(request: request, relayRequest())
                 case .relayReply: .relayReply(request: request, body: view)
                 }

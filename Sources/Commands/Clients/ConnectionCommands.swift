@@ -170,7 +170,8 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.session.isNoEvict = false
     call.session.isNoTouch = false
     call.session.strong.readMode = .consistent
-    call.session.spread.readsAtAnyHolder = false
+    (call.session.spread.readsAtAnyHolder, call.session.spread.seesWholeKeyspace) = (false, false)
+    call.session.consistency = nil
     call.sessionPointer.pointee.begin(on: call.node)
     call.reply.protocolVersion = 2
     call.effect = call.session.isMonitor || call.session.isSubscribed ? .host(.stopListening) : .unwatch

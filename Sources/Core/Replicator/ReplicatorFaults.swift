@@ -78,6 +78,12 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let countsLeavingHolders = ReplicatorFaults(rawValue: 1 << 43)
     /// A node that has lost its partitions continues under its replica id.
     public static let keepsNameAfterLoss = ReplicatorFaults(rawValue: 1 << 44)
+    /// A quorum write counts holders that are not confirmed yet.
+    public static let countsUnconfirmedCopies = ReplicatorFaults(rawValue: 1 << 60)
+    /// A quorum command does not wait for the writes that its answers have.
+    public static let skipsReadRepair = ReplicatorFaults(rawValue: 1 << 61)
+    /// A node that has lost its disk answers for a quorum before it has caught up.
+    public static let answersAfterLoss = ReplicatorFaults(rawValue: 1 << 62)
 
     /// Not a fault: prefers freed replica ids to unused ones, so that tests exercise their reuse.
     public static let prefersFreedNames = ReplicatorFaults(rawValue: 2048)

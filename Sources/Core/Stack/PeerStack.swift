@@ -16,6 +16,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
     private let commandRelay: CommandRelay<Locking>
+    private let quorums: QuorumExchange<Locking>
     private let planFollower: PlanFollower
     private let reporter: ClusterReporter<Locking>
 
@@ -34,6 +35,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
         commandRelay = CommandRelay(replicator)
         reporter = ClusterReporter(replicator)
+        quorums = QuorumExchange(replicator)
         planFollower = PlanFollower(network)
         network.register(planFollower)
         // On a link, a holding precedes the version report that it applies to.
@@ -43,6 +45,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(quotas)
         network.register(pubSub)
         network.register(commandRelay)
+        network.register(quorums)
         network.register(reporter)
     }
 
@@ -71,6 +74,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         }
         network.runDetector(now)
         if quotas.isClockSetBack(now) { quotas.reviewShares(now) }
+        if network.membership.isDraining, network.isDrained { leave(now) }
         let hasMore = network.tick(now)
         replicator.releaseLargeFrames()
         network.keepMembers()
@@ -96,7 +100,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         case .expel(let number, let isForced, let isDead):
             if isDead { network.noteOff(number) }
             network.expel(number, isForced: isForced, now)
-        case .leave: leave(now)
+        case .leave: if network.isDrained || !network.membership.isStaying { leave(now) } else { drain() }
         case .place(let options, let replaceAfterMilliseconds):
             network.settings.timing.replaceAfterMilliseconds = replaceAfterMilliseconds
             network.place(options)
@@ -114,7 +118,20 @@ public final class PeerStack<Locking: PartitionLocking> {
         commandRelay.ask(node: node, request, deliver: deliver)
     }
 
+    /// `deliver` is called exactly once, with whether the request's goal was reached in time.
+    public func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (Bool) -> Void) {
+        quorums.submit(request, now, deliver: deliver)
+    }
+
     public func hasHandedOver(_ now: Moment) -> Bool { replicator.hasHandedOver(now) }
+
+    private func drain() {
+        network.membership.drain()
+        network.place(network.settings.placement)
+        network.log(
+            .notice, "this node leaves the cluster once other nodes have taken its partitions; see A2.PLACEMENT")
+        network.notify(.statusChanged)
+    }
 
     /// Stops accepting writes. The node leaves once it has handed over all its writes.
     private func leave(_ now: Moment) {

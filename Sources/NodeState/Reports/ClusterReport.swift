@@ -7,6 +7,7 @@ public struct ClusterReport: Sendable {
         public var replica: Replica
         public var name = ""
         public var region = ""
+        public var placement = PlacementOptions()
         public var address = ""
         /// Its client address; empty if it has announced none.
         public var clientAddress = ""
@@ -73,6 +74,15 @@ public struct ClusterReport: Sendable {
     public var reachesMember = false
     /// Handshakes with nodes that have another cluster id.
     public var clusterConflicts: UInt64 = 0
+    /// As this node's row states them.
+    public var placement = PlacementOptions()
+    /// The node has served all its planned partitions at some time since it started. A later plan does not undo that,
+    /// or the removal of one node would fail the readiness probes of all others at once.
+    public var hasServedPlan = false
+    /// The member table has changed, and the node does not follow its plan yet.
+    public var isPlanPending = false
+    /// A2.LEAVE is waiting until other nodes have taken this node's partitions.
+    public var isDraining = false
     /// Sorted by replica id.
     public var peers: [Peer] = []
     /// This node's client endpoint; nil if it has no peers.
@@ -101,6 +111,12 @@ public struct ClusterReport: Sendable {
     public var refusals: UInt64 = 0
     /// Calls of A2.RELAY that were sent to a peer.
     public var relayedRequests: UInt64 = 0
+    /// Questions that preceded commands with the consistency `quorum`, and the states that their answers led to.
+    public var quorumRounds: UInt64 = 0
+    public var quorumRepairs: UInt64 = 0
+    /// Such commands that got NOQUORUM, and UNCERTAIN.
+    public var quorumRefusals: UInt64 = 0
+    public var quorumUncertainWrites: UInt64 = 0
     /// A warning about this node's evictions; empty if there is none.
     public var evictionWarning = ""
 

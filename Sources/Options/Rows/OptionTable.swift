@@ -429,8 +429,8 @@ public enum OptionTable {
                 + "node creates it if it is missing, and its keys get TRYAGAIN until then."),
         OptionRow(
             .strongTimeout, section: "server", .integer(10...3_600_000), "5000", changeable: true,
-            "Milliseconds that a command on strong keys waits for an owner with a quorum, before it fails with "
-                + "NOQUORUM or UNCERTAIN."),
+            "Milliseconds that a command on strong keys, or with the consistency quorum, waits for its quorum "
+                + "before it fails with NOQUORUM or UNCERTAIN."),
         OptionRow(
             .popTurnMilliseconds, section: "server", .integer(0...3_600_000), "1000", changeable: true,
             "Length of each node's turn to deliver an element when clients on several nodes wait on one "

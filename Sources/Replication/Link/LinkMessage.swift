@@ -63,6 +63,8 @@ public enum LinkMessage: Equatable {
     case keyStates(request: UInt64, body: ByteView)
     case probe(sequence: UInt64, about: Replica)
     case probeReply(sequence: UInt64, report: PeerReport)
+    case quorumQuestion(round: UInt64, partitions: [Int])
+    case quorumAnswer(QuorumAnswer)
     case relayRequest(request: UInt64, RelayRequest)
     /// One RESP value, which the asking node passes on to its client.
     case relayReply(request: UInt64, body: ByteView)
@@ -78,6 +80,8 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case keyStates, probe, probeReply
     case alive = 47
     case holding, statePhase
+    case quorumQuestion = 50
+    case quorumAnswer
     case relayRequest = 96
     case relayReply
 }

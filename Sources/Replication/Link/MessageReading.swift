@@ -85,6 +85,11 @@ extension LinkMessage {
         case .probeReply:
             let sequence = reader.varint()
             return reader.peerReport().map { .probeReply(sequence: sequence, report: $0) }
+        case .quorumQuestion:
+            let round = reader.varint()
+            return reader.list(atMost: Slots.partitionCount) { $0.partition() }
+                .map { .quorumQuestion(round: round, partitions: $0) }
+        case .quorumAnswer: return QuorumAnswer(&reader).map { .quorumAnswer($0) }
         case .relayRequest:
             let number = reader.varint()
             return RelayRequest(&reader).map { .relayRequest(request: number, $0) }
@@ -179,7 +184,7 @@ extension ByteReader {
     }
 
     /// The count is bounded by the remaining bytes, and the array grows only as elements are read.
-    fileprivate mutating func list<Element>(
+    mutating func list<Element>(
         atMost countMax: Int = Replica.countMax, _ element: (inout ByteReader) -> Element?
     ) -> [Element]? {
         let count = count()
@@ -317,7 +322,7 @@ extension ByteReader {
     }
 
     /// Ascending by replica, as `VersionVector` has them.
-    fileprivate mutating func partitionVersions() -> PartitionVersions? {
+    mutating func partitionVersions() -> PartitionVersions? {
         guard let partition = partition() else { return nil }
         guard let stamps = list({ $0.stamp() }) else { return nil }
         for (stamp, next) in zip(stamps, stamps.dropFirst()) where stamp.replica >= next.replica { return nil }

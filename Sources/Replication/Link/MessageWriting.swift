@@ -133,11 +133,7 @@ extension ByteBuffer {
             append(UInt8(report.isComplete ? 1 : 0))
             append(report.applied)
             append(varint: report.partitions.count)
-            for entry in report.partitions {
-                append(varint: entry.partition)
-                append(varint: entry.versions.stamps.count)
-                for stamp in entry.versions.stamps { append(littleEndian: stamp.rawValue) }
-            }
+            for entry in report.partitions { append(entry) }
             append(varint: report.holdingNumber)
         case .probe(let sequence, let replica):
             append(varint: sequence)
@@ -145,6 +141,11 @@ extension ByteBuffer {
         case .probeReply(let sequence, let report):
             append(varint: sequence)
             append(report)
+        case .quorumQuestion(let round, let partitions):
+            append(varint: round)
+            append(varint: partitions.count)
+            for partition in partitions { append(varint: partition) }
+        case .quorumAnswer(let answer): answer.encode(to: &self)
         case .relayRequest(let number, let request):
             append(varint: number)
             request.encode(to: &self)
@@ -275,6 +276,12 @@ extension ByteBuffer {
         append(littleEndian: entrance.readyUnixMilliseconds)
     }
 
+    mutating func append(_ entry: PartitionVersions) {
+        append(varint: entry.partition)
+        append(varint: entry.versions.stamps.count)
+        for stamp in entry.versions.stamps { append(littleEndian: stamp.rawValue) }
+    }
+
     private mutating func append(_ entry: MemberEntry) {
         append(entry.replica)
         append(littleEndian: entry.incarnation)
@@ -375,6 +382,8 @@ extension LinkMessage {
         case .entrance: .entrance
         case .quotas: .quotas
         case .probeReply: .probeReply
+        case .quorumQuestion: .quorumQuestion
+        case .quorumAnswer: .quorumAnswer
         case .relayRequest: .relayRequest
         case .relayReply: .relayReply
         }

@@ -59,6 +59,8 @@ struct Connection: ~Copyable {
     /// Answers still outstanding from EXEC, and the reply bytes that follow the current one.
     var owed: [OrderedRequest] = []
     var owedBytes: [UInt8] = []
+    /// Created for the first command with the consistency `quorum`.
+    var quorum: QuorumClient?
     var subscriptions = Subscriptions()
     /// Push messages that arrived while a reply was incomplete or waiting for the disk.
     var deferredPushes: [UInt8] = []
@@ -111,6 +113,8 @@ struct Connection: ~Copyable {
         case strong(isBlocked: Bool)
         /// A batch for the homes of spread data is under way.
         case forwarded(isBlocked: Bool)
+        /// The peer thread has a `QuorumRequest` of the client.
+        case quorum
         /// A peer has been asked for tokens of a quota.
         case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
 
@@ -126,7 +130,7 @@ struct Connection: ~Copyable {
             switch self {
             case .timer(let until), .tokens(_, _, let until): until
             case .peers(let wait): wait.untilMilliseconds
-            case .none, .paused, .walk, .replies, .script, .migration, .blocked, .strong, .forwarded: nil
+            case .none, .paused, .walk, .replies, .script, .migration, .quorum, .blocked, .strong, .forwarded: nil
             }
         }
     }
@@ -205,6 +209,7 @@ struct Connection: ~Copyable {
         // The rest of a reply may still be appended. The client would take it for the reply to an earlier command.
         reply.pointee.markOverflowed()
         unwantedReplies = nil
+        quorum?.mark = nil
         closesAfterReply = true
     }
 
@@ -232,7 +237,7 @@ struct Connection: ~Copyable {
     var countsAsBlocked: Bool {
         if session.pointee.spread.isHosted { return false }
         return switch hold {
-        case .none, .walk, .replies, .script, .migration: false
+        case .none, .walk, .replies, .quorum, .script, .migration: false
         case .paused, .timer, .peers, .blocked, .tokens: true
         case .strong(let isBlocked), .forwarded(let isBlocked): isBlocked
         }
@@ -241,17 +246,17 @@ struct Connection: ~Copyable {
     /// To clients this looks like an ordinary command that takes a while.
     var awaitsAnotherThread: Bool {
         switch hold {
-        case .replies, .script, .migration, .strong(isBlocked: false), .forwarded(isBlocked: false): true
+        case .replies, .quorum, .script, .migration, .strong(isBlocked: false), .forwarded(isBlocked: false): true
         default: false
         }
     }
 
     @inline(__always)
     var defersPushes: Bool {
-        if isWithheld || unwantedReplies != nil { return true }
+        if isWithheld || unwantedReplies != nil || quorum?.mark != nil { return true }
         switch hold {
         case .none, .paused, .blocked, .peers, .tokens, .migration: return false
-        case .walk, .replies, .script, .timer: return true
+        case .walk, .replies, .quorum, .script, .timer: return true
         case .strong(let isBlocked), .forwarded(let isBlocked): return !isBlocked
         }
     }
@@ -259,7 +264,7 @@ struct Connection: ~Copyable {
     /// The memory used by the connection, its buffers and its queued commands.
     var memoryBytes: Int {
         let buffers = query.capacity + reply.pointee.buffer.capacity + arguments.memoryBytes + blocks.bytes
-        let layers = clientProtocol?.memoryBytes ?? 0
+        let layers = (clientProtocol?.memoryBytes ?? 0) + (quorum?.reply.count ?? 0)
         return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
     }
 

@@ -13,7 +13,7 @@ extension EventLoop {
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
-            || holdsWrites || !reservations.isEmpty
+            || holdsWrites || limits.consistency == .quorum || !reservations.isEmpty
     }
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
@@ -35,7 +35,11 @@ extension EventLoop {
         if flags.contains(.noAuth), command?.pointee.hasPassword(in: arguments) == true {
             warnings.notePassword(from: connection)
         }
-        let route = route(command, arguments, connection)
+        var route = route(command, arguments, connection)
+        if session.pointee.consistency ?? limits.consistency == .quorum, case .run = route, let command {
+            guard let decided = QuorumClient.route(command, arguments, connection, self) else { return false }
+            route = decided
+        }
         if spread.follow(route, command, arguments, slot, connection, self) { return false }
         if strong.defers(route, command, arguments, slot, connection, self) { return false }
         if case .wait(let reason) = route {
@@ -71,6 +75,7 @@ extension EventLoop {
         if modeBefore != .on || session.pointee.replyMode != .on {
             suppressReply(since: flags.contains(.subscribes) ? reply.pointee.mark : mark, modeBefore, connection)
         }
+        connection.pointee.quorum?.finishCommand(route, since: mark, isAnswered: modeBefore == .on, connection, self)
         if spread.isBatchComplete { spread.send(slot, connection, self) }
         if strong.isRequestComplete { strong.send(slot, connection, self) }
         if listens { deliverClientEvents() } else { followUsers() }
@@ -164,6 +169,7 @@ extension EventLoop {
         if let mark = connection.pointee.unwantedReplies {
             connection.reply.pointee.truncate(to: mark)
         }
+        connection.pointee.quorum?.resume(connection, self)
         if connection.pointee.isHeld { return }
         connection.pointee.unwantedReplies = nil
         sendDeferredPushes(slot, connection)

@@ -23,6 +23,8 @@ enum LoopMessage: Sendable {
     case migrated(ClientAddress, MigrationOutcome)
     /// Peers have acknowledged more: check the clients that wait for that.
     case peersAcknowledged
+    /// The outcome of a client's `QuorumRequest`.
+    case quorum(ClientAddress, isReached: Bool)
     /// The log may have become more durable: send the replies that wait for that, or sync it.
     case logDurable
     /// Avoid these partitions while another thread holds them; nil ends the reservation.

@@ -95,6 +95,7 @@ extension EventLoop {
             if !waiter.restitution.isEmpty { blocked.unreached.append(waiter) }
             return giveBackUnreached()
         }
+        connection.pointee.quorum?.expectReply(in: connection.reply)
         deliver(reply: reply.isEmpty ? nil : reply, to: connection)
         if connection.reply.pointee.hasOverflowed, !waiter.restitution.isEmpty {
             blocked.unreached.append(waiter)

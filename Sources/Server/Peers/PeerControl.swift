@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Core
+import NodeState
 import OS
 import Replication
 import Synchronization
@@ -10,6 +11,7 @@ enum PeerThreadMessage: Sendable {
     case request(PeerRequest, reply: PendingReply? = nil)
     /// A2.RELAY, and the client that waits for the peer's answer.
     case relay(node: UInt8, RelayRequest, PendingReply)
+    case quorum(QuorumRequest, ClientAddress)
     /// The resolved addresses for a link that is being dialled.
     case resolved(link: Int, [SocketAddress], failure: String?)
     /// The result of a log read.

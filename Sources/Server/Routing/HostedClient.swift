@@ -84,6 +84,8 @@ final class HostedClient: ProtocolDriver {
     func start(_ request: ForwardedRequest, on loop: EventLoop) {
         (phase, isCancelled) = (.running(isBlockingAnnounced: false), false)
         connection.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
+        // A quorum for a command that the last request did not run is too old for this one.
+        connection.pointee.quorum = nil
         session.begin(request, Host(slot: slot, connection: connection, loop: loop))
         loop.makeReady(slot, connection)
     }

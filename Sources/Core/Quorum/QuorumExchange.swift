@@ -1,0 +1,198 @@
+/// The consistency `quorum`: read repair before a command runs, and acknowledgements before a write is answered.
+///
+/// Before a command, the node asks the other holders in its region for the partition's version vector, and waits until
+/// it has the writes of enough answers; see `QuorumTally`. They usually arrive as frames, and are otherwise fetched as a
+/// state. The command then runs on local data as any other does, so this serves all types, transactions and scripts.
+/// Commands are not ordered with each other: this is not linearizable.
+import Base
+import NodeState
+import Replication
+import Synchronization
+
+/// How long frames get to close a lead before the partition's state is requested.
+private let repairDelayMilliseconds: Int64 = 50
+private let repeatMilliseconds: Int64 = 250
+
+final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.quorumQuestion, .quorumAnswer]
+    private let replicator: Replicator<Locking>
+    private var unasked: [WaitingCommand] = []
+    private var rounds: [QuorumRound] = []
+    private var writes: [(command: WaitingCommand, position: UInt64)] = []
+    private var region = QuorumRegion()
+    /// This run has caught up with every other member of the region.
+    private var hasHeardAll = false
+
+    init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
+
+    /// `deliver` is called exactly once, with whether the goal was reached in time.
+    func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (Bool) -> Void) {
+        guard network.linksWithPeers else { return deliver(false) }
+        let (own, scope) = (network.holdings.own, request.scope)
+        let partitions = scope.partitions == .all ? own.takingClients.union(own.complete) : scope.partitions
+        let command = WaitingCommand(
+            partitions: partitions.array, writes: scope.writes,
+            deadlineMilliseconds: now.monotonicMilliseconds + request.timeoutMilliseconds, deliver: deliver)
+        switch request.goal {
+        case .catchUp: unasked.append(command)
+        case .replicate(let position): writes.append((command, position))
+        }
+    }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .linkEstablished: for round in rounds { round.nextQuestionMilliseconds = .min }
+        case .mustStartOver:
+            for command in unasked + rounds.flatMap(\.waiting) + writes.map(\.command) { command.deliver(false) }
+            (unasked, rounds, writes, region, hasHeardAll) = ([], [], [], QuorumRegion(), false)
+        default: break
+        }
+    }
+
+    private var isIdle: Bool { unasked.isEmpty && rounds.isEmpty && writes.isEmpty }
+
+    /// Answers and acknowledgements cause turns of their own; this one is for timeouts.
+    func nextTickMilliseconds(_ now: Moment) -> Int64 { isIdle ? .max : now.monotonicMilliseconds + 10 }
+
+    func tick(_ now: Moment) {
+        guard !isIdle else { return }
+        region.update(network)
+        if !unasked.isEmpty { startRound() }
+        for round in rounds { advance(round, now) }
+        rounds.removeAll(where: \.waiting.isEmpty)
+        writes.removeAll { command, position in
+            let isReplicated = command.partitions.allSatisfy { hasMajority(in: $0, upTo: position) }
+            guard isReplicated || now.monotonicMilliseconds >= command.deadlineMilliseconds else { return false }
+            if !isReplicated { network.counters.quorumUncertainWrites += 1 }
+            command.deliver(isReplicated)
+            return true
+        }
+    }
+
+    // MARK: Answering
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        switch (message, link.isUpstream) {
+        case (.quorumQuestion(let round, let partitions), true):
+            region.update(network)
+            let copies = partitions.map {
+                QuorumAnswer.Copy(
+                    PartitionVersions(partition: $0, versions: replicator.executor.versions($0)), phase: ownPhase($0))
+            }
+            link.send(.quorumAnswer(QuorumAnswer(round: round, copies: copies)))
+        case (.quorumAnswer(let answer), false):
+            guard let round = rounds.first(where: { $0.number == answer.round }), let peer = link.peer else { return }
+            for copy in answer.copies { round.take(copy, from: peer.replica.node, now) }
+        default: network.reject(message, link)
+        }
+    }
+
+    private func ownPhase(_ partition: Int) -> HoldingPhase {
+        let phase = network.holdings.own[partition]
+        return phase.isHeld && mayLackAcknowledgedWrites ? .filling : phase
+    }
+
+    /// A node that has lost its disk or its log's tail has those writes again once every member has answered.
+    private var mayLackAcknowledgedWrites: Bool {
+        guard network.formation.isMember, node[gate: .barred] == nil else { return !faults.contains(.answersAfterLoss) }
+        let recovery = replicator.recovery
+        guard !hasHeardAll, recovery.isUnsure || recovery.isAsking && !recovery.isWhole,
+            recovery.hadPeers || region.hasFormerRun, !faults.contains(.answersAfterLoss)
+        else { return false }
+        hasHeardAll = region.peers.allSatisfy { network.downstream(from: $0).map(replicator.hasShownAll) == true }
+        return !hasHeardAll
+    }
+
+    // MARK: Catching up
+
+    private func startRound() {
+        network.counters.quorumRounds += 1
+        let round = QuorumRound(number: network.counters.quorumRounds, waiting: exchange(&unasked, with: []))
+        for partition in round.waiting.flatMap(\.partitions) where round.holders[partition] == nil {
+            round.holders[partition] = region.holders(of: partition, network)
+        }
+        rounds.append(round)
+    }
+
+    private func advance(_ round: QuorumRound, _ now: Moment) {
+        if now.monotonicMilliseconds >= round.nextQuestionMilliseconds {
+            round.nextQuestionMilliseconds = now.monotonicMilliseconds + repeatMilliseconds
+            for (node, partitions) in round.questions {
+                link(from: node)?.send(.quorumQuestion(round: round.number, partitions: partitions))
+            }
+        }
+        for partition in round.holders.keys.sorted() { closeLeads(in: partition, of: round, now) }
+        round.waiting.removeAll { command in
+            func isAdmitted(counting phase: (QuorumRound.Holder) -> HoldingPhase?, own: (Int) -> HoldingPhase) -> Bool {
+                command.partitions.allSatisfy { partition in
+                    var tally = QuorumTally(copies: region.copies(of: partition, network))
+                    tally.add(own(partition))
+                    for holder in round.holders[partition] ?? [] { tally.add(phase(holder)) }
+                    return tally.admits(writes: command.writes)
+                }
+            }
+            let isReady = isAdmitted(counting: \.counted, own: ownPhase)
+            if !isReady, now.monotonicMilliseconds < command.deadlineMilliseconds,
+                isAdmitted(counting: { isOutOfReach($0.node) ? $0.counted : .confirmed }, own: { _ in .confirmed })
+            {
+                return false
+            }
+            if !isReady { network.counters.quorumRefusals += 1 }
+            command.deliver(isReady)
+            return true
+        }
+    }
+
+    private func closeLeads(in partition: Int, of round: QuorumRound, _ now: Moment) {
+        guard let holders = round.holders[partition], holders.contains(where: { $0.lead != nil }) else { return }
+        let here = replicator.executor.versions(partition)
+        for (index, holder) in holders.enumerated() {
+            guard let lead = holder.lead else { continue }
+            if here.covers(lead) || faults.contains(.skipsReadRepair) {
+                round.holders[partition]?[index].lead = nil
+                continue
+            }
+            guard !holder.hasAskedForState,
+                now.monotonicMilliseconds >= holder.answeredMilliseconds + repairDelayMilliseconds,
+                network.holdings.own[partition].isHeld, let link = link(from: holder.node)
+            else { continue }
+            round.holders[partition]?[index].hasAskedForState = true
+            network.counters.quorumRepairs += 1
+            replicator.repair.insert(
+                RepairPlan.Need(
+                    partition: partition, link: link.number, wanted: lead, isOfOrigin: false,
+                    dueMilliseconds: now.monotonicMilliseconds))
+        }
+    }
+
+    private func link(from node: UInt8) -> PeerLink? {
+        region.peers.lazy.filter { $0.node == node }.compactMap { self.network.downstream(from: $0) }.first
+    }
+
+    /// A command that needs such a node fails at once, instead of at its timeout.
+    private func isOutOfReach(_ node: UInt8) -> Bool {
+        link(from: node) == nil
+            && !region.peers.contains { $0.node == node && network.detector.condition(of: $0) == .alive }
+    }
+
+    // MARK: Replicating
+
+    /// An unconfirmed holder does not count, because a reader may not know of it yet and would not ask it.
+    private func hasMajority(in partition: Int, upTo position: UInt64) -> Bool {
+        let isSynchronous = node.backlog.log?.isSynchronous.load(ordering: .relaxed) == true
+        let (kind, acknowledgements) = (
+            isSynchronous ? PeerAcknowledgements.Kind.durable : .applied, node.cluster.acknowledgements
+        )
+        var count = region.nodes.count { acknowledgements.has(kind, node: $0, upTo: position, in: partition) }
+        if network.holdings.own[partition] == .confirmed { count += 1 }
+        if faults.contains(.countsUnconfirmedCopies) {
+            count =
+                region.peers.count {
+                    network.holdings[$0]?[partition].takesClients == true
+                        && acknowledgements.position(kind, node: $0.node) ?? 0 >= position
+                } + 1
+        }
+        return count >= QuorumTally(copies: region.copies(of: partition, network)).majority
+    }
+}

@@ -1,0 +1,46 @@
+/// The members among which this node forms quorums: those of its region.
+import Base
+import Replication
+
+struct QuorumRegion {
+    /// The other members. A node that is changing its generation has two.
+    private(set) var peers: [Replica] = []
+    private(set) var nodes: [UInt8] = []
+    /// Another directory or an ephemeral process has run under this node's id.
+    private(set) var hasFormerRun = false
+    /// Nodes that run on a new directory while the cut has not passed the end of their former one.
+    private var replacements: Set<UInt8> = []
+    private var tableVersion: UInt64?
+
+    mutating func update(_ network: PeerNetwork) {
+        let (table, own) = (network.members, network.replica.node)
+        guard tableVersion != table.version else { return }
+        tableVersion = table.version
+        let present = table.present.filter { $0.region == network.settings.region && $0.replica.node != own }
+        peers = present.map(\.replica)
+        nodes = Set(peers.map(\.node)).sorted()
+        hasFormerRun = table.entries.contains { $0.replica.node == own && $0.incarnation != network.incarnation }
+        let unsettled = table.currents.filter { $0.status.isGone && !$0.isClosed }
+        replacements = Set(
+            present.filter { row in
+                unsettled.contains {
+                    $0.replica.node == row.replica.node
+                        && !Incarnation.isOfOneDirectory($0.incarnation, row.incarnation)
+                }
+            }.map(\.replica.node))
+    }
+
+    func copies(of partition: Int, _ network: PeerNetwork) -> Int {
+        guard let plan = network.plan, partition != Placement.sharedPartition else { return nodes.count + 1 }
+        return plan.copies
+    }
+
+    /// Every other node that may have acknowledged a write to the partition: in any phase, or with an unknown holding.
+    func holders(of partition: Int, _ network: PeerNetwork) -> [QuorumRound.Holder] {
+        nodes.compactMap { node in
+            let isReplacement = replacements.contains(node) && network.plan?.isPlanned(partition, on: node) == true
+            let mayHold = peers.contains { $0.node == node && network.holdings[$0]?[partition] != .absent }
+            return mayHold || isReplacement ? QuorumRound.Holder(node: node, isReplacement: isReplacement) : nil
+        }
+    }
+}

@@ -1,0 +1,56 @@
+/// What a command with the consistency `quorum` asks of the peer thread, before and after it runs.
+import Base
+import Commands
+import NodeState
+
+/// The partitions that a command may read, and whether it may write to them.
+public struct QuorumScope: Equatable, Sendable {
+    /// `all` stands for those that the node has.
+    public let partitions: PartitionSet
+    public let writes: Bool
+
+    public init(_ partitions: PartitionSet, writes: Bool) { (self.partitions, self.writes) = (partitions, writes) }
+
+    /// Nil for a command that needs no quorum, because it concerns no keys or inspects this node.
+    public init?(_ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, isSpread: Bool) {
+        var (partitions, writes) = (PartitionSet(), false)
+        let walked = session.spread.scope ?? .all
+        func add(_ command: Command.Reference, _ arguments: Arguments) {
+            let flags = command.pointee.flags
+            guard !flags.isDisjoint(with: [.readOnly, .write, .runsScript]), !flags.contains(.admin),
+                command.pointee.hasKeys || flags.contains(.walks)
+            else { return }
+            let named = command.pointee.partitions(of: arguments)
+            // A script may use undeclared keys: in a spread cluster those of its slot, otherwise any.
+            partitions.formUnion(
+                flags.contains(.walks) ? walked : flags.contains(.runsScript) && !isSpread ? .all : named)
+            writes = writes || flags.mayWrite
+        }
+        if command.pointee.flags.contains(.runsTransaction) {
+            guard let transaction = session.transaction, !transaction.isBroken else { return nil }
+            transaction.forEach(add)
+            partitions.formUnion(session.watchedPartitions)
+        } else {
+            add(command, arguments)
+        }
+        guard !partitions.isEmpty else { return nil }
+        self.init(partitions, writes: writes)
+    }
+}
+
+public struct QuorumRequest: Sendable {
+    public enum Goal: Sendable {
+        /// This node has every quorum write that finished before the request.
+        case catchUp
+        /// A majority of the copies has this node's backlog up to the position.
+        case replicate(position: UInt64)
+    }
+
+    public let goal: Goal
+    public let scope: QuorumScope
+    public let timeoutMilliseconds: Int64
+
+    public init(_ goal: Goal, _ scope: QuorumScope, timeoutMilliseconds: Int64) {
+        (self.goal, self.scope, self.timeoutMilliseconds) = (goal, scope, timeoutMilliseconds)
+    }
+}

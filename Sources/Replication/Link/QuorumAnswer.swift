@@ -1,0 +1,42 @@
+/// A holder's reply to the question that precedes a command with the consistency `quorum`.
+///
+///     round, count, then for each partition: its number and version vector as in `versions`, and its phase(1)
+import Base
+
+public struct QuorumAnswer: Equatable, Sendable {
+    public struct Copy: Equatable, Sendable {
+        public var contents: PartitionVersions
+        /// `filling` also while the node may lack writes that it has acknowledged before a crash.
+        public var phase: HoldingPhase
+
+        public init(_ contents: PartitionVersions, phase: HoldingPhase) {
+            (self.contents, self.phase) = (contents, phase)
+        }
+    }
+
+    public var round: UInt64
+    public var copies: [Copy]
+
+    public init(round: UInt64, copies: [Copy]) { (self.round, self.copies) = (round, copies) }
+
+    init?(_ reader: inout ByteReader) {
+        round = reader.varint()
+        let copies = reader.list(atMost: Slots.partitionCount) { reader -> Copy? in
+            guard let contents = reader.partitionVersions(), let phase = HoldingPhase(rawValue: reader.byte()) else {
+                return nil
+            }
+            return Copy(contents, phase: phase)
+        }
+        guard let copies else { return nil }
+        self.copies = copies
+    }
+
+    func encode(to out: inout ByteBuffer) {
+        out.append(varint: round)
+        out.append(varint: copies.count)
+        for copy in copies {
+            out.append(copy.contents)
+            out.append(copy.phase.rawValue)
+        }
+    }
+}

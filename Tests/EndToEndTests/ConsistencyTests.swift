@@ -1,0 +1,47 @@
+/// The consistency `quorum` as clients see it: every kind of command is held and answered in order.
+import TestSupport
+import Testing
+
+extension EndToEnd {
+    @Suite struct QuorumConsistency {
+        @Test("Pipelines, transactions, scripts, scans and blocked clients work under a quorum")
+        func commands() throws {
+            let settings = [("consistency", "quorum"), ("strong-timeout", "3600000")]
+            let server = try ServerProcess.start(.a2, .init(settings: settings))
+            let (client, other) = (try server.connect(), try server.connect())
+            #expect(try client.run("A2.CONSISTENCY") == .text("quorum"))
+            let lines = ["SET k 1", "CLIENT REPLY SKIP", "INCR k", "MULTI", "INCR k", "GET k", "EXEC", "DBSIZE"]
+            try client.send(raw: Array(lines.map { $0 + "\r\n" }.joined().utf8))
+            #expect(try (0..<4).map { _ in try client.receive() }.first == .ok)
+            #expect(try client.receive() == .array([.integer(3), .text("3")]))
+            #expect(try client.receive() == .integer(1))
+            #expect(try client.call("EVAL", "return redis.call('INCR', 'k')", "0") == .integer(4))
+
+            try client.send(raw: Array("BLPOP queue 0\r\n".utf8))
+            try #require(
+                try poll(forSeconds: 40) { try other.run("INFO clients").string?.contains("blocked_clients:1") == true }
+            )
+            #expect(try other.run("RPUSH queue job") == .integer(1))
+            #expect(try client.receive() == .array([.text("queue"), .text("job")]))
+            #expect(try client.run("BLPOP queue 0.01") == .nullArray)
+            #expect(try client.run("FLUSHALL") == .ok)
+            #expect(try client.run("DBSIZE") == .integer(0))
+        }
+
+        @Test("Without a majority a quorum command is refused, and a local one runs")
+        func minority() throws {
+            let mesh = try Mesh(2)
+            try mesh.waitUntilAllWritable()
+            let client = try mesh.connect(0)
+            #expect(try client.run("A2.CONSISTENCY QUORUM") == .ok)
+            try #require(try poll(forSeconds: 60) { try client.run("SET k 1") == .ok })
+            try mesh.kill(1)
+            #expect(try client.run("CONFIG SET strong-timeout 200") == .ok)
+            #expect(try client.errorCode("SET k 2") == "NOQUORUM")
+            // Of two copies, either has every acknowledged write.
+            #expect(try poll(forSeconds: 40) { try client.run("GET k") == .text("1") })
+            #expect(try client.run("A2.CONSISTENCY LOCAL") == .ok)
+            #expect(try client.run("SET k 2") == .ok)
+        }
+    }
+}

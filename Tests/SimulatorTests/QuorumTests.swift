@@ -1,0 +1,185 @@
+/// The consistency `quorum`: no read misses a write that finished before it, and each rule is needed for that.
+#if DEBUG
+    import Base
+    import Commands
+    import Core
+    import NodeState
+    import RESP
+    import Replication
+    import Testing
+
+    @testable import Simulator
+
+    /// What a loop does for a quorum client.
+    extension Scenario {
+        fileprivate func reach(_ goal: QuorumRequest.Goal, _ index: Int, _ key: String, writes: Bool) -> Bool {
+            var outcome: Bool?
+            let scope = QuorumScope(PartitionSet(Slots.partition(key)), writes: writes)
+            node(index).stack.submit(QuorumRequest(goal, scope, timeoutMilliseconds: 1000), cluster.moment(index)) {
+                #expect(outcome == nil, "a request was answered twice")
+                outcome = $0
+            }
+            cluster.planTurn(index, in: 0)
+            #expect(passes(1100, until: { outcome != nil }), "a request outlasted its timeout")
+            return outcome == true
+        }
+
+        /// Whether the increment was acknowledged; nil if it did not run.
+        fileprivate func increment(_ index: Int, _ key: String, catchesUp: Bool = true) -> Bool? {
+            guard !catchesUp || reach(.catchUp, index, key, writes: true), serves(index, key), node(index).takesWrites,
+                case .integer = run(index, "INCR \(key)", later: 0)
+            else { return nil }
+            return reach(.replicate(position: node(index).core.node.backlog.end), index, key, writes: true)
+        }
+
+        /// Nil for NOQUORUM.
+        fileprivate func read(_ index: Int, _ key: String) -> Int? {
+            guard reach(.catchUp, index, key, writes: false), serves(index, key) else { return nil }
+            return run(index, "GET \(key)", later: 0).leaves.first.flatMap { Int($0) } ?? 0
+        }
+
+        fileprivate func phase(_ index: Int, _ key: String) -> HoldingPhase {
+            node(index).phase(Slots.partition(key))
+        }
+
+        fileprivate func serves(_ index: Int, _ key: String) -> Bool {
+            cluster.slots[index].node != nil && !node(index).core.node.isLoading && phase(index, key).takesClients
+        }
+
+        fileprivate func passes(_ milliseconds: Int64, until condition: () -> Bool) -> Bool {
+            let end = cluster.now + milliseconds
+            while !condition(), cluster.now < end { pass(2) }
+            return condition()
+        }
+
+        fileprivate func place(_ index: Int, copies: UInt8?, weight: UInt16 = 100) {
+            let options = PlacementOptions(copies: copies, weight: weight)
+            node(index).stack.request(.place(options, replaceAfterMilliseconds: 0), cluster.moment(index))
+            cluster.planTurn(index, in: 0)
+        }
+
+        /// Moves only the key's partition.
+        fileprivate func plan(_ key: String, on holders: [UInt8], followedBy indices: some Sequence<Int>) {
+            var plan = [[UInt8]](repeating: [], count: Slots.partitionCount)
+            plan[Slots.partition(key)] = holders
+            for index in indices { cluster.force(plan, on: index) }
+        }
+
+        fileprivate static func linked(
+            _ count: Int, copies: UInt8? = nil, without faults: ReplicatorFaults = [], seed: UInt64 = 7,
+            prepare: (Scenario) -> Void = { _ in }
+        ) -> Scenario {
+            let scenario = Scenario((0..<count).map { index in (0..<count).filter { $0 != index } }, seed: seed) {
+                ($0.faultsOfReplication, $0.copies, $0.timing.planDelayMilliseconds) = (faults, copies, 200)
+            }
+            prepare(scenario)
+            #expect(scenario.passes(20_000) { (0..<count).allSatisfy { scenario.node($0).takesWrites } })
+            scenario.pass(1000)
+            return scenario
+        }
+    }
+
+    @Suite(.longRunning) struct QuorumTests {
+        private static let key = "{a}n"
+
+        @Test("A read fetches the write that its node has missed", arguments: [true, false])
+        func readRepair(hasRule: Bool) {
+            let scenario = Scenario.linked(3, without: hasRule ? [] : .skipsReadRepair)
+            scenario.part(0, 2)
+            #expect(scenario.increment(0, Self.key) == true)
+            #expect(scenario.read(2, Self.key) == (hasRule ? 1 : 0))
+            scenario.pass(100)
+            #expect(scenario.report(2).quorumRepairs == (hasRule ? 1 : 0))
+        }
+
+        @Test("A minority neither reads nor writes, and a write that it cannot replicate is not acknowledged")
+        func minority() {
+            let scenario = Scenario.linked(3)
+            #expect(scenario.increment(0, Self.key) == true)
+            for other in [1, 2] { scenario.part(0, other) }
+            #expect(scenario.increment(0, Self.key) == nil && scenario.read(0, Self.key) == nil)
+            #expect(scenario.increment(0, Self.key, catchesUp: false) == false)
+            #expect(scenario.increment(1, Self.key) == true && scenario.read(2, Self.key) == 2)
+            // Once the others count as dead, the refusal comes at once.
+            scenario.pass(10_000)
+            let start = scenario.cluster.now
+            #expect(scenario.read(0, Self.key) == nil && scenario.cluster.now < start + 50)
+        }
+
+        @Test(
+            "A node that has lost its data does not answer for the writes that it acknowledged",
+            arguments: [true, false])
+        func lostDisk(hasRule: Bool) {
+            let scenario = Scenario.linked(3, without: hasRule ? [] : .answersAfterLoss)
+            scenario.part(0, 2)
+            #expect(scenario.increment(0, Self.key) == true)
+            scenario.crash(1)
+            scenario.part(0, 1)
+            scenario.cluster.start(1, seeds: [0, 2])
+            #expect(scenario.passes(30_000) { scenario.node(1).takesWrites })
+            scenario.pass(2000)
+            #expect(scenario.read(2, Self.key) == (hasRule ? nil : 0))
+            for other in [1, 2] { scenario.join(0, other) }
+            scenario.pass(8000)
+            scenario.crash(0)
+            #expect(scenario.read(2, Self.key) == 1)
+        }
+
+        @Test("Holders that a reader does not know yet do not acknowledge a write", arguments: [true, false])
+        func unconfirmedHolders(hasRule: Bool) throws {
+            let key = Self.key
+            let scenario = Scenario.linked(4, copies: 2, without: hasRule ? [] : .countsUnconfirmedCopies) {
+                $0.plan(key, on: [1, 2], followedBy: 0..<4)
+            }
+            func phases() -> [HoldingPhase] { (0..<4).map { scenario.phase($0, key) } }
+            try #require(scenario.passes(20_000) { phases() == [.confirmed, .confirmed, .absent, .absent] })
+            scenario.pass(1000)
+            for index in [2, 3] { scenario.part(0, index) }
+            scenario.plan(key, on: [3, 4], followedBy: [2, 3])
+            try #require(scenario.passes(20_000) { phases() == [.confirmed, .confirmed, .serving, .serving] })
+            scenario.pass(500)
+            scenario.part(0, 1)
+            #expect(scenario.increment(2, key, catchesUp: false) == !hasRule)
+            #expect(scenario.read(0, key) == 0)
+        }
+
+        @Test(
+            "No read is stale while links fail, partitions move, and one node at a time is wiped",
+            arguments: [nil, 3] as [UInt8?])
+        func random(copies: UInt8?) {
+            let first = environment("A2_SIM_SEED") ?? 1
+            for seed in first..<first + (environment("A2_SIM_RUNS") ?? 1) {
+                var random = SeededRandom(seed: seed)
+                let scenario = Scenario.linked(5, copies: copies, seed: seed)
+                let keys = (0..<4).map { "k\($0)" }
+                var (acknowledged, attempted, readCount) = (keys.map { _ in 0 }, keys.map { _ in 0 }, 0)
+                scenario.pass(10_000)
+                for _ in 0..<4 {
+                    let victim = random.below(5)
+                    scenario.place(random.below(5), copies: copies, weight: [0, 100, 300][random.below(3)])
+                    for step in 0..<40 {
+                        let (left, right, key) = (random.below(5), random.below(5), random.below(keys.count))
+                        if step % 8 == 0, left != right { scenario.part(left, right) }
+                        if step == 20 {
+                            scenario.crash(victim)
+                            scenario.cluster.start(victim, seeds: (0..<5).filter { $0 != victim })
+                        }
+                        let serving = (0..<5).filter { scenario.serves($0, keys[key]) }
+                        guard !serving.isEmpty else { continue }
+                        if let isAcknowledged = scenario.increment(serving[left % serving.count], keys[key]) {
+                            attempted[key] += 1
+                            if isAcknowledged { acknowledged[key] += 1 }
+                        }
+                        guard let value = scenario.read(serving[right % serving.count], keys[key]) else { continue }
+                        readCount += 1
+                        #expect(acknowledged[key]...attempted[key] ~= value, "seed \(seed)")
+                    }
+                    for left in 0..<5 { for right in 0..<left { scenario.join(left, right) } }
+                    scenario.pass(12_000)
+                }
+                #expect(readCount > 40 && acknowledged.reduce(0, +) > 30, "seed \(seed)")
+                #expect(scenario.cluster.failures == [], "seed \(seed)")
+            }
+        }
+    }
+#endif
