@@ -70,6 +70,7 @@ private final class ExportWalk: Walk {
     private var hasHead = false
     private var blocks: [CountedBlock] = []
     private var byteCount = 0
+    private var isHeld = true
 
     private static let sliceBuckets = 16
     /// Copying this much takes well under a millisecond.
@@ -85,6 +86,8 @@ private final class ExportWalk: Walk {
     }
 
     override func visit(_ visit: inout PartitionVisit) {
+        isHeld = visit.partition.pointee.phase.hasData
+        guard isHeld else { return partition = nil }
         var output = ByteBuffer(capacity: 16 * 1024)
         if !hasHead { export.writeHead(visit.partition, into: &output) }
         hasHead = true
@@ -101,6 +104,10 @@ private final class ExportWalk: Walk {
     }
 
     override func finish(_ call: inout Invocation) {
+        guard isHeld else {
+            return call.reply.error(
+                "ERR this node has no copy of the partition: A2.PLACEMENT names its holders" as StaticString)
+        }
         call.reply.bulkHeader(byteCount)
         for block in blocks {
             call.reply.splice(block.bytes, count: block.count, token: UInt(bitPattern: block.address))

@@ -10,7 +10,7 @@ let digestCommands: [Command] = [
         name: "A2.DIGEST", arity: -1, flags: [.admin, .loading, .walks, .readsAllKeys],
         arguments: "[PARTITIONS | partition [BUCKETS | bucket] | KEYSPACE name] [WITHVERSIONS] [KEYS]",
         summary:
-            "Computes a checksum of the keys, values and expiration times in all data, one partition or one bucket. Nodes with equal data have equal checksums. Without arguments it includes the nearest copy of each strong keyspace.",
+            "Computes a checksum of the keys, values and expiration times in all data, one partition or one bucket. Nodes with equal data have equal checksums. Without arguments it includes the nearest copy of each strong keyspace. In a spread cluster it covers only the partitions that this node holds, and is null for the others.",
         since: "0.1.0", group: "a2", complexity: "O(N) for N keys and elements in the partitions covered.",
         conflict: "equal on all nodes that have applied the same writes", handler: digest)
 ]
@@ -129,6 +129,8 @@ private final class DigestWalk: Walk {
     private var parts: [Part]
     /// Large collections found by the scan, and how far each has been summed.
     private var large: [(line: KeyLine, part: Int, position: CellPosition)] = []
+    /// The scanned partitions of which this node has no copy.
+    private var absent = PartitionSet()
     /// The non-empty version vectors of the scanned partitions.
     private var versions: [(partition: Int, stamps: [Stamp])] = []
 
@@ -144,6 +146,11 @@ private final class DigestWalk: Walk {
     func add(_ sum: UInt128) { parts[0].sum &+= sum }
 
     override func visit(_ visit: inout PartitionVisit) {
+        if let partition, !visit.partition.pointee.phase.hasData {
+            absent.insert(partition)
+            (database, position, large) = (0, 0, [])
+            return scope.partition == nil ? advance() : (self.partition = nil)
+        }
         var bucketsLeft = visit.bucketsMax
         while bucketsLeft > 0 {
             bucketsLeft -= 1
@@ -191,9 +198,14 @@ private final class DigestWalk: Walk {
     }
 
     override func finish(_ call: inout Invocation) {
+        if scope.partition != nil, !absent.isEmpty { return call.reply.null() }
         guard scope.partCount != nil else { return write(parts[0], versions, &call) }
         call.reply.array(parts.count)
         for (index, part) in parts.enumerated() {
+            if absent.contains(index) {
+                call.reply.null()
+                continue
+            }
             // Buckets report their partition's version vector.
             write(part, scope.partition == nil ? versions.filter { $0.partition == index } : versions, &call)
         }

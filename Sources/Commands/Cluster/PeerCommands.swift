@@ -4,6 +4,7 @@ import Base
 import CRDT
 import Engine
 import NodeState
+import Options
 import RESP
 import Replication
 
@@ -25,7 +26,8 @@ let peerCommands: [Command] = [
         handler: initialize),
     Command(
         name: "A2.LEAVE", arity: 1, flags: steeringFlags,
-        summary: "Permanently removes this node from the cluster, after the other members have received its writes.",
+        summary:
+            "Permanently removes this node from the cluster, after the other members have received its writes. In a spread cluster it first serves on until they have taken its partitions; a restart or a new weight cancels that.",
         since: "0.1.0",
         group: "a2", conflict: "the other nodes keep this node's earlier writes", handler: leave),
     Command(
@@ -105,18 +107,25 @@ private func peers(_ call: inout Invocation) throws(CommandError) {
     }
 }
 
+extension ClusterReport.Peer {
+    /// The address that suits a client which has reached this node with or without TLS.
+    func clientAddress(isEncrypted: Bool) -> String {
+        guard isEncrypted, let entrance,
+            let address = try? PeerAddress(host: entrance.host, port: Int(entrance.tlsPort))
+        else { return clientAddress }
+        return address.description
+    }
+}
+
 extension ReplyWriter {
     fileprivate mutating func peer(_ peer: ClusterReport.Peer, pendingBytes: UInt64, isEncrypted: Bool) {
-        let encryptedAddress = peer.entrance.flatMap {
-            isEncrypted ? try? PeerAddress(host: $0.host, port: Int($0.tlsPort)).description : nil
-        }
         map(22)
         field("id", Int64(peer.replica.node))
         field("generation", Int64(peer.replica.generation))
         field("name", peer.name)
         field("region", peer.region)
         field("address", peer.address)
-        field("client-address", encryptedAddress ?? peer.clientAddress)
+        field("client-address", peer.clientAddress(isEncrypted: isEncrypted))
         field("membership", peer.membership)
         field("health", peer.health)
         field("outgoing", peer.outgoing)
@@ -200,6 +209,12 @@ private func initialize(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func leave(_ call: inout Invocation) throws(CommandError) {
     guard call.hasPeer({ _ in true }) else { throw .noPeers }
+    let region = call.node.settings.text(.region)
+    if call.node.cluster.holdings.isSpread, call.hasPeer({ $0.region == region }),
+        !call.hasPeer({ $0.region == region && $0.placement.weight > 0 })
+    {
+        throw .fixed("ERR no other node of this region can take the partitions: give one of them a weight above 0")
+    }
     call.ask(.leave)
 }
 

@@ -23,7 +23,7 @@ public struct RelayedCommand {
         "info", "dbsize", "slowlog|get", "memory|usage", "a2.peers", "a2.digest", "a2.versions", "a2.history",
         "a2.events", "a2.hot", "a2.meta", "a2.metrics", "a2.ready", "type", "exists", "pttl", "pexpiretime", "strlen",
         "getrange", "llen", "lrange", "scard", "smembers", "sscan", "hlen", "hgetall", "hscan", "zcard", "zrange",
-        "xlen", "xrange", "xinfo|stream", "quotaget", "a2.keyspace|list", "a2.keyspace|info",
+        "xlen", "xrange", "xinfo|stream", "quotaget", "a2.keyspace|list", "a2.keyspace|info", "a2.placement",
     ]
 
     public init(_ words: [[UInt8]]) throws(CommandError) {

@@ -19,12 +19,13 @@ let infoCommands: [Command] = [
 
 /// In output order, which does not depend on the order of the arguments.
 enum InfoSection: String, CaseIterable {
-    case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, strong, cpu, modules, commandstats,
+    case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, strong, placement, cpu, modules,
+        commandstats,
         errorstats
     case latencystats, cluster, keyspace
 
     /// Included in INFO without arguments.
-    var isDefault: Bool { ![.crdt, .quotas, .strong, .commandstats, .latencystats].contains(self) }
+    var isDefault: Bool { ![.crdt, .quotas, .strong, .placement, .commandstats, .latencystats].contains(self) }
 
     var title: String {
         switch self {
@@ -50,6 +51,9 @@ private func info(_ call: inout Invocation) throws(CommandError) {
         }
     }
     if call.arguments.count == 1, call.node.cluster.keyspaces.isInUse { wanted.append(.strong) }
+    if call.arguments.count == 1, call.node.cluster.holdings.isSpread || call.node.cluster.routing.redirects {
+        wanted.append(.placement)
+    }
     call.effect = .walk(
         SurveyWalk(call.node) { call, survey in
             let report = InfoReport(call, survey)
@@ -100,6 +104,7 @@ struct InfoReport {
         case .a2: ours
         case .quotas: quotas
         case .strong: strong
+        case .placement: placement
         case .crdt: enterprise
         case .cpu: processor
         case .modules: []

@@ -34,6 +34,11 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
     if let waiting = call.node.waitingText { throw .built(waiting) }
     if call.node.isLoading { throw .loading }
     if let gate = call.node.shutGate { throw .built(gate.text) }
+    if call.node.cluster.holdings.isSpread {
+        let report = call.node.cluster.withLock { $0 }
+        if report.isDraining { throw .fixed("ERR This node is leaving the cluster") }
+        guard report.hasServedPlan else { throw .fixed("LOADING This node is taking its partitions; see A2.PLACEMENT") }
+    }
     let strong = call.node.cluster.keyspaces.contents
     for declared in strong.declared
     where !strong.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(declared) }) {
@@ -102,6 +107,8 @@ private struct Metrics {
             let isLevel = ["keys", "off", "owners", "joining", "isolated"].contains { field.hasSuffix($0) }
             add(isLevel ? field : field + "_total", "\(field) of INFO quotas.", value)
         }
+        for (field, value) in PlacementReport(report.node).fields { add(field, "\(field) of INFO placement.", value) }
+        for (field, value) in report.placementCounters { add(field + "_total", "\(field) of INFO placement.", value) }
         for family in StrongMetrics(report.node).families {
             add(
                 family.name, family.help,

@@ -13,6 +13,8 @@ struct RemovalNotice {
 struct MembershipState {
     private enum Phase {
         case member
+        /// The node has stated the weight 0, and leaves once it has dropped its partitions.
+        case draining
         /// Peers still lack some of this node's writes. The fence is the first one after its last write.
         case leaving(fence: Stamp?)
         case out
@@ -21,10 +23,15 @@ struct MembershipState {
     private var phase = Phase.member
     /// At most one per member.
     private(set) var removalNotices: [RemovalNotice] = []
+    var isDraining: Bool { if case .draining = phase { true } else { false } }
     var isLeaving: Bool { if case .leaving = phase { true } else { false } }
     var isOut: Bool { if case .out = phase { true } else { false } }
     var isStaying: Bool { !isLeaving && !isOut }
     var leavingFence: Stamp? { if case .leaving(let fence) = phase { fence } else { nil } }
+
+    mutating func drain() { if isStaying { phase = .draining } }
+
+    mutating func stopDraining() { if isDraining { phase = .member } }
 
     mutating func leave() {
         assert(!isOut, "a node that is out stays out")

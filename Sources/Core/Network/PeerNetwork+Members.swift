@@ -24,15 +24,31 @@ extension PeerNetwork {
     }
 
     func place(_ options: PlacementOptions) {
+        if options.weight != settings.placement.weight, options.weight > 0 { membership.stopDraining() }
         settings.placement = options
         guard statePlacement() else { return }
         tellTable()
         notify(.membersChanged)
     }
 
+    var statedPlacement: PlacementOptions {
+        var options = settings.placement
+        if !membership.isStaying && holdings.isSpread || membership.isDraining { options.weight = 0 }
+        return options
+    }
+
+    /// Whether leaving would cost no copy that a plan asks for. The last node of a region takes its copies with it.
+    var isDrained: Bool {
+        let held = holdings.own.held.subtracting(PartitionSet(Placement.sharedPartition))
+        let others = members.present.filter { $0.replica.node != replica.node }
+        guard holdings.isSpread, !held.isEmpty else { return true }
+        return !others.contains { $0.region == settings.region }
+            && others.reduce(held) { $0.subtracting(holdings[$1.replica]?.confirmed ?? PartitionSet()) }.isEmpty
+    }
+
     /// Also overrules a statement of an earlier run that only the peers remember.
     @discardableResult
-    private func statePlacement() -> Bool { members.state(settings.placement, of: replica, incarnation: incarnation) }
+    private func statePlacement() -> Bool { members.state(statedPlacement, of: replica, incarnation: incarnation) }
 
     func tellTable() {
         notify(.statusChanged)

@@ -42,8 +42,11 @@ final class PlanFollower: PeerProtocol {
         // The table of a joiner has no other row until a member has sent its own.
         guard network.formation.isMember || network.hasEverMet else { return }
         let isSteady = now.monotonicMilliseconds - latestSinceMilliseconds >= settings.timing.planDelayMilliseconds
-        if isSteady || followed.isEmpty || !network.formation.isMember { followed = latest }
-        guard isSpread || network.holdings.isSpread || network.plan != nil else { return }
+        // A node that has just started has no earlier plan to keep to.
+        if isSteady || !network.counters.hasServedPlan { followed = latest }
+        network.counters.isPlanPending = followed != latest
+        defer { noteReadiness() }
+        guard isSpread || network.plan != nil || network.holdings.isSpread else { return }
         let overdue = overdueMembers(now)
         guard network.plan?.members != followed || overdue != replaced else { return }
         for member in overdue.subtracting(replaced).sorted() {
@@ -56,6 +59,13 @@ final class PlanFollower: PeerProtocol {
         network.plan = Placement(members: followed, replaced: replaced)
         node.cluster.plans.publish(network.plan)
         network.notify(.planChanged)
+    }
+
+    private func noteReadiness() {
+        guard network.formation.isMember else { return network.counters.hasServedPlan = false }
+        guard !network.counters.hasServedPlan else { return }
+        let planned = PartitionSet(network.plan?.partitions(of: replica.node) ?? [])
+        network.counters.hasServedPlan = planned.isSubset(of: network.holdings.own.takingClients)
     }
 
     private func readTable(_ now: Moment) {

@@ -30,6 +30,18 @@ public enum MonitoringFiles {
             "rejects writes. A2.READY and the log say why."
         ),
         (
+            "CopiesMissing", "a2_partitions_short > 0", 20, "warning",
+            "counts {{ $value }} partitions with fewer live copies than planned. Run :placement in a2 console."
+        ),
+        (
+            "PartitionsUnavailable", "a2_partitions_unavailable > 0 and a2_cluster_member == 1", 1, "critical",
+            "reaches no copy of {{ $value }} partitions, so their commands fail. Start the nodes that :placement names."
+        ),
+        (
+            "MovesWithoutMemory", "a2_moves_without_memory > 0", 5, "warning",
+            "has no memory for its planned partitions. Raise maxmemory, lower its weight or add a node."
+        ),
+        (
             "KeyspaceWithoutOwner", "a2_strong_has_owner == 0", 1, "critical",
             "reaches no owner of the strong keyspace {{ $labels.keyspace }}, so its commands fail. Run :keyspaces in a2 console."
         ),

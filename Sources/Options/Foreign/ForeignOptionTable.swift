@@ -220,9 +220,11 @@ public enum ForeignOptionTable {
                 }),
             Row(
                 "REPLICATION_FACTOR",
-                .unsupported(
-                    reason: "every node stores every key, so each needs memory for all data, and a write is "
-                        + "acknowledged before other nodes have it")),
+                .maps(
+                    meaning:
+                        "Sets copies, and consistency to quorum: a write is answered once a majority of its copies "
+                        + "has it, and a read consults enough of them to see it."
+                ) { [(.copies, $0), (.consistency, "quorum")] }),
             Row(
                 "KV_GRPC_TARGET GOSSIP_HTTP PROMETHEUS_URL LOKI_URL CORS_ALLOWED_ORIGIN",
                 ignored: "it belongs to the gateway, which is a separate program"),

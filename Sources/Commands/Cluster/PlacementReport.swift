@@ -1,0 +1,125 @@
+/// Where the partitions are and should be, as this node knows it: the source of A2.PLACEMENT, INFO and the metrics.
+import Base
+import NodeState
+import Options
+import Replication
+import Synchronization
+
+struct PlacementReport {
+    struct Member {
+        let id: UInt8
+        let name: String
+        let region: String
+        let options: PlacementOptions
+        let isUp: Bool
+        /// Nil for this node, and for a peer that has announced none.
+        let peer: ClusterReport.Peer?
+        /// Nil while it is unknown.
+        let holding: Holding?
+
+        func hasData(of partition: Int) -> Bool { holding?[partition].hasData == true }
+    }
+
+    let isSpread: Bool
+    let own: Member
+    /// Of all regions, with this node, ascending by id.
+    let members: [Member]
+    let waits: [MoveWait]
+    let cluster: ClusterReport
+    private let plan: Placement?
+    private let region: [Member]
+    private let homes: [UInt8]
+
+    init(_ node: Node) {
+        let (view, isSpread) = (node.cluster.holdings.view, node.cluster.holdings.isSpread)
+        let (cluster, regionName) = (node.cluster.withLock { $0 }, node.settings.text(.region))
+        own = Member(
+            id: node.replica.node, name: node.name, region: regionName, options: cluster.placement, isUp: true,
+            peer: nil,
+            holding: view.own)
+        var byID: [UInt8: Member] = [:]
+        for peer in cluster.peers where peer.isPresent && byID[peer.replica.node]?.isUp != true {
+            byID[peer.replica.node] = Member(
+                id: peer.replica.node, name: peer.name, region: peer.region, options: peer.placement,
+                isUp: peer.health != PeerCondition.dead.name && peer.health != PeerCondition.suspect.name, peer: peer,
+                holding: isSpread ? view.peers[peer.replica.node] : .everything)
+        }
+        byID[own.id] = own
+        members = byID.values.sorted { $0.id < $1.id }
+        region = members.filter { $0.region == regionName }
+        (self.isSpread, self.cluster, waits) = (isSpread, cluster, view.waits)
+        homes = node.cluster.routing.homes
+        plan = isSpread ? node.cluster.plans.current : nil
+    }
+
+    var copies: Int { plan?.copies ?? region.count }
+
+    func planned(_ partition: Int) -> [UInt8] { plan?.holders(of: partition) ?? region.map(\.id) }
+
+    func substitutes(_ partition: Int) -> [UInt8] { plan?.substitutes(of: partition) ?? [] }
+
+    /// Nil if every node serves it, and if none can.
+    func home(_ partition: Int) -> UInt8? { homes.isEmpty || homes[partition] == 0 ? nil : homes[partition] }
+
+    /// The copies in this region whose nodes are up.
+    func liveCopies(_ partition: Int) -> Int { region.count { $0.isUp && $0.hasData(of: partition) } }
+
+    /// Whether no node in any region can serve it.
+    func isUnavailable(_ partition: Int) -> Bool {
+        !members.contains { $0.isUp && $0.holding?[partition].takesClients == true }
+    }
+
+    var fields: InfoReport.Fields {
+        let (partitions, holding) = (0..<Slots.partitionCount, own.holding ?? .everything)
+        let phases = [HoldingPhase.filling, .serving, .confirmed, .leaving].map {
+            ("a2_partitions_\($0.name)", "\(holding.partitions(in: $0).count)")
+        }
+        let misplaced = partitions.count {
+            planned($0).contains(own.id) ? holding[$0] != .confirmed : holding[$0].isHeld
+        }
+        let counts: KeyValuePairs<String, Int> = [
+            "a2_spread": isSpread ? 1 : 0, "a2_copies": copies, "a2_weight": Int(own.options.weight),
+            "a2_draining": cluster.isDraining ? 1 : 0, "a2_plan_pending": isSpread && cluster.isPlanPending ? 1 : 0,
+            "a2_partitions_planned": partitions.count { planned($0).contains(own.id) },
+            "a2_partitions_home": partitions.count { home($0) == own.id },
+            "a2_partitions_short": isSpread ? partitions.count { liveCopies($0) < copies } : 0,
+            "a2_partitions_unavailable": partitions.count(where: isUnavailable), "a2_moves": misplaced,
+            "a2_moves_without_memory": waits.count { $0.reason == .memory },
+            "a2_drops_waiting": partitions.count { holding[$0].isHeld && !planned($0).contains(own.id) },
+        ]
+        return counts.map { ($0.key, "\($0.value)") } + phases
+    }
+}
+
+extension Holding {
+    /// One letter for each partition: the first of its phase, or a dash if it is absent.
+    var letters: String {
+        (0..<Slots.partitionCount).map { self[$0].isHeld ? self[$0].name.prefix(1) : "-" }.joined()
+    }
+}
+
+extension InfoReport {
+    /// The fields that are counted up, and so end in _total as metrics.
+    var placementCounters: Fields {
+        let routing = node.cluster.routing
+        return [
+            ("a2_forwarded_requests", "\(routing.forwardedRequests.load(ordering: .relaxed))"),
+            ("a2_hosted_requests", "\(routing.hostedRequests.load(ordering: .relaxed))"),
+            ("a2_redirections", "\(routing.redirections.load(ordering: .relaxed))"),
+            ("a2_forwarded_uncertain_errors", "\(routing.uncertainErrors.load(ordering: .relaxed))"),
+            ("a2_clusterdown_errors", "\(routing.clusterDownErrors.load(ordering: .relaxed))"),
+            ("a2_quorum_rounds", "\(cluster.quorumRounds)"), ("a2_quorum_repairs", "\(cluster.quorumRepairs)"),
+            ("a2_quorum_refusals", "\(cluster.quorumRefusals)"),
+            ("a2_quorum_uncertain_writes", "\(cluster.quorumUncertainWrites)"),
+        ]
+    }
+
+    var placement: Fields {
+        let report = PlacementReport(node)
+        return report.fields + placementCounters + [
+            ("a2_zone", report.own.options.zone), ("a2_consistency", settings.text(.consistency)),
+            ("a2_redirect", settings.flag(.redirect) ? "1" : "0"),
+            ("a2_partition_phases", (report.own.holding ?? .everything).letters),
+        ]
+    }
+}
