@@ -103,3 +103,12 @@ extension ConfigurationFile {
         return ConfigurationFile(path: path, text: String(decoding: try Files.read(path), as: UTF8.self))
     }
 }
+
+extension Connection {
+    /// An a2 node that is set up for Redis Cluster clients would redirect this connection, and list only its own keys.
+    func requestWholeKeyspace() throws {
+        let info = InfoText(try call("INFO", timeoutMilliseconds: 30_000).text ?? "")
+        guard info["a2_version"] != nil, info["cluster_enabled"] == "1" || info["a2_redirect"] == "1" else { return }
+        _ = try ask("A2.FORWARD")
+    }
+}

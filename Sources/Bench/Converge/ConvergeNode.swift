@@ -10,12 +10,15 @@ struct ConvergeNode: Sendable {
     let id: Int
     /// Speaks A2.DIGEST.
     let hasDigest: Bool
+    /// It holds only some partitions.
+    let isSpread: Bool
 
     init(_ target: LoadTarget, number: Int) throws(BenchFailure) {
         self.target = target
         let connection = try ControlConnection(target)
         let info = try connection.call("INFO", "everything")
         id = InfoText(info.text ?? "")["a2_node_id"].flatMap { Int($0) } ?? number + 1
+        isSpread = InfoText(info.text ?? "")["a2_spread"] == "1"
         if case .error = try connection.call("A2.DIGEST") { hasDigest = false } else { hasDigest = true }
     }
 }
@@ -52,6 +55,7 @@ struct ConvergeConnections {
 
     /// Whether all nodes are equal, by digest or, if a node has none, by the values of the keys.
     func areEqual(_ nodes: [ConvergeNode], prefix: String, count: Int) throws(BenchFailure) -> Bool {
+        if nodes.allSatisfy(\.hasDigest), nodes.contains(where: \.isSpread) { return try areCopiesEqual() }
         if nodes.allSatisfy(\.hasDigest) {
             var first: String?
             for connection in all {
@@ -66,6 +70,18 @@ struct ConvergeConnections {
             let values = try Self.values(connection, prefix: prefix, count: count)
             if let first, first != values { return false }
             first = values
+        }
+        return true
+    }
+
+    /// Compares each partition among the nodes that hold it.
+    private func areCopiesEqual() throws(BenchFailure) -> Bool {
+        var first: [Int: String] = [:]
+        for connection in all {
+            guard let digests = try connection.call("A2.DIGEST", "PARTITIONS").elements else { return false }
+            for case (let partition, let digest?) in digests.map(\.text).enumerated() {
+                if first.updateValue(digest, forKey: partition) ?? digest != digest { return false }
+            }
         }
         return true
     }

@@ -36,7 +36,20 @@ struct AgreementLook: Equatable {
     /// The partition's version vectors.
     var versions: [VersionVector]
 
-    var isEqual: Bool { fingerprints.allSatisfy { $0 == fingerprints.first } }
+    /// The nodes of a spread cluster that have no copy of the partition.
+    var nonHolders: Set<Int> = []
+
+    var holders: [Int] { fingerprints.indices.filter { !nonHolders.contains($0) } }
+
+    var isEqual: Bool { Set(holders.map { fingerprints[$0] }).count < 2 }
+
+    var heldVersions: [VersionVector] { versions.indices.filter { !nonHolders.contains($0) }.map { versions[$0] } }
+
+    /// Writes in flight cannot explain a difference then.
+    var hasEqualVersions: Bool {
+        let held = heldVersions
+        return held.allSatisfy { $0 == held.first }
+    }
 
     /// The union of the nodes' version vectors.
     var union: VersionVector {
@@ -47,15 +60,15 @@ struct AgreementLook: Equatable {
 
     func agreement(after former: AgreementLook) -> Agreement {
         if isEqual { return .equal }
-        guard fingerprints == former.fingerprints else { return .inFlight }
+        guard fingerprints == former.fingerprints, nonHolders == former.nonHolders else { return .inFlight }
         let seen = former.union
-        return versions.allSatisfy { $0.covers(seen) } ? .diverged : .inFlight
+        return heldVersions.allSatisfy { $0.covers(seen) } ? .diverged : .inFlight
     }
 
     /// The nodes that differ from the majority or, in a tie, from the first node.
     var outliers: [Int] {
         var groups: [(fingerprint: String?, count: Int)] = []
-        for fingerprint in fingerprints {
+        for fingerprint in holders.map({ fingerprints[$0] }) {
             if let index = groups.firstIndex(where: { $0.fingerprint == fingerprint }) {
                 groups[index].count += 1
             } else {
@@ -64,7 +77,7 @@ struct AgreementLook: Equatable {
         }
         let most = groups.map(\.count).max() ?? 0
         let reference = groups.first { $0.count == most }?.fingerprint ?? nil
-        return fingerprints.indices.filter { fingerprints[$0] != reference }
+        return holders.filter { fingerprints[$0] != reference }
     }
 }
 
@@ -90,7 +103,7 @@ struct PartitionLooks: Equatable {
         var found: [MissingWrites] = []
         for (look, before) in zip(looks, former.looks) {
             let union = before.union
-            for (node, versions) in look.versions.enumerated() {
+            for (node, versions) in look.versions.enumerated() where !look.nonHolders.contains(node) {
                 for stamp in union.stamps where !versions.covers(stamp) {
                     let age = max(now - stamp.unixMilliseconds, 0)
                     let index = found.firstIndex { $0.node == node && $0.replica == stamp.replica }

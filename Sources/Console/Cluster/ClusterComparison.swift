@@ -84,6 +84,7 @@ final class ClusterComparison {
             return result
         }
         result.partitions = second.agreements(after: first)
+        result.partitionsWithoutCopy = second.looks.count(where: \.holders.isEmpty)
         result.missing = second.missing(since: first, unixMilliseconds: SystemClock.wallMilliseconds)
         let differing = settle(keys).filter { $0.agreement != .equal }.sorted(by: Self.isListedBefore)
         for key in differing { result.partitions[key.partition] = max(result.partitions[key.partition], key.agreement) }
@@ -97,7 +98,7 @@ final class ClusterComparison {
         return result
     }
 
-    private func rank(_ look: AgreementLook) -> Int { look.versions.allSatisfy { $0 == look.versions.first } ? 0 : 1 }
+    private func rank(_ look: AgreementLook) -> Int { look.hasEqualVersions ? 0 : 1 }
 
     private static func isListedBefore(_ left: KeyDifference, _ right: KeyDifference) -> Bool {
         if left.agreement != right.agreement { return left.agreement > right.agreement }
@@ -183,7 +184,9 @@ final class ClusterComparison {
             parsed.append((entry?.value, entry?.members?.first?.value.versions ?? VersionVector()))
             return parsed[parsed.count - 1].versions
         }
-        return AgreementLook(fingerprints: replies.map { $0.text("digest") }, versions: versions)
+        return AgreementLook(
+            fingerprints: replies.map { $0.text("digest") }, versions: versions,
+            nonHolders: Set(replies.indices.filter { replies[$0].isNull }))
     }
 
     /// The buckets to examine, and the partitions that have more.
@@ -193,7 +196,7 @@ final class ClusterComparison {
         guard places.count > 1 else { return ([], []) }
         var (buckets, cut) = ([Bucket](), [Int]())
         for (index, partition) in partitions.enumerated() {
-            let ofPartition = replies.map { $0[index] }
+            let ofPartition = replies.map { $0[index] }.filter { !$0.isNull }
             let differing = (0..<Slots.perPartition).filter { bucket in
                 Set(Self.part(bucket, of: ofPartition).map(\.text)).count > 1
             }
@@ -216,7 +219,8 @@ final class ClusterComparison {
     }
 
     private static func keys(of bucket: Bucket, _ replies: [ClusterReply]) -> [KeyName: AgreementLook] {
-        let versions = look(replies).versions
+        var blank = look(replies)
+        blank.fingerprints = replies.map { _ in nil }
         var looks: [KeyName: AgreementLook] = [:]
         for (node, reply) in replies.enumerated() {
             for line in reply["keys"]?.elements ?? [] {
@@ -224,7 +228,6 @@ final class ClusterComparison {
                     let key = parts[1].bytes
                 else { continue }
                 let name = KeyName(bucket: bucket, database: Int(clamping: database), key: key)
-                let blank = AgreementLook(fingerprints: replies.map { _ in nil }, versions: versions)
                 looks[name, default: blank].fingerprints[node] = parts[2].text
             }
         }
@@ -277,7 +280,7 @@ final class ClusterComparison {
     private static func difference(_ name: KeyName, _ look: AgreementLook, _ agreement: Agreement) -> KeyDifference {
         KeyDifference(
             database: name.database, key: name.key, partition: name.bucket.partition, bucket: name.bucket.bucket,
-            agreement: agreement, fingerprints: look.fingerprints)
+            agreement: agreement, fingerprints: look.fingerprints, nonHolders: look.nonHolders)
     }
 
     // MARK: One key

@@ -10,6 +10,10 @@ struct KeyDifference: Equatable {
     var agreement: Agreement
     /// By compared node; nil if the node lacks the key.
     var fingerprints: [String?]
+    var nonHolders: Set<Int> = []
+
+    /// The nodes that differ from most holders.
+    var outliers: [Int] { AgreementLook(fingerprints: fingerprints, versions: [], nonHolders: nonHolders).outliers }
 }
 
 struct DigestReading: Equatable {
@@ -31,6 +35,8 @@ struct DigestReading: Equatable {
     /// Differing keys not listed, and differing partitions not examined.
     var keysOmitted = 0
     var partitionsOmitted = 0
+    /// In a spread cluster, those that none of the compared nodes holds.
+    var partitionsWithoutCopy = 0
     /// Between the first and the last sample.
     var waitedMilliseconds: Int64 = 0
     /// By Ctrl-C. Nothing counts as compared then.

@@ -28,7 +28,18 @@ struct ClusterQuestions {
     private func ask(
         _ reading: inout ClusterReading, _ places: [Int], _ requests: (Int) -> [[[UInt8]]]
     ) -> [Int: [ClusterReply]] {
-        let outcomes = gatherer.ask(Dictionary(uniqueKeysWithValues: places.map { ($0, select + requests($0)) }))
+        // Otherwise every holder would show the value of the key's home.
+        let readingOwn = places.filter { reading.nodes[$0].isSpread && reading.nodes[$0].relay == nil }
+        let outcomes = gatherer.ask(
+            Dictionary(
+                uniqueKeysWithValues: places.map { place in
+                    let own = requests(place)
+                    return (
+                        place,
+                        select
+                            + (readingOwn.contains(place) ? [request("READONLY")] + own + [request("READWRITE")] : own)
+                    )
+                }))
         var found: [Int: [ClusterReply]] = [:]
         for place in places {
             switch outcomes[place] {
@@ -36,7 +47,8 @@ struct ClusterQuestions {
                 if !select.isEmpty, let error = replies.first?.error {
                     reading.nodes[place].condition = .silent("SELECT \(database): \(error)")
                 } else {
-                    found[place] = Array(replies.dropFirst(select.count))
+                    let added = readingOwn.contains(place) ? 1 : 0
+                    found[place] = Array(replies.dropFirst(select.count + added).dropLast(added))
                 }
             case .failure(let reason): reading.nodes[place].condition = .silent(reason)
             case nil: break
@@ -45,8 +57,12 @@ struct ClusterQuestions {
         return found
     }
 
-    private func responsive(_ reading: ClusterReading) -> [Int] {
-        reading.nodes.indices.filter { !reading.nodes[$0].condition.isSilent }
+    /// The nodes that answer and have the key's partition.
+    private func holders(of key: [UInt8], _ reading: ClusterReading) -> [Int] {
+        let partition = key.withView { Slots.partition(of: $0) }
+        return reading.nodes.indices.filter {
+            !reading.nodes[$0].condition.isSilent && reading.nodes[$0].partitions.contains(partition)
+        }
     }
 
     /// A key's value on every node, and the replica that wrote it.
@@ -54,7 +70,9 @@ struct ClusterQuestions {
         var reading = gatherer.read()
         var (sides, waited) = (sides(of: key, &reading), Int64(0))
         var agreement: Agreement?
-        if sides.differs, reading.answering.count > 1, reading.answering == sides.answering {
+        if sides.differs, reading.answering.count > 1,
+            reading.answering.filter(holders(of: key, reading).contains) == sides.answering
+        {
             let comparison = ClusterComparison(gatherer, reading)
             if let verdict = comparison.agreement(of: key, database: database) {
                 (agreement, waited) = (verdict.agreement, verdict.waitedMilliseconds)
@@ -69,7 +87,7 @@ struct ClusterQuestions {
 
     private func sides(of key: [UInt8], _ reading: inout ClusterReading) -> ViewSides {
         let nodes = reading.nodes
-        let first = ask(&reading, responsive(reading)) { ClusterKey.firstRequests(key, of: nodes[$0]) }
+        let first = ask(&reading, holders(of: key, reading)) { ClusterKey.firstRequests(key, of: nodes[$0]) }
             .filter { Redirection($0.value[0].value) == nil }
         let second = ask(&reading, first.keys.sorted()) { place in
             let type = first[place]?[0].text ?? "none"
@@ -117,8 +135,10 @@ struct ClusterQuestions {
     /// A key's metadata, on all nodes or on the first named one.
     func meta(_ key: [UInt8], all: Bool) -> ViewSides {
         var reading = gatherer.read()
-        let named = gatherer.placeNamedFirst
-        let places = all ? reading.answering : reading.answering.filter { $0 == named }
+        let holders = reading.answering.filter(holders(of: key, reading).contains)
+        var named = gatherer.placeNamedFirst
+        if reading.isSpread, !holders.contains(where: { $0 == named }), let holder = holders.first { named = holder }
+        let places = all ? holders : holders.filter { $0 == named }
         let replies = ask(&reading, places) { _ in [[Array("A2.META".utf8), key]] }
         let byNode = reading.nodes.indices.map { replies[$0]?.first }
         for (place, reply) in byNode.enumerated() {

@@ -227,7 +227,7 @@ final class ClusterWatch {
             places: answers.map(\.place), agreements: agreements, looks: looks, monotonicMilliseconds: now)
         // Writes in flight cannot explain this difference; a second sample decides.
         let isSuspect = zip(agreements, looks.looks).contains { agreement, look in
-            agreement == .inFlight && look.versions.allSatisfy { $0 == look.versions.first }
+            agreement == .inFlight && look.hasEqualVersions
         }
         looksAgainSoon = isSuspect && !looksAgainSoon
         if !isHurried {

@@ -11,7 +11,7 @@ enum HelpOverview {
         "Look": [
             ":top": "what is wrong and why", ":events": "what happened when", ":past": "the last hour's figures",
             ":memory": "what fills it, by prefix", ":hot": "the keys used most", ":clients": "connected and blocked",
-            ":slow": "the slowest commands", ":keyspaces": "owners and voters",
+            ":slow": "the slowest commands", ":keyspaces": "owners and voters", ":placement": "copies and moves",
         ],
         "Cluster": [
             ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",

@@ -8,6 +8,7 @@ extension Session {
     func shardsToWalk() throws(CallFailure) -> [Endpoint] {
         var node = NodeReading(label: endpoint.label, address: endpoint.description)
         node.take(information: ClusterReply(try ask("INFO")).informationFields)
+        if node.listsOwnSlots { _ = try ask("A2.FORWARD") }
         return node.isShard && !node.isReplica ? otherShards(in: try askOwner(request("CLUSTER NODES"))) : []
     }
 

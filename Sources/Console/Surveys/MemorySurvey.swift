@@ -90,7 +90,8 @@ final class MemorySurvey: Survey {
                     ? .value(NamedKey(name: pattern, database: database))
                     : .keys(pattern: pattern, largest: tally.largest.key))
         }
-        let place = nodes.count == 1 ? nodes[0].label : ViewNumber.count(nodes.count, "shard")
+        let holders = nodes.count == 1 ? nodes[0].label : ViewNumber.count(nodes.count, "shard")
+        let place = reading.isSpread ? "all homes, without the other copies" : holders
         let state = isExact ? "all measured" : "a guess from \(ViewNumber.share(measured, of: keyCount)) of them"
         return ViewList(
             name: "memory",
@@ -115,7 +116,7 @@ final class MemorySurvey: Survey {
 }
 
 extension NodeReading {
-    /// Whether it is asked for keys. Every a2 node has all of them, so the named one is enough; shards have a part each.
+    /// Whether it is asked for keys. Every a2 node answers for all, so the named one is enough; shards have a part each.
     func holdsKeys(forConsoleAt named: String) -> Bool { isShard ? !isReplica : address == named }
 }
 

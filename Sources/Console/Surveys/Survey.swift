@@ -31,6 +31,8 @@ final class SurveyRun {
         var isAwaited = false
         var dueMilliseconds: Int64 = 0
         var isWhole = false
+        /// The requests that precede those of the survey.
+        var setupCount = 0
         var failure: String?
 
         init(_ route: NodeRoute) { link = ClusterLink(route) }
@@ -83,8 +85,10 @@ final class SurveyRun {
                 (one.isWhole, one.dueMilliseconds) = (true, now + 1000)
                 continue
             }
+            let setup = select + (node.listsOwnSlots && node.relay == nil ? [request("A2.FORWARD")] : [])
+            one.setupCount = setup.count
             one.link.ask(
-                select + requests, connectMilliseconds: gatherer.limits.connectMilliseconds,
+                setup + requests, connectMilliseconds: gatherer.limits.connectMilliseconds,
                 silenceMilliseconds: gatherer.limits.silenceMilliseconds, now: now)
         }
         return isNew
@@ -97,8 +101,8 @@ final class SurveyRun {
         case .failure(let reason): one.failure = reason
         case .replies(let replies):
             do {
-                if !select.isEmpty { try replies[0].checked() }
-                pause = try survey.take(Array(replies.dropFirst(select.count)), from: node)
+                for reply in replies.prefix(one.setupCount) { try reply.checked() }
+                pause = try survey.take(Array(replies.dropFirst(one.setupCount)), from: node)
             } catch { one.failure = error.reason }
         }
         if pause == nil { one.isWhole = true }

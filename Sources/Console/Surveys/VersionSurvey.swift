@@ -27,7 +27,10 @@ final class VersionSurvey: Survey {
             reading.paired(with: found).map { node, own in
                 let author = reading.nodes.first { $0.replica == "\(replica)" }?.label ?? "replica \(replica)"
                 let latest = own.values.map { $0[replica] }.max() ?? .zero
-                let behind = union.count { $0.value[replica] > own[$0.key]?[replica] ?? .zero }
+                let held = node.partitions
+                let behind = union.count {
+                    held.contains(Int($0.key & 255)) && $0.value[replica] > own[$0.key]?[replica] ?? .zero
+                }
                 let time =
                     latest.isZero
                     ? style.none

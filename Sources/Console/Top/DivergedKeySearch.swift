@@ -27,7 +27,7 @@ final class DivergedKeySearch: Sendable {
             }.map {
                 Key(
                     name: $0.key,
-                    nodes: AgreementLook(fingerprints: $0.fingerprints, versions: []).outliers.map(reading.label))
+                    nodes: $0.outliers.map(reading.label))
             }
             state.withLock { $0.keys = keys }
         }

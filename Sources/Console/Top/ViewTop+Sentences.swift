@@ -8,7 +8,7 @@ extension ViewTop {
                 remedy(for: cut) ?? "both sides accept writes and merge them later; check the network between them"
             found += cut.line(reading).cells.map { ViewCell("\($0.text); \(step)", $0.tone) }
         }
-        found += reading.keyspaces.compactMap(\.alert)
+        found += reading.keyspaces.compactMap(\.alert) + reading.placementAlerts
         found += divergence(advice: "the next comparison repairs it, or \(hasKeys ? "press r" : "run @all A2.SYNC")")
         if let node = reading.nodes.first(where: { !$0.condition.isSilent && $0.information["cluster_state"] == "fail" }
         ) {

@@ -27,6 +27,7 @@ struct ViewDigest: ClusterView {
     private var leftOut: [String] {
         reading.cluster.nodes.indices.filter { place in !reading.compared.contains { $0.index == place } }
             .map { reading.cluster.nodes[$0].label } + reading.cluster.unaddressed.map { "node \($0.id)" }
+            + (reading.partitionsWithoutCopy > 0 ? [Self.counted(reading.partitionsWithoutCopy, "partition")] : [])
     }
 
     private var isIncomplete: Bool { reading.agreement == .equal && !leftOut.isEmpty }
@@ -52,6 +53,11 @@ struct ViewDigest: ClusterView {
             return reading.cluster.nodes[reading.compared[place].index].stateCell
         }
         guard agreement != .equal else { return ViewCell("equal", .good) }
+        // The roots of a spread cluster differ anyway.
+        guard !reading.cluster.isSpread else {
+            return reading.keys.contains { $0.outliers.contains(place) }
+                ? ViewCell("differs", agreement.tone) : ViewCell("")
+        }
         let roots = AgreementLook(fingerprints: reading.compared.map { $0.root }, versions: [])
         return roots.outliers.contains(place) ? ViewCell("differs", agreement.tone) : ViewCell("")
     }
@@ -75,6 +81,8 @@ struct ViewDigest: ClusterView {
             return ViewLine(
                 "INCOMPLETE: \(leftOut.joined(separator: ", ")) not compared; the other \(count) nodes agree\(waited)",
                 .warning)
+        case .equal where reading.cluster.isSpread:
+            return ViewLine("equal: the copies of each partition agree, on \(count) nodes\(waited)", .good)
         case .equal: return ViewLine("equal: \(count) nodes show the same data\(waited)", .good)
         case .inFlight:
             return ViewLine("in flight: \(partitionCounts), none diverged\(waited)", .warning)
@@ -151,7 +159,7 @@ struct ViewDigest: ClusterView {
         if showsFingerprints { columns += reading.compared.indices.map { ViewColumn(title: " " + reading.label($0)) } }
         var table = ViewTable(columns)
         for key in keys {
-            let outliers = look(key).outliers.map(reading.label).joined(separator: ", ")
+            let outliers = key.outliers.map(reading.label).joined(separator: ", ")
             var cells = [
                 ViewCell(ViewText.key(key.key)), ViewCell(key.agreement.word, key.agreement.tone), ViewCell(outliers),
                 ViewCell("\(key.partition)"),
@@ -162,16 +170,13 @@ struct ViewDigest: ClusterView {
         return table
     }
 
-    private func look(_ key: KeyDifference) -> AgreementLook {
-        AgreementLook(fingerprints: key.fingerprints, versions: [])
-    }
-
     /// Enough of each fingerprint to tell them apart; those that most nodes do not share are marked.
     private func fingerprintCells(_ key: KeyDifference) -> [ViewCell] {
-        let outliers = look(key).outliers
+        let outliers = key.outliers
         return key.fingerprints.enumerated().map { node, fingerprint in
             let isOutlier = outliers.contains(node)
-            let text = fingerprint.map { String($0.prefix(8)) } ?? "absent"
+            let text =
+                fingerprint.map { String($0.prefix(8)) } ?? (key.nonHolders.contains(node) ? "no copy" : "absent")
             return ViewCell((isOutlier ? "!" : " ") + text, isOutlier ? key.agreement.tone : .plain)
         }
     }

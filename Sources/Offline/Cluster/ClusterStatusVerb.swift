@@ -36,8 +36,11 @@ enum ClusterStatusVerb {
             let address = survey.address(of: member) ?? "-"
             let figures = [cell(lag.map { Int($0) }, " ms"), cell(member.keyCount), cell(member.clientCount)]
             return [member.name, cell(member.id), region, address, health.state(of: member).rawValue, links] + figures
+                + (survey.first.isSpread ? [cell(member.partitionCount), member.info?["a2_zone"] ?? "-"] : [])
         }
-        let heading = ["NAME", "ID", "REGION", "ADDRESS", "STATE", "PEERS", "LAG", "KEYS", "CLIENTS"]
+        let heading =
+            ["NAME", "ID", "REGION", "ADDRESS", "STATE", "PEERS", "LAG", "KEYS", "CLIENTS"]
+            + (survey.first.isSpread ? ["PARTITIONS", "ZONE"] : [])
         for line in PeersVerb.aligned([heading] + rows) { tool.print(line) }
         tool.print("")
         if problems.isEmpty { tool.print("Cluster '\(survey.clusterName)' is healthy.") }
@@ -57,6 +60,7 @@ enum ClusterStatusVerb {
             json.array("linked-peers") { json in for peer in member.peers where peer.isUp { json.value(peer.name) } }
             json.field("lag-ms", JSONValue.number(lag))
             json.field("keys", member.keyCount.map { JSONValue.integer(Int64($0)) } ?? JSONValue.null)
+            json.field("partitions", JSONValue.number(member.partitionCount.map { Int64($0) }))
             json.field("clients", member.clientCount.map { JSONValue.integer(Int64($0)) } ?? JSONValue.null)
         }
     }
@@ -105,8 +109,16 @@ struct ClusterHealth {
 
     private func problems(of member: ClusterMember) -> [Problem] {
         let name = member.name
-        let alarms = member.info.map { NodePage($0, []).alarms } ?? []
+        let earlier = survey.members.filter { $0.id < member.id && $0.region == member.region }.compactMap(\.info)
+        let reported = earlier.flatMap { NodePage($0, []).regionAlarms }
+        let alarms = member.info.map { NodePage($0, []).alarms.filter { !reported.contains($0) } } ?? []
         var found = alarms.map { Problem(node: name, text: "\(name): \($0)") }
+        if let moves = member.info?.integer("a2_moves"), moves > 0 {
+            let purpose = member.info?["a2_draining"] == "1" ? " before it leaves" : ""
+            found.append(Problem(node: name, text: "\(name) has \(moves) partitions to take or drop\(purpose)."))
+        } else if member.info?["a2_plan_pending"] == "1" {
+            found.append(Problem(node: name, text: "\(name) is about to follow a new plan for the partitions."))
+        }
         found += member.keyspacesWithoutQuorum.map {
             Problem(
                 node: name, text: "\(name) reaches no quorum of the strong keyspace \($0).",

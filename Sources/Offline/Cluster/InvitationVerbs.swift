@@ -19,7 +19,14 @@ enum InvitationVerbs {
                 "every member has to agree on the new node's id, and \(missing.name) is unreachable: start, replace or "
                     + "remove it first")
         }
-        return try invite(name, ["region": tool.value("region") ?? name], host, survey, tool)
+        // In a region of its own, the new node would take all partitions and relieve no other.
+        var identity = ["region": tool.value("region") ?? (survey.first.isSpread ? survey.first.region : name)]
+        if let zone = tool.value("zone") {
+            do { identity["zone"] = try Option.zone.row.parse(zone).text } catch {
+                throw UsageError("--zone: \(error)")
+            }
+        }
+        return try invite(name, identity, host, survey, tool)
     }
 
     static func replace(_ tool: Tool) throws -> Int32 {
@@ -33,7 +40,16 @@ enum InvitationVerbs {
         if let other = survey.unreachable.first(where: { $0.id != old.id }) {
             tool.warn("\(other.name) is unreachable too. If it will return, wait for it: it may reject the successor.")
         }
-        return try invite(old.name, ["region": old.region, "node-id": "\(old.id)"], host, survey, tool)
+        var identity = ["region": old.region, "node-id": "\(old.id)"]
+        // With the same zone and weight, the successor is given the same partitions.
+        if survey.first.isSpread,
+            let row = try NodeAccess.connect(host.endpoint, tool: "cluster").placement().members.first(where: {
+                $0.id == old.id
+            })
+        {
+            (identity["zone"], identity["weight"]) = (row.zone, "\(row.weight)")
+        }
+        return try invite(old.name, identity, host, survey, tool)
     }
 
     private static func invite(

@@ -66,6 +66,7 @@ extension OptionRow {
         if [.cluster, .stabilityTimeout, .repairInterval, .peerBufferBytes, .clusterEnabled].contains(option) {
             return true
         }
+        if section == "placement" { return option != .zone && option != .weight }
         return ["security", "memory", "persistence", "server", "monitoring", "logging"].contains(section)
             && kind != .path && !isSecret
             && !isCommandLineOnly

@@ -64,6 +64,9 @@ struct ClusterMember: Sendable {
     var info: InfoText? { if case .answers(let info, _) = contact { info } else { nil } }
     var peers: [PeerLine] { if case .answers(_, let peers) = contact { peers } else { [] } }
 
+    var isSpread: Bool { info?["a2_spread"] == "1" }
+    var partitionCount: Int? { info.map { PartitionSet(phaseLetters: $0["a2_partition_phases"]).count } }
+
     /// Without the connection that asked.
     var clientCount: Int? { info?.integer("connected_clients").map { max(Int($0) - 1, 0) } }
 

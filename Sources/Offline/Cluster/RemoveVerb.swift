@@ -44,18 +44,49 @@ enum RemoveVerb {
             throw refusal(
                 "no member that is linked with \(member.name) answers here, so none could confirm the removal")
         }
+        if member.isSpread, let absent = survey.unreachable.first {
+            throw refusal(
+                "no node drops a partition while \(absent.name) is unreachable: start, replace or remove it first")
+        }
         try checkVotes(of: member, at: witness)
+        let moving =
+            member.isSpread ? "Other nodes will take its \(member.partitionCount ?? 0) partitions. Then it" : "It"
         try confirm(
-            "\(member.name) is running and has \(member.clientCount ?? 0) clients. It will reject their writes, hand its "
+            "\(member.name) is running and has \(member.clientCount ?? 0) clients. \(moving) will reject their writes, hand its "
                 + "own over, leave the cluster and shut down. No write is lost.", tool)
         let leaving = try connect(member)
         _ = try leaving.ask("A2.LEAVE")
+        if member.isSpread { try waitUntilDrained(member, leaving, tool) }
         try waitUntilGone(member, at: witness)
         try waitUntilReplacedAsVoter(member, at: witness)
         // The reply to SHUTDOWN is the end of the connection.
         if let error = (try? leaving.call("SHUTDOWN"))?.errorText {
             throw ToolFailure.refused("\(member.name) has left the cluster, but did not shut down: \(error). Stop it")
         }
+    }
+
+    /// There is no time limit, because the time depends on the amount of data.
+    private static func waitUntilDrained(_ member: ClusterMember, _ connection: Connection, _ tool: Tool) throws {
+        let progress = Progress(tool, "moving the partitions of \(member.name)")
+        defer { progress.end() }
+        while true {
+            // The report may be a tenth of a second old.
+            MachineFacts.pause(milliseconds: 250)
+            let info = try connection.info("placement")
+            guard info["a2_draining"] == "1" else { return }
+            progress.show("\(PartitionSet(phaseLetters: info["a2_partition_phases"]).count - 1) left; see :placement")
+        }
+    }
+
+    /// A warning if no other node has some of the member's partitions. A2.EXPEL refuses that without FORCE.
+    private static func lastCopies(on member: ClusterMember, _ survey: MemberSurvey, _ tool: Tool) throws -> String {
+        guard survey.first.isSpread else { return "" }
+        let placement = try connect(survey.first).placement()
+        let count = placement.partitions.indices.count { placement.holders(of: $0).allSatisfy { $0.id == member.id } }
+        guard count > 0 else { return "" }
+        let warning = "\(member.name) has the only copy of \(count) partitions, and all their keys would be lost"
+        guard tool.has("force") else { throw refusal(warning + ". Start it, or add --force and restore a backup") }
+        return warning + ". "
     }
 
     /// The strong keyspaces in which a member votes, as A2.KEYSPACE LIST describes them.
@@ -84,7 +115,8 @@ enum RemoveVerb {
     private static func expel(_ member: ClusterMember, _ first: MemberSurvey, _ tool: Tool) throws {
         let survey = try surveyOnceGivenUp(member, first, tool)
         try confirm(
-            "\(member.name) has answered neither peers nor clients\(survey.silence(of: member)). Writes that it has sent "
+            try lastCopies(on: member, survey, tool)
+                + "\(member.name) has answered neither peers nor clients\(survey.silence(of: member)). Writes that it has sent "
                 + "to no other member will be lost, and so will all later ones if it still runs behind a network "
                 + "partition. If only its disk is intact, start it instead.", tool)
         // The question may have been open for a long time.

@@ -15,6 +15,11 @@ enum DigestVerb {
         var tree = DigestTree(nodes: nodes, depth: nodes.count > 1 ? depth : min(depth, 1))
         try tree.walk(tool)
         if tool.isJSON { printJSON(tree, names, tool) } else { printText(tree, names, tool) }
+        if tree.uncomparedCount > 0 {
+            tool.warn(
+                "the cluster is spread, and \(tree.uncomparedCount) partitions are not covered: name all nodes, or run "
+                    + ":digest in a2 console")
+        }
         return tree.isEqual ? ExitStatus.success : ExitStatus.negative
     }
 
@@ -33,6 +38,7 @@ enum DigestVerb {
     private static func printJSON(_ tree: DigestTree, _ names: [String], _ tool: Tool) {
         tool.printJSON { json in
             json.field("equal", tree.isEqual)
+            if tree.isSpread { json.field("partitions-not-covered", tree.uncomparedCount) }
             json.array("nodes") { json in
                 for (name, digest) in zip(names, tree.roots) {
                     json.object { json in
@@ -92,6 +98,10 @@ private struct DigestTree {
     private let depth: Int
     private(set) var roots: [String] = []
     private(set) var lines: [Line] = []
+    private(set) var isSpread = false
+    /// The partitions of which fewer than two of the nodes have a copy.
+    private(set) var uncomparedCount = 0
+    private var hasDifference = false
 
     private static let empty = String(repeating: "0", count: 32)
 
@@ -100,7 +110,8 @@ private struct DigestTree {
         self.depth = depth
     }
 
-    var isEqual: Bool { Set(roots).count < 2 }
+    /// In a spread cluster the roots differ anyway, and only the copies of a partition can be compared.
+    var isEqual: Bool { isSpread ? !hasDifference : Set(roots).count < 2 }
 
     private func ask(_ words: String...) throws -> [ReplyValue] {
         try nodes.map { node in
@@ -108,23 +119,27 @@ private struct DigestTree {
         }
     }
 
-    /// For each part, every node's digest; parts that a node omits are empty.
-    private func parts(_ count: Int, of replies: [ReplyValue]) -> [[String]] {
-        let lists = replies.map { ($0.elements ?? []).map { $0.text ?? "" } }
-        return (0..<count).map { index in lists.map { index < $0.count ? $0[index] : "" } }
+    /// For each part, every node's digest; nil where it has no copy.
+    private func parts(_ count: Int, of replies: [ReplyValue]) -> [[String?]] {
+        let lists = replies.map { ($0.elements ?? []).map(\.text) }
+        return (0..<count).map { index in lists.map { index < $0.count ? $0[index] : nil } }
     }
 
     /// For one node, non-empty parts; for several, parts that differ.
-    private func isWorthShowing(_ digests: [String]) -> Bool {
-        nodes.count > 1 ? Set(digests).count > 1 : digests.first != Self.empty
+    private func isWorthShowing(_ digests: [String?]) -> Bool {
+        let held = digests.compactMap { $0 }
+        return nodes.count > 1 ? Set(held).count > 1 : held.contains { $0 != Self.empty }
     }
 
     mutating func walk(_ tool: Tool) throws {
         roots = try ask().map { $0.text ?? "" }
-        guard depth > 0, nodes.count == 1 || !isEqual else { return }
+        isSpread = try nodes.contains { try $0.info("placement")["a2_spread"] == "1" }
+        guard isSpread || depth > 0 && (nodes.count == 1 || !isEqual) else { return }
+        let partitions = parts(Slots.partitionCount, of: try ask("PARTITIONS"))
+        uncomparedCount = partitions.count { $0.compactMap { $0 }.count < min(nodes.count, 2) }
+        hasDifference = nodes.count > 1 && partitions.contains(where: isWorthShowing)
         let progress = Progress(tool, "comparing")
-        for (partition, digests) in parts(Slots.partitionCount, of: try ask("PARTITIONS")).enumerated()
-        where isWorthShowing(digests) {
+        for (partition, digests) in partitions.enumerated() where depth > 0 && isWorthShowing(digests) {
             progress.show("partition \(partition + 1) of \(Slots.partitionCount)")
             lines.append(Line(partition: partition, digests: digests))
             if depth > 1 { try walkBuckets(partition) }
@@ -142,8 +157,10 @@ private struct DigestTree {
 
     private mutating func walkKeys(_ partition: Int, _ bucket: Int) throws {
         var found: [Key: [String?]] = [:]
+        var holders: [Int] = []
         for (index, node) in nodes.enumerated() {
             let reply = try node.ask("A2.DIGEST", "\(partition)", "\(bucket)", "KEYS")
+            if !reply.isNull { holders.append(index) }
             for row in reply["keys"]?.elements ?? [] {
                 guard let parts = row.elements, parts.count == 3, let database = parts[0].integer,
                     let name = parts[1].bytes
@@ -153,7 +170,7 @@ private struct DigestTree {
             }
         }
         for key in found.keys.sorted() {
-            guard let digests = found[key], Set(digests).count > 1 else { continue }
+            guard let digests = found[key], Set(holders.map { digests[$0] }).count > 1 else { continue }
             lines.append(Line(partition: partition, bucket: bucket, key: key, digests: digests))
         }
     }

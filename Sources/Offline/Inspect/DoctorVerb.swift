@@ -109,12 +109,50 @@ private enum MachineCheck {
     }
 }
 
+/// Whether a region's zones and weights let the plan spread the copies well.
+enum PlacementCheck {
+    static func run(_ placement: PlacementReading, _ findings: inout Findings) {
+        let all = placement.members.filter { $0.region == placement.region }
+        let members = all.filter { $0.weight > 0 }
+        guard all.contains(where: \.setsCopies), !members.isEmpty else { return }
+        let former = findings.list.count
+        func warn(_ text: String) { findings.add(.warning, "placement", text) }
+        if placement.copies == 1 { warn("each partition has one copy in region '\(placement.region)': raise copies") }
+        if let member = all.first(where: { !$0.setsCopies }) {
+            warn(
+                "\(member.name) does not set copies: set it on every node, or the region's number depends on which remain"
+            )
+        }
+        let zones = Set(members.map(\.zone))
+        if zones.count > 1, let member = members.first(where: \.zone.isEmpty) {
+            warn("\(member.name) has no zone, unlike other nodes: set its zone")
+        } else if zones != [""], zones.count < placement.copies {
+            warn(
+                "\(placement.copies) copies share \(zones.count) zones, so the loss of a zone takes several: add a zone"
+            )
+        }
+        let weight = members.reduce(0) { $0 + $1.weight }
+        for member in members where zones.count > 1 {
+            let planned = placement.partitions.count { $0.planned.prefix(placement.copies).contains(member.id) }
+            let share = Slots.partitionCount * placement.copies * member.weight / weight
+            guard planned > share + share / 5 + 2 else { continue }
+            warn(
+                "\(member.name) is given \(planned) partitions, and its weight asks for \(share): the zones are unequal, so "
+                    + "add a node to zone '\(member.zone)'")
+        }
+        if findings.list.count == former {
+            findings.add(.fine, "placement", "\(placement.copies) copies on \(members.count) nodes, evenly by weight")
+        }
+    }
+}
+
 /// Whether the nodes named make one cluster.
 private enum ClusterCheck {
     private struct Node {
         let name: String
         let info: InfoText
         let peers: [ReplyValue]
+        let placement: PlacementReading?
         let skewMilliseconds: Int64
         let uncertaintyMilliseconds: Int64
     }
@@ -135,10 +173,12 @@ private enum ClusterCheck {
             for alarm in alarms { findings.add(.failure, "health", "\(node.name): \(alarm)") }
             if alarms.isEmpty { findings.add(.fine, "health", "\(node.name) is healthy") }
         }
+        let placements = Dictionary(nodes.compactMap(\.placement).map { ($0.region, $0) }) { first, _ in first }
+        for (_, placement) in placements.sorted(by: { $0.key < $1.key }) { PlacementCheck.run(placement, &findings) }
         guard nodes.count > 1 else { return }
         compare(nodes, "a2_version", "versions", isFailure: false, &findings)
         compare(nodes, "a2_cluster", "cluster", isFailure: true, &findings)
-        compare(nodes, "maxmemory", "maxmemory", isFailure: false, &findings)
+        if placements.isEmpty { compare(nodes, "maxmemory", "maxmemory", isFailure: false, &findings) }
         compare(nodes, "maxmemory_policy", "eviction", isFailure: false, &findings)
         let ids = Dictionary(grouping: nodes) { $0.info["a2_node_id"] ?? "?" }
         for (id, same) in ids.sorted(by: { $0.key < $1.key }) where same.count > 1 {
@@ -160,7 +200,9 @@ private enum ClusterCheck {
         guard time.count == 2 else { throw ToolFailure.refused("\(name) sent an unexpected reply to TIME") }
         let there = time[0] * 1000 + time[1] / 1000
         return Node(
-            name: name, info: info, peers: peers, skewMilliseconds: there - (before + after) / 2,
+            name: name, info: info, peers: peers,
+            placement: info["a2_spread"] == "1" ? try connection.placement() : nil,
+            skewMilliseconds: there - (before + after) / 2,
             uncertaintyMilliseconds: (after - before + 1) / 2)
     }
 

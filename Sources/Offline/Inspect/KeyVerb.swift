@@ -17,7 +17,10 @@ enum KeyVerb {
         let hasDefault = try !tool.has("data-dir") && NamedNodes.load().find(NamedNodes.defaultName) != nil
         if hasDefault || NodeAccess.namesNode(tool.arguments) { return try onNodes(name, database, tool) }
         let snapshot = try DirectorySnapshot(tool.dataDirectory, tool, only: (database, name))
-        guard let state = snapshot.keyState(database: database, key: name) else { return absent(name, tool) }
+        guard let state = snapshot.keyState(database: database, key: name) else {
+            try checkHeld(name, in: snapshot.holding().withData, by: snapshot.name)
+            return absent(name, tool)
+        }
         if tool.isJSON {
             tool.printJSON { json in
                 json.field("db", database)
@@ -28,6 +31,14 @@ enum KeyVerb {
             tool.print(KeyPage.rows(name, database, state))
         }
         return ExitStatus.success
+    }
+
+    /// A key that is not found may exist on other nodes.
+    static func checkHeld(_ name: [UInt8], in partitions: PartitionSet, by holder: String) throws(ToolFailure) {
+        let partition = name.withView { Slots.partition(of: $0) }
+        guard !partitions.contains(partition) else { return }
+        throw .refused(
+            "\(holder) has no copy of the key's partition: A2.PLACEMENT \(partition) names the nodes that do")
     }
 
     private static func absent(_ name: [UInt8], _ tool: Tool) -> Int32 {
@@ -42,6 +53,8 @@ enum KeyVerb {
             _ = try connection.ask("SELECT", "\(database)")
             let reply = try connection.ask([Array("A2.META".utf8), name])
             guard let entries = reply.entries, !entries.isEmpty else {
+                let held = PartitionSet(phaseLetters: try connection.info("placement")["a2_partition_phases"])
+                try checkHeld(name, in: held, by: node)
                 status = absent(name, tool)
                 continue
             }

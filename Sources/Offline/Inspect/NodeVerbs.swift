@@ -190,7 +190,25 @@ struct NodePage {
             ),
             ("repairs", "\(text("a2_keys_repaired")) keys, \(text("a2_states_joined")) states joined"),
             ("disk", text("a2_ephemeral") == "1" ? "none: memory only" : "last save \(text("rdb_last_bgsave_status"))"),
-        ]
+        ] + (info["a2_spread"] == "1" ? [("partitions", partitions)] : [])
+    }
+
+    private var partitions: String {
+        "\(PartitionSet(phaseLetters: info["a2_partition_phases"]).count) of \(Slots.partitionCount), so the keys above are "
+            + "a part; home of \(text("a2_partitions_home")), \(text("a2_moves")) moving, \(text("a2_copies")) copies"
+    }
+
+    /// Every node of the region reports the same.
+    var regionAlarms: [String] {
+        var alarms: [String] = []
+        if let count = info.integer("a2_partitions_unavailable"), count > 0, info["loading"] != "1" {
+            alarms.append("\(count) partitions have no copy in reach, so their commands fail: start their nodes")
+        }
+        if let count = info.integer("a2_partitions_short"), count > 0 {
+            alarms.append(
+                "\(count) partitions have fewer than \(text("a2_copies")) live copies: see :placement in a2 console")
+        }
+        return alarms
     }
 
     private var memoryLimit: String {
@@ -210,7 +228,10 @@ struct NodePage {
     }
 
     var alarms: [String] {
-        var alarms: [String] = []
+        var alarms = regionAlarms
+        if let count = info.integer("a2_moves_without_memory"), count > 0 {
+            alarms.append("no memory for \(count) planned partitions: raise maxmemory, lower its weight or add a node")
+        }
         if let gate = info["a2_write_gate"], !gate.isEmpty { alarms.append("writes are refused: \(gate)") }
         if let warning = info["a2_eviction_warning"], !warning.isEmpty { alarms.append(warning) }
         if let forks = info.integer("a2_forks"), forks > 0 {

@@ -20,7 +20,7 @@ enum ComparedSide {
             self =
                 try connection.info()["a2_version"] == nil
                 ? .server(try LiveRedis(connection, ImportRules(tool), tool))
-                : .snapshot(try NodeSnapshot(connection, tool))
+                : .snapshot(try NodeSnapshot(connection, tool, readsCluster: tool.has("cluster")))
             return
         }
         let isFile = text != "-" && !SnapshotOpening.isDirectory(text)
@@ -32,7 +32,7 @@ enum ComparedSide {
 
     /// A running node is read like Redis, so that its keys can be read again.
     fileprivate func readByKey(_ tool: Tool) throws -> ComparedSide {
-        guard case .snapshot(let node as NodeSnapshot) = self else { return self }
+        guard case .snapshot(let node as NodeSnapshot) = self, !node.isSpread else { return self }
         return .server(try LiveRedis(node.connection, ImportRules(tool), tool))
     }
 

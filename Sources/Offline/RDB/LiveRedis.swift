@@ -15,11 +15,15 @@ struct LiveRedis: ImportSource {
 
     /// Connects to all shards first, so that an unreachable one fails the import before it has written anything.
     init(_ named: Connection, _ rules: ImportRules, _ tool: Tool) throws {
+        guard try named.info()["a2_spread"] != "1" else {
+            throw ToolFailure.refused("\(named.endpoint) is a node of a spread cluster: use a2 snapshot save --cluster")
+        }
         shards = try SourceShard.all(of: named).map { shard in
             let connection =
                 shard.endpoint == named.endpoint ? named : try NodeAccess.connect(shard.endpoint, tool: "snapshot")
             return (shard, try KeyFetcher(connection))
         }
+        if shards.count == 1 { try named.requestWholeKeyspace() }
         self.rules = rules
         self.tool = tool
     }

@@ -9,14 +9,20 @@ import Options
 enum DiffVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let sides = try (0..<2).map { try ComparedSide(try tool.operand($0, "FILE"), tool) }
+        let held = try sides.map { side in
+            if case .snapshot(let source) = side { try source.partitions(tool) } else { PartitionSet.all }
+        }
         guard case .snapshot(let first) = sides[0], case .snapshot(let second) = sides[1] else {
+            guard held == [.all, .all] else {
+                throw UsageError("Redis can be compared only with all data: use --cluster")
+            }
             return try ValueDiff.run(sides[0], sides[1], tool)
         }
         let limit = try tool.arguments.integer("limit", in: 1...Int.max) ?? .max
         var comparison = Comparison(
             glob: Array((tool.value("key") ?? "*").utf8), comparesMeta: tool.has("meta"), limit: limit)
         let progress = Progress(tool, "comparing")
-        for partition in 0..<Slots.partitionCount {
+        for partition in held[0].intersection(held[1]).array {
             let (left, right) = (try first.state(partition), try second.state(partition))
             try left.withView { (left) throws(ToolFailure) in
                 try right.withView { (right) throws(ToolFailure) in

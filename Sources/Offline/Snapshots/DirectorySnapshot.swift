@@ -85,6 +85,8 @@ final class DirectorySnapshot: SnapshotSource {
         try forEachState(origin: origin, body)
     }
 
+    func holding() -> Holding { origin.holding }
+
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
         strongKeys.added(to: node.state(partition), of: partition)
     }

@@ -1,4 +1,5 @@
-/// A running node as a snapshot, fetched partition by partition over its client port.
+/// A running node as a snapshot, fetched partition by partition over its client port. For a spread cluster it is
+/// either that node's part, or all data, which it then fetches from the holders.
 import Base
 import Client
 import Core
@@ -15,12 +16,14 @@ final class NodeSnapshot: SnapshotSource {
     private let header: SnapshotHeader
     private let origin: SnapshotOrigin
     private let progress: Progress
+    private let holders: PartitionHolders?
+    let isSpread: Bool
     private var exportedStrong: (keyspaces: [OpenKeyspace], keys: StrongKeys)?
 
     var name: String { "\(connection.endpoint)" }
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
 
-    init(_ connection: Connection, _ tool: Tool) throws {
+    init(_ connection: Connection, _ tool: Tool, readsCluster: Bool) throws {
         self.connection = connection
         progress = Progress(tool, "exporting \(connection.endpoint)")
         let info = try connection.info()
@@ -35,7 +38,16 @@ final class NodeSnapshot: SnapshotSource {
         let incarnation = info["a2_incarnation"].flatMap { UInt128($0, radix: 16) } ?? 0
         let peers = try connection.ask("A2.PEERS").elements ?? []
         let clusterID = info["a2_cluster_id"].flatMap { UInt128($0, radix: 16) }.flatMap { ClusterID(rawValue: $0) }
-        origin = SnapshotOrigin(replica: replica, countsOthers: !peers.isEmpty, clusterID: clusterID)
+        isSpread = info["a2_spread"] == "1"
+        holders = isSpread && readsCluster ? try PartitionHolders(connection, clusterID: info["a2_cluster_id"]) : nil
+        var holding = Holding.everything
+        if isSpread, !readsCluster {
+            let placement = try connection.placement()
+            for (index, partition) in placement.partitions.enumerated() {
+                holding[index] = partition.phases[placement.node].flatMap { $0.hasData ? $0 : nil } ?? .absent
+            }
+        }
+        origin = SnapshotOrigin(replica: replica, countsOthers: !peers.isEmpty, clusterID: clusterID, holding: holding)
         header = SnapshotHeader(
             createdUnixMilliseconds: SystemClock.wallMilliseconds,
             owner: LogOwner(
@@ -49,7 +61,12 @@ final class NodeSnapshot: SnapshotSource {
         try strong().keys.added(to: try crdtState(partition), of: partition)
     }
 
-    func crdtState(_ partition: Int) throws(ToolFailure) -> [UInt8] { try export("\(partition)") }
+    func crdtState(_ partition: Int) throws(ToolFailure) -> [UInt8] {
+        if let holders { return try holders.state(partition) }
+        return origin.holding[partition].hasData ? try connection.export("\(partition)") : StateExport.empty(partition)
+    }
+
+    func holding() -> Holding { origin.holding }
 
     func keyspaces() throws(ToolFailure) -> [OpenKeyspace] {
         try OpenKeyspace.all(in: try crdtState(OpenKeyspace.catalogPartition))
@@ -60,24 +77,10 @@ final class NodeSnapshot: SnapshotSource {
         if let exportedStrong { return exportedStrong }
         var strong = (keyspaces: try keyspaces(), keys: StrongKeys())
         for keyspace in strong.keyspaces {
-            try strong.keys.add(keyspace: try export("KEYSPACE", keyspace.definition.name))
+            try strong.keys.add(keyspace: try connection.export("KEYSPACE", keyspace.definition.name))
         }
         exportedStrong = strong
         return strong
-    }
-
-    private func export(_ words: String...) throws(ToolFailure) -> [UInt8] {
-        do {
-            let reply = try connection.ask((["A2.EXPORT"] + words).map { Array($0.utf8) }, timeoutMilliseconds: 600_000)
-            guard case .bulk(let bytes) = reply else {
-                throw ToolFailure.refused("\(name) sent an unexpected reply to A2.EXPORT")
-            }
-            return bytes
-        } catch let failure as ToolFailure {
-            throw failure
-        } catch let failure as ClientError {
-            throw ToolFailure(failure.exitStatus, failure.description)
-        } catch { preconditionFailure("\(error)") }
     }
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {

@@ -24,6 +24,7 @@ final class NodeWriter {
         self.connection = connection
         self.keepsExisting = keepsExisting
         _ = try connection.ask("SELECT", "0")
+        try connection.requestWholeKeyspace()
     }
 
     func write(_ key: VisibleKey) throws(ToolFailure) {

@@ -23,7 +23,9 @@ enum RestoreVerb {
             throw UsageError("\(file) is a directory: give the time to restore with --until")
         }
         let source = try SnapshotOpening.file(file)
-        if let node = tool.value("into") { return try restore(source, into: node, tool) }
+        if let node = tool.value("into") {
+            return try restore(source.restricted(to: try source.partitions(tool)), into: node, tool)
+        }
         guard let path = tool.value("data-dir") else {
             throw UsageError("restore needs --data-dir DIR, or --into URI --as-new-writes")
         }
@@ -40,7 +42,14 @@ enum RestoreVerb {
         // Strong keys keep their stamps, because a version must never fall.
         let separated = try SeparatedSnapshot(source)
         var rest: any SnapshotSource = separated ?? source
-        if tool.has("as-new-writes") { rest = try RenewedSnapshot(rest, nowMilliseconds: SystemClock.wallMilliseconds) }
+        let held = survey.footer.holding.withData
+        if tool.has("as-new-writes") {
+            try tool.accept(held, of: source.name)
+            rest = try RenewedSnapshot(rest.restricted(to: held), nowMilliseconds: SystemClock.wallMilliseconds)
+        } else if held != .all {
+            tool.warn(
+                "\(source.name) has \(held.count) partitions of a spread cluster: its other nodes must have the rest")
+        }
         let isChanged = separated != nil || tool.has("as-new-writes")
         return try restore(rest, isChanged ? try SnapshotSurvey(rest, tool) : survey, path, tool, strong: separated)
     }

@@ -2,6 +2,7 @@
 import Base
 import Core
 import Engine
+import Replication
 import Storage
 
 struct SnapshotDescription: Equatable {
@@ -31,6 +32,8 @@ protocol SnapshotSource {
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter
     /// One partition's state, for comparing two snapshots side by side; empty if absent.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8]
+    /// The partitions that its node held.
+    func holding() throws(ToolFailure) -> Holding
 }
 
 /// A destination for a snapshot.

@@ -90,7 +90,10 @@ enum SnapshotOpening {
 
     /// A node, a data directory, or a file.
     static func anything(_ text: String, _ tool: Tool) throws -> any SnapshotSource {
-        if NodeAccess.isNode(text) { return try NodeSnapshot(try NodeAccess.connect(text, tool.arguments), tool) }
+        if NodeAccess.isNode(text) {
+            return try NodeSnapshot(
+                try NodeAccess.connect(text, tool.arguments), tool, readsCluster: tool.has("cluster"))
+        }
         if isDirectory(text) { return try DirectorySnapshot(text, tool) }
         return try file(text)
     }

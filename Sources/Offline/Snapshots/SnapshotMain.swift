@@ -51,11 +51,12 @@ enum SaveVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let format = try tool.format(of: tool.value("output") ?? "")
         let path = try tool.output(isText: format != .binary)
-        let source: any SnapshotSource
+        var source: any SnapshotSource
         if let directory = tool.value("data-dir") {
             guard !NodeAccess.namesNode(tool.arguments) else {
                 throw UsageError("--node and --data-dir cannot be combined")
             }
+            if tool.has("cluster") { throw UsageError("--cluster reads running nodes, and not --data-dir") }
             let taken = try DirectorySnapshot(directory, tool)
             if taken.tornBytes > 0 {
                 tool.note("\(directory): the last \(taken.tornBytes) bytes of the log are incomplete and were left out")
@@ -64,8 +65,11 @@ enum SaveVerb {
         } else {
             let nodes = try NodeAccess.nodes(tool.arguments)
             guard nodes.count == 1 else { throw UsageError("save takes one --node") }
-            source = try NodeSnapshot(try NodeAccess.connect(nodes[0], tool.arguments), tool)
+            source = try NodeSnapshot(
+                try NodeAccess.connect(nodes[0], tool.arguments), tool, readsCluster: tool.has("cluster"))
         }
+        let partitions = try source.partitions(tool)
+        if format == .resp { source = source.restricted(to: partitions) }
         let header = try source.description.header
         let target = try SnapshotOpening.target(path, format, header, SystemClock.wallMilliseconds)
         let footer = try source.copy(to: target)
@@ -84,6 +88,7 @@ enum SaveVerb {
                 json.field("digest", digest)
                 json.field("created-ms", header.createdUnixMilliseconds)
                 json.field("cluster", header.clusterName)
+                json.field("partitions-held", footer.holding.withData.count)
             }
         }
         tool.print("\(path): \(footer.keyCount) keys, digest \(digest)")
@@ -94,7 +99,9 @@ enum ConvertVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let format = try tool.format(of: tool.value("output") ?? "")
         let path = try tool.output(isText: format != .binary)
-        let source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
+        var source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
+        // The other formats record which partitions they have.
+        if format == .resp { source = source.restricted(to: try source.partitions(tool)) }
         let header = try source.description.header
         let target = try SnapshotOpening.target(path, format, header, SystemClock.wallMilliseconds)
         let footer = try copy(source, to: target, tool)
@@ -139,7 +146,8 @@ enum ExportVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let path = try tool.output(isText: false)
         let version = Int(try tool.arguments.choice("rdb-version") ?? "10") ?? 10
-        let source = try SnapshotOpening.anything(try tool.operand(0, "FILE"), tool)
+        let opened = try SnapshotOpening.anything(try tool.operand(0, "FILE"), tool)
+        let source = opened.restricted(to: try opened.partitions(tool))
         let now = SystemClock.wallMilliseconds
         let writer = try RDBWriter(
             try ByteTarget(path: path, keepsChecksum: true), version: version, nowMilliseconds: now)

@@ -4,6 +4,7 @@ import CRDT
 import Engine
 import OS
 import Options
+import Replication
 import Storage
 
 enum StatusVerb {
@@ -60,6 +61,9 @@ enum VerifyVerb {
         }
         let survey = try SnapshotSurvey(source, tool)
         let stored = survey.footer
+        if stored.holding.withData != .all {
+            tool.warn("\(path) is not a whole backup: its node held \(stored.holding)")
+        }
         guard survey.digest.sum == stored.digest, survey.digest.keys == Int(clamping: stored.keyCount) else {
             throw ToolFailure.corrupt(
                 "\(path): the digest of its \(survey.digest.keys) keys is \(survey.digest.text), but the stored digest is "
@@ -150,7 +154,8 @@ struct SnapshotSurvey {
             ("with a deadline", "\(digest.volatileKeys)"),
             ("with a history", "\(digest.unsettledKeys)"), ("removes waiting", "\(pendingRemoves)"),
             ("values", String(humanBytes: digest.valueBytes)), ("states", String(humanBytes: stateBytes)),
-            ("partitions", "\(footer.partitionCount)"), ("log", "\(header.start) to \(footer.end)"),
+            ("partitions", footer.holding.isEverything ? "\(footer.partitionCount)" : "\(footer.holding)"),
+            ("log", "\(header.start) to \(footer.end)"),
             ("digest", Fingerprint.hexadecimal(footer.digest)), ("digest now", now.text),
             ("stable up to", cut.isZero ? "-" : TimeText.utc(cut.unixMilliseconds)),
             ("versions", versions.stamps.map(\.description).joined(separator: " ")),
@@ -174,6 +179,7 @@ struct SnapshotSurvey {
         json.field("value-bytes", digest.valueBytes)
         json.field("state-bytes", stateBytes)
         json.field("partitions", Int(footer.partitionCount))
+        json.field("partitions-held", footer.holding.withData.count)
         json.field("log-start", String(header.start))
         json.field("log-end", String(footer.end))
         json.field("digest", Fingerprint.hexadecimal(footer.digest))

@@ -29,12 +29,16 @@ enum HistoryVerb {
             throw ToolFailure.corrupt(archive.reachText)
         }
         var count = 0
-        let history = try KeyHistory(key, partition, try ScratchNode(archive.identity, snapshot), tool) { version in
+        let node = try ScratchNode(archive.identity, snapshot)
+        let history = try KeyHistory(key, partition, node, tool) { version in
             if version.unixMilliseconds < from { return }
             count += 1
             if tool.isJSON { tool.printJSON { version.write(to: &$0) } } else { tool.print(version.line) }
         }
         try history.replay(archive, from: start)
+        if !node.partitions[partition].pointee.phase.hasData || !node.origin.holding[partition].hasData {
+            tool.warn("this node has not held partition \(partition) all the time: other nodes may have more versions")
+        }
         guard count > 0 else {
             let since = from == .min ? "" : " since \(TimeText.utc(from))"
             throw ToolFailure.refused(

@@ -43,6 +43,8 @@ final class PastSnapshot: SnapshotSource {
     let keys: KeySelection
     /// Of the partitions read so far: see `MomentReplayer.doubted`.
     private(set) var doubted: Set<Replica> = []
+    /// Likewise: those of which the node had no copy at the moment.
+    private(set) var absent = PartitionSet()
     private let start: LogArchive.Start
     private let snapshot: SnapshotReader?
     private let tool: Tool
@@ -85,7 +87,13 @@ final class PastSnapshot: SnapshotSource {
         partitionsPerShare = (Slots.partitionCount - 1) / (bytes / Self.shareBytes + 1) + 1
     }
 
-    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] { try share(of: partition).node.state(partition) }
+    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
+        try holds(partition) ? try share(of: partition).node.state(partition) : StateExport.empty(partition)
+    }
+
+    func holds(_ partition: Int) throws(ToolFailure) -> Bool {
+        try share(of: partition).node.partitions[partition].pointee.phase.hasData
+    }
 
     func node(holding partition: Int) throws(ToolFailure) -> ScratchNode { try share(of: partition).node }
 
@@ -124,6 +132,7 @@ final class PastSnapshot: SnapshotSource {
             progress.show(TimeText.utc(batch.unixMilliseconds))
         }
         doubted.formUnion(replayer.doubted)
+        for partition in range where !node.partitions[partition].pointee.phase.hasData { absent.insert(partition) }
         return Share(range: range, node: node, later: later)
     }
 }

@@ -66,6 +66,8 @@ struct UndoMoment {
 
     private static func findFlush(_ number: Int, in archive: LogArchive, _ tool: Tool) throws -> UndoMoment {
         var (parts, flushes) = ([Flush.Part](), [Flush]())
+        let isSpread =
+            KeptReplication(archive.identity.members)?.members.contains { $0.placement.copies != nil } == true
         let progress = Progress(tool, "looking for the flush")
         for index in archive.segments.indices.reversed() {
             var found: [Flush.Part] = []
@@ -79,7 +81,7 @@ struct UndoMoment {
                 }
             }
             parts = found + parts
-            flushes = Flush.lastFirst(of: parts)
+            flushes = Flush.lastFirst(of: parts, isSpread: isSpread)
             var batches = archive.segments[index].batches(upTo: .max)
             guard let reached = batches.next()?.unixMilliseconds else { continue }
             if flushes.count >= number, reached < flushes[number - 1].unixMilliseconds - nearMilliseconds { break }
@@ -118,24 +120,26 @@ private struct Flush {
     var frames: [Int: Stamp] = [:]
     var databases: Set<Int> = []
 
-    /// `parts` are in log order.
-    static func lastFirst(of parts: [Part]) -> [Flush] {
+    /// `parts` are in log order. In a spread cluster all homes carry out one flush side by side.
+    static func lastFirst(of parts: [Part], isSpread: Bool) -> [Flush] {
         var flushes: [Flush] = []
         for part in parts {
-            let latest = flushes.lastIndex { $0.last.header.origin == part.header.origin }
-            let index = latest.flatMap { flushes[$0].goesOn(with: part) ? $0 : nil } ?? flushes.count
+            let latest = flushes.lastIndex { isSpread || $0.last.header.origin == part.header.origin }
+            let index =
+                latest.flatMap { flushes[$0].goesOn(with: part, inAnyOrder: isSpread) ? $0 : nil } ?? flushes.count
             if index == flushes.count { flushes.append(Flush(last: part)) }
             flushes[index].add(part)
         }
         return flushes.reversed()
     }
 
-    private func goesOn(with part: Part) -> Bool {
+    private func goesOn(with part: Part, inAnyOrder: Bool) -> Bool {
         guard frames[part.header.partition] == nil,
             part.unixMilliseconds - last.unixMilliseconds < PastEnd.flushPauseMillisecondsMax
         else { return false }
         // A peer's frame may have been delayed until after those of later partitions.
-        return part.header.partition > last.header.partition || part.unixMilliseconds <= last.unixMilliseconds
+        return inAnyOrder || part.header.partition > last.header.partition
+            || part.unixMilliseconds <= last.unixMilliseconds
     }
 
     private mutating func add(_ part: Part) {

@@ -52,6 +52,9 @@ struct UndoReport {
                 json.key(verdict.name)
                 json.value(Int64(plan.tallies[verdict]?.count ?? 0))
             }
+            json.array("partitions-lacking") { json in
+                for partition in plan.past.absent.array { json.value(Int64(partition)) }
+            }
             json.field("planned", plan.writeCount)
             json.field("dry-run", tool.has("dry-run"))
             if let writing { json.field("began-ms", writing.sinceUnixMilliseconds) }

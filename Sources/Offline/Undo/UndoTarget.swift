@@ -28,7 +28,8 @@ struct UndoTarget {
                 "\(connection.endpoint) is not an a2 node that supports undo; for Redis, restore with --data-dir, then export-rdb"
             )
         }
-        present = try NodeSnapshot(connection, tool)
+        try connection.requestWholeKeyspace()
+        present = try NodeSnapshot(connection, tool, readsCluster: true)
     }
 
     var cluster: String { present.description.header.clusterName }
@@ -69,7 +70,8 @@ struct UndoTarget {
         if try connection.call("SELECT", "\(plan.highestDatabase)", timeoutMilliseconds: 30_000).isError {
             return "\(name) has no database \(plan.highestDatabase): choose another with --db"
         }
-        guard !isForced, let limit = info.integer("maxmemory"), limit > 0 else { return nil }
+        // In a spread cluster the keys go to many nodes.
+        guard !isForced, !present.isSpread, let limit = info.integer("maxmemory"), limit > 0 else { return nil }
         let room = max(Int(limit - (info.integer("used_memory") ?? 0)), 0)
         if plan.addedBytes <= room { return nil }
         return
@@ -80,6 +82,11 @@ struct UndoTarget {
     /// Waits until the writes are on the node's disk and on all reachable peers.
     func confirmations() throws -> (confirmed: Int, peers: Int) {
         try waitForLog()
+        if present.isSpread {
+            let peers = try connection.placement().copies - 1
+            let reply = try connection.ask("WAIT", "\(peers)", "\(Self.patienceMilliseconds)")
+            return (min(Int(reply.integer ?? 0), peers), peers)
+        }
         let info = try connection.info("a2")
         let reply = try connection.ask("WAIT", info["a2_peers_up"] ?? "0", "\(Self.patienceMilliseconds)")
         return (Int(reply.integer ?? 0), Int(info.integer("a2_peers") ?? 0))

@@ -3,6 +3,7 @@
 
 import Base
 import CRDT
+import Client
 import Core
 import NodeState
 import OS
@@ -90,6 +91,7 @@ enum UndoVerb {
         let renewed = try RenewedSnapshot(past, nowMilliseconds: SystemClock.wallMilliseconds)
         let survey = try SnapshotSurvey(renewed, tool)
         if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
+        try tool.accept(past.absent.complement, of: past.name)
         let status = try RestoreVerb.restore(renewed, survey, path, tool)
         tool.note("\(path) starts a new cluster: start it without the old peers, and not on an old peer port")
         return status
@@ -101,6 +103,11 @@ enum UndoVerb {
         report.printPlan()
         defer { report.printJSON() }
         if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
+        if !past.absent.isEmpty {
+            tool.warn(
+                "this node did not hold \(past.absent.count) of the partitions at that time (\(past.absent.brief)), so their "
+                    + "keys are not restored. Run the same command with the directories of the region's other nodes")
+        }
         if plan.tallies.isEmpty {
             let place =
                 past.keys.databases.count < Limits.databasesMax
@@ -117,7 +124,8 @@ enum UndoVerb {
         } else {
             try write(plan, target, &report)
         }
-        return plan.tallies[.tooLarge] == nil ? ExitStatus.success : ExitStatus.negative
+        let isComplete = plan.tallies[.tooLarge] == nil && (past.absent.isEmpty || tool.has("partial"))
+        return isComplete ? ExitStatus.success : ExitStatus.negative
     }
 
     private static func write(_ plan: UndoPlan, _ target: UndoTarget, _ report: inout UndoReport) throws {

@@ -87,7 +87,10 @@ extension Subcommand {
     private static let clusterAdd = Subcommand(
         "add", "Print the command that sets up a new node.", operands: "NAME", operandsMin: 1, operandsMax: 1,
         flags: [
-            CommandFlag("region", value: "REGION", "Region of the new node. Default: its name."), expires,
+            CommandFlag(
+                "region", value: "REGION",
+                "Region of the new node. Default: its name, or in a spread cluster the region of this node."),
+            CommandFlag("zone", value: "ZONE", "Failure domain of the new node, for a spread cluster."), expires,
             SharedFlags.json, SharedFlags.quiet,
         ],
         description: "Run it on the machine of any member. All members have to be reachable.",
@@ -116,12 +119,14 @@ extension Subcommand {
     private static let clusterRemove = Subcommand(
         "remove", "Remove a node from the cluster.", operands: "NAME", operandsMin: 1, operandsMax: 1,
         flags: [
-            CommandFlag("force", "Expel the node although another member is unreachable too."),
+            CommandFlag(
+                "force",
+                "Expel the node although another member is unreachable too, or it has the only copy of a partition."),
             CommandFlag("stopped", "The unreachable node is known to be stopped: release its quota shares at once."),
         ] + SharedFlags.asking + online + [SharedFlags.json],
         description:
             "A running node rejects further writes, hands its own over to the other members, leaves and is shut "
-            + "down. A node that answers neither clients nor peers is expelled. A node that answers clients but "
+            + "down. In a spread cluster it first serves on until others have taken its partitions. A node that answers neither clients nor peers is expelled. A node that answers clients but "
             + "has no link to a peer is never expelled, because its writes would be lost.",
         examples: [("a2 cluster remove ap", "drain ap, or expel it if it is gone")])
 }

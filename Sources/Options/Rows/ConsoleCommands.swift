@@ -101,6 +101,10 @@ public struct ConsoleCommand: Sendable {
             "groups", "KEY",
             "Shows the consumer groups of a stream, and each consumer's pending entries on each node."),
         ConsoleCommand(
+            "placement",
+            "Shows the partitions that are short of copies, the nodes by zone with their partitions and memory, and "
+                + "what the moves wait for."),
+        ConsoleCommand(
             "keyspaces", "Shows each strong keyspace's owner, voters and lag, and the failures that it can survive."),
         ConsoleCommand(
             "quota", "KEY", "Shows each node's share of a quota, and how much of it is available or spent (resting)."),

@@ -20,6 +20,15 @@ extension Subcommand {
         "output", letter: "o", value: "FILE",
         "Output file, or - for standard output. The file appears only when it is complete.")
 
+    private static let partial = CommandFlag(
+        "partial", "Accept a source that has only some partitions of a spread cluster.")
+
+    private static let spread = [
+        CommandFlag(
+            "cluster", "For a node of a spread cluster: read all data, each partition from a node that holds it."),
+        partial,
+    ]
+
     private static let into: [CommandFlag] = [
         CommandFlag("into", value: "URI", "Write the keys to this running a2 node or Redis server."),
         CommandFlag("keep-existing", "With --into: skip keys that already exist."),
@@ -34,12 +43,13 @@ extension Subcommand {
                 "format", words: ["bin", "json", "ndjson", "resp"], "Output format. Default: chosen by the file name."),
             CommandFlag(
                 "data-dir", value: "DIR", "Read the snapshot and log in this data directory instead of a running node."),
-        ] + SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials,
+        ] + spread + SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials,
         description:
             "A running node sends one partition at a time and keeps serving clients. A data directory is read "
             + "as it would be at startup, and is not modified.",
         examples: [
             ("a2 snapshot save --node localhost:6379 -o today.a2s", "back up a running node"),
+            ("a2 snapshot save --cluster -o today.a2s", "back up a cluster whose nodes hold a part each"),
             ("a2 snapshot save --data-dir /var/lib/a2 -o - --format ndjson", "print all data of a stopped node"),
         ])
 
@@ -80,7 +90,7 @@ extension Subcommand {
                 "keep-identity",
                 "Keep the node's incarnation and generation. Safe only if the node wrote nothing after the "
                     + "snapshot. Requires --force."),
-            CommandFlag("dry-run", "Report what would be done, and change nothing."),
+            CommandFlag("dry-run", "Report what would be done, and change nothing."), partial,
         ] + into + [
             CommandFlag(
                 "as-new-writes",
@@ -109,7 +119,7 @@ extension Subcommand {
             CommandFlag("limit", value: "N", "Print at most N differences."),
             CommandFlag("values", "Print the values that differ."),
             CommandFlag("meta", "Also report keys that differ only in timestamps or other metadata."),
-        ] + SharedFlags.credentials,
+        ] + spread + SharedFlags.credentials,
         description:
             "A and B are each a snapshot file, a data directory, or a node given as HOST:PORT or a URI. A "
             + "line starts with - for a key only in A, + for a key only in B, and ~ for a key that differs. "
@@ -127,7 +137,7 @@ extension Subcommand {
             output,
             CommandFlag(
                 "format", words: ["bin", "json", "ndjson", "resp"], "Output format. Default: chosen by the file name."),
-            CommandFlag("edited", "Recompute the digest, because the JSON was edited."),
+            CommandFlag("edited", "Recompute the digest, because the JSON was edited."), partial,
         ],
         description:
             "The json format is one array, and ndjson is one object per line. Both are lossless and convert "
@@ -170,7 +180,7 @@ extension Subcommand {
                 "rdb-version", words: ["9", "10", "11", "12", "14", "80"],
                 "RDB version. 14 keeps the state of XNACK and IDMP, and 80 is that of Valkey 9. Default: 10."
             ),
-        ] + SharedFlags.credentials,
+        ] + spread + SharedFlags.credentials,
         description:
             "Data that the RDB file cannot hold is reported on standard error. The exit status is 1 if the "
             + "chosen RDB version drops function libraries or the TTLs of hash fields.",
