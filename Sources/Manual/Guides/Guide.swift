@@ -22,6 +22,7 @@ public struct Guide: Sendable {
         partition,
         undo,
         strong,
+        spread,
         upgrade,
         moving,
     ]

@@ -6,6 +6,7 @@ extension Guide {
         text: #"""
             Every node holds all data, so a snapshot of one node is a backup of the cluster. It includes users,
             functions and strong keyspaces, but not the files in /etc/a2. The node keeps serving while it is saved.
+            If the nodes set --copies, each holds only a part: add --cluster to save, and see a2 help spread.
 
             # Back up
 
