@@ -13,6 +13,16 @@ import Testing
     private let early = ViewFixtures.stamp(1000, 1)
     private let late = ViewFixtures.stamp(2000, 1)
 
+    @Test("A node without a copy of the partition neither differs nor lags")
+    func nonHolders() {
+        let versions = VersionVector([Stamp(tick: 5, replica: Replica(node: 1, generation: 0))])
+        var sample = AgreementLook(
+            fingerprints: ["a", nil, "a"], versions: [versions, VersionVector(), versions], nonHolders: [1])
+        #expect(sample.isEqual && sample.hasEqualVersions)
+        sample.fingerprints[2] = "b"
+        #expect(sample.agreement(after: sample) == .diverged && sample.outliers == [2])
+    }
+
     @Test("What differs although everybody has applied all that anybody had before has diverged")
     func diverged() {
         let first = look(["a", "b"], [[early], [early]])

@@ -7,15 +7,16 @@ enum HelpOverview {
             ":watch 1s CMD": "again, changes marked", "@NODE CMD": "on another node, or @all",
             "CMD | SHELL": "pipe; also :VIEW > FILE",
             ":more": "the rest of a long reply", ":function": "edit or load libraries",
+            ":probe": "time a write's way",
         ],
         "Look": [
             ":top": "what is wrong and why", ":events": "what happened when", ":past": "the last hour's figures",
             ":memory": "what fills it, by prefix", ":hot": "the keys used most", ":clients": "connected and blocked",
-            ":slow": "the slowest commands", ":keyspaces": "owners and voters", ":placement": "copies and moves",
+            ":slow": "the slowest commands", ":keyspaces": "owners and voters",
         ],
         "Cluster": [
             ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",
-            ":probe": "time a write's way",
+            ":placement": "copies and moves",
             ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its CRDT metadata",
             ":versions": "the version vectors",
         ],

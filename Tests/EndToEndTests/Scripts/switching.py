@@ -44,9 +44,9 @@ class Started:
 
 def replicate(nodes):
     for node in nodes:
-        until(lambda: isinstance(node.call("INCR n"), int))
+        until(lambda: isinstance(node.call(f"SADD n {id(node)}"), int))
     for node in nodes:
-        until(lambda: node.call("GET n") == b"%d" % len(nodes))
+        until(lambda: node.call("SCARD n") == len(nodes))
 
 
 def a2db():
