@@ -146,6 +146,7 @@ extension EventLoop {
         if case .blocked = hold { return }
         if case .strong = hold { return }
         if case .forwarded = hold { return }
+        if case .quorum = hold { return }
         if hold.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
         if let deadline = hold.deadlineMilliseconds {
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
