@@ -8,8 +8,10 @@
 /// dropped when the settle cut has passed that time. Every holder then has those writes, and this node has heard of every
 /// holder that began to leave before it.
 import Base
+import Engine
 import NodeState
 import Replication
+import Synchronization
 
 /// The times from which partitions have been leaving.
 struct LeavingTimes {

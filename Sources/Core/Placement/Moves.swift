@@ -152,7 +152,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             || holdings.announced.values.contains { !$0.isEverything }
             || network.upstreams.contains { $0.sending.filter.confirmed != .all }
         guard holdings.isSpread else { return }
-        let wasAnnouncing = Base.exchange(&holdings.isAnnouncing, with: true)
+        let wasAnnouncing = holdings.isAnnouncing
+        holdings.isAnnouncing = true
         if !wasAnnouncing { holdings.own.takesWrites = replicator.executor.takesWrites }
         let isDemoted = (doubt != nil || network.formation.isJoining && !wasAnnouncing) && demote()
         if !wasAnnouncing, !isDemoted { exchange.announce(asks: false) }
