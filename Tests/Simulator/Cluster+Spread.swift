@@ -1,5 +1,6 @@
 /// Clusters whose nodes hold only some partitions: their further faults, and what must hold while partitions move.
 import Base
+import CRDT
 import Commands
 import Core
 import Engine

@@ -1,5 +1,6 @@
 /// What a run of a cluster is made of: how many nodes, how long, and what may go wrong. Percentages are of a die
 /// that is thrown whenever something is disturbed.
+import Base
 import CRDT
 import Core
 import Engine

@@ -1,8 +1,13 @@
 /// A large spread cluster with the shipping intervals: it doubles under writes, idles, and loses a zone.
 /// A2_SIM_NODES sets its size; without it the suite is skipped, because it takes minutes.
 import Base
+import CRDT
+import Commands
+import Core
+import Engine
 import Glibc
 import NodeState
+import RESP
 import Replication
 import TestSupport
 import Testing

@@ -2,6 +2,8 @@
 /// schedules rarely find these faults.
 #if DEBUG
     import Base
+    import CRDT
+    import Commands
     import Core
     import Engine
     import Glibc
