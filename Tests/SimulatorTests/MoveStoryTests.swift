@@ -172,21 +172,21 @@
         }
 
         static let rules = [
-            Rule("pause", .neverPauses, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
-            Rule("adopt", .adoptsUnconfirmed, "1+0 t8 3:23 t8"),
-            Rule("base", .takesAnyBase, "1>2 1+0 t6 1>3 3:23 t6 1=2 t6 12>4 4:34 t6 1=3 t8 4-0"),
+            Rule("pause", .neverPauses, "1+0 t8 1>2 1+0 t6 1>3 3:23 t6 3>2 1=2 t8 3-0 t2"),
+            Rule("adopt", .adoptsUnconfirmed, "1>2 1+0 t6 1>3 3:23 t6"),
+            Rule("base", .takesAnyBase, "1>2 1+0 t6 1>3 3:23 t6 3>2 1=2 t6 12>4 4|12 4:34 t6 1=3 t8 4-0"),
             Rule("everyMember", .skipsAbsentMembers, "1>2 1+0 t6 1>3 3>1 1|3 3:23 t6 1=2 t8 3-0"),
             Rule("newAnswer", .acceptsOldAnswers, "1>2 1+0 t8 1>3 3:23 t3 3-0"),
-            Rule("onDisk", .actsBeforeDisk, "4$ 4>1 4:24 t6 4+0 t1 4:12 4! t8 4=1 t8"),
+            Rule("onDisk", .actsBeforeDisk, "4$ 4>1 4|1 4:24 t6 2>1 4+0 t1 4:12 4! 4=1 t8"),
             Rule("ownFences", .takesAnyFences, "1>2 1+0 t2 2|3 t4 2>1 2+1 1|2"),
             Rule("oneCut", .countsSharersOnly, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
             Rule("settled", .dropsAtOnce, "1+0 3:23 t8 1>23 1-0 1:23 t3 1|2 1|3"),
             Rule("settleCut", .dropsAtOwnCut, "1+0 3:23 t8 1>23 1-0 1:23 t6 4>1 4:24 t6 1=23 t6 4=1 t6"),
             Rule(
                 "passedOn", .forgetsPassedStates,
-                "34:34 t8 1:34 t3 4>1 t6 2>34 2+0 t1 1>3 1|3 t2 3>1 1=3 t2 1>3 3=1 t4 4=1 t2 2#4 t6 1=3"),
+                "34:34 t8 1:34 t1 4>1 t6 2>34 3>1 2+0 t4 1>3 3=1 t1 3>1 1=3 t2 1>3 3=1 t1 1>4 4=1 t4 2#4 1=4 t6 1=3"),
             Rule("staying", .countsLeavingHolders, "1+0 3:23 t8 1:23 2:13 3:12 t3 4>123 t6 123>123 4=123 t2"),
-            Rule("newName", .keepsNameAfterLoss, "1+0 3:23 t8 1>2 1-0 t2 1:23 1# 1=2 t8"),
+            Rule("newName", .keepsNameAfterLoss, "1+0 3:23 t8 13>2 1-0 t2 1:23 1# 1=2 t20"),
         ]
 
         @Test("A story does harm without its rule, and none with it", arguments: rules)

@@ -70,8 +70,8 @@ struct MoveReview<Locking: PartitionLocking> {
         let limitBytes = network.node.memory.limitBytes
         let lacksMemory = limitBytes > 0 && network.node.memory.dataBytes >= limitBytes - limitBytes / 5
         // A partition without a base keeps its place until a holder returns, so those with one go first.
-        let sourced = members.reduce(PartitionSet()) { sourced, member in
-            sourced.union(member.link?.receiving.question.theirs?.complete ?? PartitionSet())
+        let sourced = network.downstreams.reduce(PartitionSet()) {
+            $0.union(HoldingExchange(network: network).bases(on: $1))
         }
         for partition in missing.intersection(sourced).array + missing.subtracting(sourced).array {
             if lacksMemory {

@@ -267,7 +267,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             func cost(_ link: PeerLink) -> (Int, Int) {
                 (link.peer?.region == settings.region ? 0 : 1, replicator.repair.count(link: link.number))
             }
-            let sources = network.downstreams.filter { $0.receiving.question.theirs?[partition].isComplete == true }
+            let sources = network.downstreams.filter { self.exchange.bases(on: $0).contains(partition) }
             guard let source = sources.min(by: { cost($0) < cost($1) }) else {
                 // Without a base, the origins of held frames supply what precedes them.
                 if !replicator.repair.isNeeded(partition: partition) {

@@ -32,6 +32,9 @@ public struct PartitionDiscard {
         partition.pointee.digestCache.invalidate()
         guard database == partition.pointee.databaseCount else { return false }
         partition.pointee.causal.discardAll()
+        // No cut will come that empties these queues.
+        (partition.pointee.unsettled, partition.pointee.waitingCounters) = (WaitingKeys(), WaitingCounters())
+        (partition.pointee.spentResets, partition.pointee.packer) = (SpentResets(), PatchPacker())
         partition.pointee.watches.markAllWritten()
         return true
     }
