@@ -139,28 +139,17 @@ public struct MessageMaker {
     /// One message of the kind, whose views live as long as `use` runs.
     public mutating func make<Result>(_ kind: MessageKind, _ use: (LinkMessage) throws -> Result) throws -> Result {
         let body = bytes()
-        var names = ByteBuffer()
-        for _ in 0..<random.below(5) {
-            let name = bytes()
-            let database = UInt8(random.below(16))
-            name.withView { names.appendKeyName(database: database, $0) }
-        }
+        let names = keyNames()
         let request = number()
         let partition = random.below(256)
-        let hello = Hello(
-            lowestProtocol: UInt8(random.below(4)), highestProtocol: Handshake.lowestProtocol + UInt8(random.below(4)),
-            identity: try identity(), nonce: wide(), claims: claims())
-        let challenge = Challenge(
-            protocolVersion: Handshake.lowestProtocol + UInt8(random.below(4)), identity: try identity(),
-            claims: claims())
         let proof = LinkProof(place: LinkPlace(name: text(), socket: text()), code: bytes())
         let refusal = Refusal(RefusalCode.allCases[random.below(RefusalCode.allCases.count)], text())
         let entries = [try entry(), try entry()]
         return try body.withView { view in
             let message: LinkMessage =
                 switch kind {
-                case .hello: .hello(hello)
-                case .challenge: .challenge(challenge)
+                case .hello: .hello(try hello())
+                case .challenge: .challenge(try challenge())
                 case .interest:
                     .interest(
                         list {
@@ -213,6 +202,28 @@ public struct MessageMaker {
                 }
             return try use(message)
         }
+    }
+
+    private mutating func keyNames() -> ByteBuffer {
+        var names = ByteBuffer()
+        for _ in 0..<random.below(5) {
+            let name = bytes()
+            let database = UInt8(random.below(16))
+            name.withView { names.appendKeyName(database: database, $0) }
+        }
+        return names
+    }
+
+    private mutating func hello() throws -> Hello {
+        Hello(
+            lowestProtocol: UInt8(random.below(4)), highestProtocol: Handshake.lowestProtocol + UInt8(random.below(4)),
+            identity: try identity(), nonce: wide(), claims: claims())
+    }
+
+    private mutating func challenge() throws -> Challenge {
+        Challenge(
+            protocolVersion: Handshake.lowestProtocol + UInt8(random.below(4)), identity: try identity(),
+            claims: claims())
     }
 
     private mutating func holding() -> Holding {

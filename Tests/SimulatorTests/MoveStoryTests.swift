@@ -7,6 +7,9 @@
     import Core
     import Engine
     import Glibc
+    import NodeState
+    import Options
+    import RESP
     import Replication
     import TestSupport
     import Testing
@@ -26,7 +29,7 @@
         private var deletes: [(key: Int, stamp: Stamp, seen: VersionVector)] = []
         private var holders: [UInt8] = [1, 2]
 
-        private static let partition = Workload.partitions[0]
+        static let partition = Workload.partitions[0]
         private static let beatMilliseconds: Int64 = 200
 
         init(without rule: ReplicatorFaults) {
@@ -64,8 +67,7 @@
             }
         }
 
-        /// Returns the harm.
-        func play(_ story: String) -> [String] {
+        func run(_ story: String) {
             for step in story.split(separator: " ") where cluster.failures.isEmpty {
                 cluster.note("step \(step)")
                 let actors = step.prefix(while: \.isNumber).compactMap(\.wholeNumberValue).map { $0 - 1 }
@@ -73,6 +75,11 @@
                 if step.hasPrefix("t") { pass(Int(rest) ?? 0) }
                 for actor in actors { act(actor, Array(step)[actors.count], rest.compactMap(\.wholeNumberValue)) }
             }
+        }
+
+        /// Runs the story, lets the cluster come to rest, and returns the harm.
+        func play(_ story: String) -> [String] {
+            run(story)
             pass(1)
             for index in 0..<4 {
                 follow(index)
@@ -205,6 +212,44 @@
             let story = MoveStory(without: [])
             #expect(story.play("1+0 t2 1>2 1+1 1~ 234:23 t8 3+0 3-1 t14 1=2 1234:12 t9") == [])
             #expect(story.cluster.slots[2].node?.core.sent.isEmpty == false)
+        }
+
+        @Test("A node at 80% of maxmemory takes nothing and says so, and the holders keep their copies")
+        func lacksMemory() throws {
+            let story = MoveStory(without: [])
+            let (taker, giver) = (try #require(story.cluster.slots[2].node), try #require(story.cluster.slots[0].node))
+            _ = taker.core.run([Array("SET".utf8), Array("{b}large".utf8), [UInt8](repeating: 97, count: 9000)])
+            taker.core.node.memory.report(taker.core.partition(Workload.partitions[1]))
+            try taker.core.node.change([("maxmemory", "\(taker.core.node.memory.dataBytes * 10 / 9)")])
+            story.run("1+0 1234:23 t10")
+            #expect(taker.core.node.cluster.holdings.view.waits.map(\.reason) == [.memory])
+            #expect(taker.lines.count { $0.text.contains("80% of maxmemory") } == 1)
+            #expect(giver.phase(MoveStory.partition) == .confirmed)
+            try taker.core.node.change([("maxmemory", "0")])
+            #expect(story.play("t1") == [])
+            #expect(giver.phase(MoveStory.partition) == .absent)
+        }
+
+        @Test("The last holder of a partition is expelled only with FORCE") func lastHolder() throws {
+            let story = MoveStory(without: [])
+            let node = try #require(story.cluster.slots[0].node)
+            story.run("2~ t3")
+            guard case .error(let text) = node.core.run([Array("A2.EXPEL".utf8), Array("2".utf8)]) else {
+                Issue.record("node 2 was expelled")
+                return
+            }
+            #expect(String(decoding: text, as: UTF8.self).contains("only copy of 253 partitions"))
+            #expect(node.core.node.cluster.holdings.view.partitionsHeldOnly(by: 3).isEmpty)
+        }
+
+        @Test("Without copies no holding is announced") func notSpread() {
+            var plan = ClusterPlan(.calm, nodes: 3)
+            plan.milliseconds = 1000
+            let cluster = Cluster(seed: 1, plan: plan)
+            cluster.run()
+            #expect(cluster.failures == [])
+            #expect(cluster.slots.compactMap(\.node).allSatisfy { $0.core.node.cluster.holdings.version == 0 })
+            #expect(Slots.partition("{a2}") == Holding.sharedPartition)
         }
 
         @Test("A node that takes a partition back continues its own writes there") func takesBack() {
