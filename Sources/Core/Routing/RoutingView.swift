@@ -1,7 +1,6 @@
 /// The facts from which a node chooses the home of each partition.
 import Base
 import NodeState
-import Options
 import Replication
 
 public struct RoutingView: Equatable {
@@ -34,8 +33,8 @@ public struct RoutingView: Equatable {
         (self.own, self.isSpread, self.holders, self.plan) = (own, isSpread, holders, plan)
     }
 
-    public init(_ node: Node) {
-        let (holdings, region) = (node.cluster.holdings.view, node.settings.text(.region))
+    public init(_ node: Node, region: String) {
+        let holdings = node.cluster.holdings.view
         let peers = node.cluster.withLock { $0.peers.filter(\.isPresent) }
         var roundTrips: [String: Int64] = [:]
         for peer in peers {

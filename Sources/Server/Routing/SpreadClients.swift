@@ -6,6 +6,7 @@ import Core
 import Engine
 import NodeState
 import OS
+import Options
 import RESP
 import Synchronization
 
@@ -270,7 +271,7 @@ final class SpreadClients {
         guard isInUse || loop.node.cluster.holdings.isSpread else { return }
         isInUse = true
         let served = routes.served
-        forwarder.update(RoutingView(loop.node), now: loop.steadyMilliseconds)
+        forwarder.update(RoutingView(loop.node, region: loop.node.settings.text(.region)), now: loop.steadyMilliseconds)
         // A node that has not joined yet may still get another id.
         if !wasLoading { shared.voting.startOnce() }
         if routes.isActive, !isRouting { endWaitsOfUnspreadClients(loop) }

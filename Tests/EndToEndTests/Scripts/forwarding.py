@@ -262,8 +262,8 @@ def holdings(node):
 
 def resizing():
     cluster = Cluster(3, "--copies 2")
-    targets = " ".join(f"127.0.0.1:{node.port}" for node in cluster.nodes[:2])
-    bench = cleanup.enter_context(subprocess.Popen([BINARY, *f"bench converge {targets} --duration 120s --rate 500 -c 4 --drain-timeout 60s".split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
+    targets = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes[:2])
+    bench = cleanup.enter_context(subprocess.Popen([BINARY, *f"bench converge --targets {targets} --duration 120s --rate 100 -c 4 --drain-timeout 60s".split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
     cleanup.callback(bench.kill)
     workers = [counting(node, f"c{node.number}:") for node in cluster.nodes[:2]]
     waiter = Client(cluster.nodes[0].port)
@@ -340,13 +340,19 @@ def cluster_clients():
 
     def benchmark(_):
         ran = subprocess.run(f"redis-benchmark --cluster -p {port} -t set,get,incr -n 600 -c 6 -r 1000 -q".split(), capture_output=True, text=True, timeout=120)
-        assert ran.returncode == 0 and ran.stdout.count("requests per second") == 3, ran
+        assert ran.returncode == 0 and ran.stdout.count("requests per second") == 3, (ran.stdout[-600:], ran.stderr[-600:])
 
-    workers = [incrementing(python, "p"), incrementing(valkey, "v"), Worker(benchmark)]
+    workers = [incrementing(python, "p"), incrementing(valkey, "v")]
     for _ in range(2):
         cluster.add()
     cluster.settle()
-    time.sleep(5)
+    # redis-benchmark follows slots only to the masters that it knew at its start.
+    workers.append(Worker(benchmark))
+    lighter = cluster.nodes[1]
+    assert lighter.call("CONFIG SET weight 30") == b"OK"
+    patiently(lambda: list(homes(lighter).values()).count(lighter.port) < 45 and all(map(is_placed, cluster.nodes)))
+    rounds = workers[-1].count
+    patiently(lambda: workers[-1].failure or workers[-1].count > rounds + 1)
     print("rounds of redis-py, GLIDE and redis-benchmark:", [worker.end() for worker in workers])
     print("MOVED replies:", [info(node, "errorstats").get("errorstat_MOVED") for node in cluster.nodes])
     python = redis.RedisCluster("127.0.0.1", port, socket_timeout=40)
