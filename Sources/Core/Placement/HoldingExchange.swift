@@ -22,7 +22,8 @@ struct HoldingExchange {
         // With the table, the peer stops applying the frames of departed replicas before it answers.
         if asks { link.tell(network.members) }
         link.send(.holding(number: link.receiving.question.sentNumber, network.holdings.own))
-        link.receiving.owesAcknowledgement = true
+        // Before the first report the position may be one of another backlog, if the peer's directory was restored.
+        if !link.receiving.awaitsVersions { link.receiving.owesAcknowledgement = true }
         guard asks else { return }
         if !network.faults.contains(.acceptsOldAnswers) {
             link.receiving.question.askedNumber = link.receiving.question.sentNumber
