@@ -86,7 +86,7 @@ private final class ExportWalk: Walk {
     }
 
     override func visit(_ visit: inout PartitionVisit) {
-        isHeld = visit.partition.pointee.phase.hasData
+        isHeld = visit.hasData
         guard isHeld else { return partition = nil }
         var output = ByteBuffer(capacity: 16 * 1024)
         if !hasHead { export.writeHead(visit.partition, into: &output) }

@@ -146,7 +146,7 @@ private final class DigestWalk: Walk {
     func add(_ sum: UInt128) { parts[0].sum &+= sum }
 
     override func visit(_ visit: inout PartitionVisit) {
-        if let partition, !visit.partition.pointee.phase.hasData {
+        if let partition, !visit.hasData {
             absent.insert(partition)
             (database, position, large) = (0, 0, [])
             return scope.partition == nil ? advance() : (self.partition = nil)

@@ -18,6 +18,8 @@ public struct PartitionVisit {
     }
 
     var versions: VersionVector { partition.pointee.versions }
+    /// False on a node of a spread cluster that has no usable copy of the partition.
+    var hasData: Bool { partition.pointee.phase.hasData }
     var accessClock: AccessClock { context.pointee.access }
 
     func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
