@@ -3,9 +3,11 @@
     import Base
     import Commands
     import Core
+    import Glibc
     import NodeState
     import RESP
     import Replication
+    import TestSupport
     import Testing
 
     @testable import Simulator
@@ -147,6 +149,7 @@
             "No read is stale while links fail, partitions move, and one node at a time is wiped",
             arguments: [nil, 3] as [UInt8?])
         func random(copies: UInt8?) {
+            func environment(_ name: String) -> UInt64? { getenv(name).flatMap { UInt64(String(cString: $0)) } }
             let first = environment("A2_SIM_SEED") ?? 1
             for seed in first..<first + (environment("A2_SIM_RUNS") ?? 1) {
                 var random = SeededRandom(seed: seed)
