@@ -247,6 +247,7 @@ extension MessageMaker {
             buffer.append(varint: partition)
             buffer.append(varint: stamps.count)
             for stamp in stamps { buffer.append(littleEndian: stamp.rawValue) }
+            buffer.append(varint: 0)
             return MessageMaker.envelope(buffer.array)
         }
         let expected = LinkMessage.versions(

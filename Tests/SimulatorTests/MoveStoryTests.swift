@@ -8,7 +8,6 @@
     import Engine
     import Glibc
     import NodeState
-    import Options
     import RESP
     import Replication
     import TestSupport
