@@ -56,6 +56,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     func nextTickMilliseconds(_ now: Moment) -> Int64 { isIdle ? .max : now.monotonicMilliseconds + 10 }
 
     func tick(_ now: Moment) {
+        // The next question may come only when a member is down again.
+        if !hasHeardAll, replicator.recovery.isUnsure, network.formation.isMember { reviewCatchUp() }
         guard !isIdle else { return }
         region.update(network)
         if !unasked.isEmpty { startRound() }
@@ -100,8 +102,13 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         guard !hasHeardAll, recovery.isUnsure || recovery.isAsking && !recovery.isWhole,
             recovery.hadPeers || region.hasFormerRun, !faults.contains(.answersAfterLoss)
         else { return false }
-        hasHeardAll = region.peers.allSatisfy { network.downstream(from: $0).map(replicator.hasShownAll) == true }
+        reviewCatchUp()
         return !hasHeardAll
+    }
+
+    private func reviewCatchUp() {
+        region.update(network)
+        hasHeardAll = region.peers.allSatisfy { network.downstream(from: $0).map(replicator.hasShownAll) == true }
     }
 
     // MARK: Catching up
