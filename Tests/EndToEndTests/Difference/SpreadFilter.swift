@@ -49,6 +49,8 @@ struct SpreadFilter {
             isInTransaction[connection] = false
         // The node has peers and allows debugging, which the oracle does not.
         case "DEBUG", "ROLE", "WAIT": return false
+        // A node with peers generates sequence numbers that contain its id.
+        case "XADD": if words.contains(where: { $0.hasSuffix("-*") }) { return false }
         default: break
         }
         return !isInTransaction[connection]
