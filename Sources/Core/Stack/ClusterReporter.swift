@@ -32,8 +32,10 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
 
     func publish(_ now: Moment) {
         // A process that was stopped may never see a silent peer, but its peers have sent its clients elsewhere.
+        // They count its silence from its last heartbeat, which may be older than the stop.
         let gapMilliseconds = now.monotonicMilliseconds - (dueMilliseconds - reportMilliseconds)
-        if gapMilliseconds >= ClusterReport.Peer.silentMillisecondsMax { seniority = Seniority() }
+        let silentMilliseconds = gapMilliseconds + settings.timing.heartbeatIdleMilliseconds
+        if silentMilliseconds >= ClusterReport.Peer.silentMillisecondsMax { seniority = Seniority() }
         dueMilliseconds = now.monotonicMilliseconds + reportMilliseconds
         let stability = replicator.stability
         var report = network.counters
