@@ -68,7 +68,7 @@ struct Acceptor {
 
     /// `adopt` gets the descriptor and the client id of each connection that stays on this loop.
     mutating func accept(
-        _ token: UInt64, _ poller: borrowing Poller, _ limits: ConnectionLimits, adopt: (Int32, UInt64) -> Void
+        _ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64) -> Void
     ) {
         // The event may be older than `replace`.
         guard token - Self.firstToken < listeners.count else { return }
@@ -85,6 +85,8 @@ struct Acceptor {
                 return
             }
             LoopCounters.bump(counters.connectionsReceived, 1)
+            // The loop's copy may be older than a CONFIG SET that was answered before this client connected.
+            let limits = shared.limits
             if let refusal = refusal(descriptor, limits) {
                 // A client that has already disconnected has no address, and would look like a remote one.
                 if !Socket.peerAddress(descriptor).isEmpty {

@@ -203,7 +203,7 @@ final class EventLoop {
     private func take(_ event: PollEvent) {
         if event.token >= Acceptor.firstToken {
             if event.token == Self.mailboxToken { return readMailbox() }
-            return acceptor.accept(event.token, poller, limits) { adopt($0, $1) }
+            return acceptor.accept(event.token, poller) { adopt($0, $1) }
         }
         guard let slot = connections.slot(of: event.token), let connection = connections[slot] else { return }
         if event.isClosed {
