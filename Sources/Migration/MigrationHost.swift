@@ -23,6 +23,8 @@ public struct HostLocking: PartitionLocking {
 public struct MigrationHost: Sendable {
     let node: Node
     private let locking: HostLocking
+    let clients: ReplicationClients
+    let nextClientID: @Sendable () -> UInt64
     /// For files that exist only while they are open.
     let spoolDirectory: String
     /// False while the log cannot take writes stamped at this time, and once the process is stopping.
@@ -33,10 +35,12 @@ public struct MigrationHost: Sendable {
     let awaitLoops: @Sendable () -> Void
 
     public init(
-        _ node: Node, locking: HostLocking, spoolDirectory: String, mayWrite: @escaping @Sendable (Int64) -> Bool,
+        _ node: Node, locking: HostLocking, clients: ReplicationClients, nextClientID: @escaping @Sendable () -> UInt64,
+        spoolDirectory: String, mayWrite: @escaping @Sendable (Int64) -> Bool,
         announceWrites: @escaping @Sendable () -> Void, awaitLoops: @escaping @Sendable () -> Void
     ) {
         (self.node, self.locking, self.spoolDirectory) = (node, locking, spoolDirectory)
+        (self.clients, self.nextClientID) = (clients, nextClientID)
         (self.mayWrite, self.announceWrites, self.awaitLoops) = (mayWrite, announceWrites, awaitLoops)
     }
 

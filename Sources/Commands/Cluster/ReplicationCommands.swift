@@ -5,6 +5,7 @@ import Engine
 import NodeState
 import Options
 import RESP
+import Replication
 
 let replicationCommands: [Command] = [
     followRow(
@@ -153,6 +154,14 @@ extension SourceReport {
     fileprivate var isTransferring: Bool { shards.contains { $0.phase == .receiving || $0.phase == .loading } }
 }
 
+extension ReplicaReport {
+    /// Monitors subtract this from master_repl_offset. The replica's own offset counts other bytes, those of its link.
+    func offset(in node: Node) -> UInt64 {
+        let (end, missing) = (node.backlog.end, max(sentOffset - acknowledgedOffset, 0) + Int64(pendingKeys))
+        return isOnline ? end - min(UInt64(missing), end) : 0
+    }
+}
+
 extension Invocation {
     /// False, with nothing replied, unless this node follows a Redis server.
     func replyRoleOfFollower() -> Bool {
@@ -212,7 +221,7 @@ extension InfoReport {
             return [
                 (
                     "slave\(firstNumber + number)",
-                    "\(address),offset=\(replica.acknowledgedOffset),lag=\(replica.silentSeconds)"
+                    "\(address),offset=\(replica.offset(in: node)),lag=\(replica.silentSeconds)"
                 ),
                 (
                     "a2_redis_replica\(number)",

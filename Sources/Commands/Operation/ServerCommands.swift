@@ -105,17 +105,20 @@ private func lolwut(_ call: inout Invocation) throws(CommandError) {
 private func role(_ call: inout Invocation) throws(CommandError) {
     if call.replyRoleOfFollower() { return }
     let report = call.node.cluster.withLock { $0 }
-    let followers = call.node.followers(report)
+    let followers =
+        call.node.followers(report).map { ($0.peer.hostAndPort, $0.offset) }
+        + call.node.listeners.replicas.reports.filter(\.isOnline).map {
+            ((host: $0.host, port: Int($0.port)), $0.offset(in: call.node))
+        }
     call.reply.array(3)
     call.reply.bulk("master")
     call.reply.integer(Int64(call.node.backlog.end))
     call.reply.array(followers.count)
-    for follower in followers {
-        let (host, port) = follower.peer.hostAndPort
+    for ((host, port), offset) in followers {
         call.reply.array(3)
         call.reply.bulk(host)
         call.reply.bulk(Int64(port))
-        call.reply.bulk(Int64(clamping: follower.offset))
+        call.reply.bulk(Int64(clamping: offset))
     }
 }
 

@@ -145,6 +145,10 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         }
         index = end
     }
+    guard call.node.cluster.source.report.order == nil else {
+        throw .fixed(
+            "ERR this cluster follows a Redis server, which a strong keyspace would stop: finish the move first")
+    }
     call.effect = .host(.keyspaces(.create(definition)))
 }
 

@@ -10,7 +10,6 @@ import OS
 import Options
 import Replication
 import Synchronization
-import TLS
 
 enum FollowFailure: Error {
     /// Connecting again may help.
@@ -32,18 +31,22 @@ public enum Follower {
     private static let stackBytes = 16 << 20
 
     public static func start(_ host: MigrationHost, wakeUp: WakeUp) throws(SystemError) {
+        let login = SourceLogin(host)
+        login.restore()
         _ = try Thread.start(name: "a2-follower") {
             obeyOption(host)
             var finished: SourceOrder?
             while true {
                 wakeUp.clear()
-                guard let order = host.node.cluster.source.report.order, order != finished else {
+                let current = host.node.cluster.source.report.order
+                if current?.node != host.node.replica.node { login.save(for: nil) }
+                guard let order = current, order != finished else {
                     wakeUp.wait(timeoutMilliseconds: -1)
                     continue
                 }
                 // A node learns its id when it joins.
                 awaitGate(host)
-                if order.node == host.node.replica.node { follow(FollowRun(host, order)) }
+                if order.node == host.node.replica.node { follow(FollowRun(host, order, login), wakeUp) }
                 finished = order
             }
         }
@@ -70,7 +73,7 @@ public enum Follower {
         if let error { host.warn("the option replicaof is ignored, and this node accepts writes: \(error)") }
     }
 
-    private static func follow(_ run: FollowRun) {
+    private static func follow(_ run: FollowRun, _ wakeUp: WakeUp) {
         run.host.notice("following \(run.order.address): all nodes reject writes until REPLICAOF NO ONE")
         run.publish { $0.shards = [ShardProgress(address: run.order.address)] }
         run.host.awaitLoops()
@@ -91,6 +94,12 @@ public enum Follower {
             } catch { run.stop(error.description) }
         }
         run.awaitMembers()
+        while run.isActive {
+            // The password may be changed while the links are up.
+            run.login.save(for: run.order)
+            wakeUp.wait(timeoutMilliseconds: 500)
+            wakeUp.clear()
+        }
         for thread in threads { thread.join() }
         if run.host.node.cluster.source.report.order == nil {
             run.host.notice("no longer following \(run.order.address): clients may write")
@@ -105,10 +114,13 @@ public enum Follower {
 final class FollowRun: Sendable {
     let host: MigrationHost
     let order: SourceOrder
+    let login: SourceLogin
     private let hasStopped = Atomic<Bool>(false)
     private let haveMembersSettled = Atomic<Bool>(false)
 
-    init(_ host: MigrationHost, _ order: SourceOrder) { (self.host, self.order) = (host, order) }
+    init(_ host: MigrationHost, _ order: SourceOrder, _ login: SourceLogin) {
+        (self.host, self.order, self.login) = (host, order, login)
+    }
 
     var isActive: Bool { host.node.cluster.source.isCurrent(order) && !hasStopped.load(ordering: .relaxed) }
 
@@ -166,21 +178,12 @@ final class FollowRun: Sendable {
 
     /// With the credentials that are configured now.
     func connect(to address: Endpoint) throws(FollowFailure) -> Connection {
+        login.save(for: order)
         let settings = host.node.settings
         var endpoint = Endpoint(host: address.host, port: address.port)
         if !settings.text(.masterauth).isEmpty { endpoint.password = settings.text(.masterauth) }
         if !settings.text(.masteruser).isEmpty { endpoint.user = settings.text(.masteruser) }
-        if settings.flag(.tlsReplication) {
-            var profile = TLSProfile()
-            profile.verification = .always
-            profile.authorityFile = settings.text(.tlsCACertFile)
-            profile.authorityDirectory = settings.text(.tlsCACertDir)
-            profile.certificateFile = settings.text(.tlsCertFile)
-            profile.keyFile = settings.text(.tlsKeyFile)
-            profile.keyPassword = settings.text(.tlsKeyFilePass)
-            endpoint.security = ClientSecurity.Settings(profile, serverName: nil)
-            endpoint.scheme = .encrypted
-        }
+        if settings.flag(.tlsReplication) { endpoint.encrypt(as: settings) }
         do {
             return try Connection(endpoint, protocolVersion: .two, replyBytesMax: 1 << 32) { [self] in !isActive }
         } catch {

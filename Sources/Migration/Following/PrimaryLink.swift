@@ -4,6 +4,7 @@
 /// stream unread while it loads the dump.
 import Base
 import Client
+import Commands
 import NodeState
 import OS
 import RDB
@@ -18,14 +19,21 @@ final class PrimaryLink {
         case refusal(String)
     }
 
+    /// How the end of a dump is recognized.
+    enum DumpEnd {
+        case after(bytes: Int)
+        /// Random bytes that the dump's header has announced.
+        case mark([UInt8])
+    }
+
     private let connection: Connection
+    private let client: ReplicationClient
     private let run: FollowRun
     /// The next bytes of the stream. `overflow` has those that follow.
     var input = ByteBuffer(capacity: 64 << 10)
     private var overflow: SpoolFile?
     private var overflowStart = 0
     private var arrived = ByteBuffer(capacity: 64 << 10)
-    private var lastInputMilliseconds = SystemClock.monotonicMilliseconds
     private var lastAcknowledgementMilliseconds = Int64.min / 2
     /// Reported only when all input before it has been used.
     private var failure: FollowFailure?
@@ -38,7 +46,15 @@ final class PrimaryLink {
     private static let overflowBytesMax = 16 << 30
     private static let markBytes = 40
 
-    init(_ connection: Connection, _ run: FollowRun) { (self.connection, self.run) = (connection, run) }
+    init(_ connection: Connection, _ run: FollowRun) {
+        (self.connection, self.run) = (connection, run)
+        client = ReplicationClient(
+            id: run.host.nextClientID(), type: .master, socket: connection.descriptor,
+            user: run.host.node.users.standard)
+        run.host.clients.add(client)
+    }
+
+    deinit { run.host.clients.remove(client) }
 
     var endpoint: Endpoint { connection.endpoint }
 
@@ -84,24 +100,39 @@ final class PrimaryLink {
         }
     }
 
-    /// The dump has a length, or is followed by a random mark that its header announces.
-    func receiveDump(progress: (Int) -> Void) throws(FollowFailure) -> SpoolFile {
+    func awaitDump() throws(FollowFailure) -> DumpEnd {
         let header = try nextLine()
-        let mark = header.hasPrefix("$EOF:") ? Array(header.utf8.dropFirst(5)) : []
-        let length = header.hasPrefix("$") ? Int(header.dropFirst()) ?? -1 : -1
-        guard mark.count == Self.markBytes || length >= 0 else {
+        if header.hasPrefix("$EOF:"), header.utf8.count == 5 + Self.markBytes {
+            return .mark(Array(header.utf8.dropFirst(5)))
+        }
+        guard header.hasPrefix("$"), let length = Int(header.dropFirst()), length >= 0 else {
             throw .link("\(endpoint) sent \(header.withBytes(\.quoted)) in place of its dump")
         }
-        let dump = try FollowFailure.linking { try SpoolFile(in: run.host.spoolDirectory) }
+        return .after(bytes: length)
+    }
+
+    /// Returns the number of bytes read; 0 at the end of the dump.
+    func readDump(_ end: inout DumpEnd, into bytes: UnsafeMutablePointer<UInt8>, count wanted: Int)
+        throws(FollowFailure) -> Int
+    {
         while true {
+            let count: Int
+            switch end {
+            case .after(let left):
+                if left == 0 { return 0 }
+                count = min(left, input.count, wanted)
+                end = .after(bytes: left - count)
             // Nothing follows the mark before the first acknowledgement.
-            let count = mark.isEmpty ? min(length - dump.count, input.count) : max(input.count - mark.count, 0)
-            try FollowFailure.linking { try dump.append(input.view.slice(0, count)) }
-            input.consume(count)
-            progress(dump.count)
-            if mark.isEmpty ? dump.count == length : mark.withView({ $0 == input.view }) {
+            case .mark(let mark) where mark.withView({ $0 == input.view }):
                 input.consume(mark.count)
-                return dump
+                end = .after(bytes: 0)
+                return 0
+            case .mark(let mark): count = min(input.count - mark.count, wanted)
+            }
+            if count > 0 {
+                bytes.update(from: input.view.start, count: count)
+                input.consume(count)
+                return count
             }
             try awaitInput(acknowledges: false)
         }
@@ -123,7 +154,7 @@ final class PrimaryLink {
             }
             if input.count > count { return }
             if let failure { throw failure }
-            guard SystemClock.monotonicMilliseconds - lastInputMilliseconds < Self.silenceMillisecondsMax else {
+            guard client.silentMilliseconds < Self.silenceMillisecondsMax else {
                 throw .link("\(endpoint) has sent nothing for \(Self.silenceMillisecondsMax / 1000) seconds")
             }
             _ = Readiness.wait(connection.descriptor, writing: connection.wantsWrite, timeoutMilliseconds: 50)
@@ -148,6 +179,7 @@ final class PrimaryLink {
     }
 
     private func receive() {
+        if client.isKilled, failure == nil { failure = .link("CLIENT KILL has closed the link to \(endpoint)") }
         guard failure == nil, overflow?.count ?? 0 < Self.overflowBytesMax else { return }
         do {
             if connection.wantsWrite { try connection.flush() }
@@ -156,7 +188,7 @@ final class PrimaryLink {
             }
         } catch { failure = .link(error.description) }
         if arrived.isEmpty { return }
-        lastInputMilliseconds = SystemClock.monotonicMilliseconds
+        client.noteInput()
         do throws(SystemError) {
             if overflow == nil, input.count > Self.inputBytesMax {
                 overflow = try SpoolFile(in: run.host.spoolDirectory)

@@ -144,13 +144,14 @@ final class ScanFollower {
     private func store(_ dump: KeyFetcher.Dump?, as name: ByteView, in database: Int) throws(FollowFailure) {
         guard let dump else {
             guard database < Limits.databasesMax, writer.owns(name) else { return }
-            return try writer.store(nil, name, .empty, database: database, deadline: nil)
+            return try writer.store(SourceKey(database: database, name: name))
         }
         let (item, reader) = try FollowFailure.reading { () throws(RDBFailure) in
             try dump.payload.withView { (payload) throws(RDBFailure) in try RDBReader.read(payload: payload, of: name) }
         }
         try writer.check(item, name, database: database)
-        try writer.store(item, name, reader.value, database: database, deadline: dump.deadline)
+        try writer.store(
+            SourceKey(database: database, name: name, item: item, value: reader.value, deadline: dump.deadline))
         withExtendedLifetime(reader) {}
         if case .collection(.stream, _) = item { streams.insert(WaitedKey(database: database, name: name.array)) }
     }

@@ -25,22 +25,28 @@ final class ShardFollower {
 
     /// One connection. Never returns normally.
     func follow() throws(FollowFailure) {
-        let link = PrimaryLink(try run.connect(to: try primary()), run)
-        writer.keepAlive = link.keepAlive
         defer { writer.keepAlive = {} }
+        let endpoint = try primary()
+        let refusal = try followStream(PrimaryLink(try run.connect(to: endpoint), run))
+        writer.keepAlive = {}
+        run.host.notice("\(endpoint) refuses PSYNC, so its keys are copied as they change: \(refusal)")
+        try ScanFollower(run, endpoint, writer).follow()
+    }
+
+    /// Returns only if the primary refuses, with its reason.
+    private func followStream(_ link: PrimaryLink) throws(FollowFailure) -> String {
+        writer.keepAlive = link.keepAlive
         let answer = try link.synchronize(from: writer.position.stream)
         writer.publish { ($0.address, $0.linkError, $0.isScanning) = ("\(link.endpoint)", "", false) }
         switch answer {
         case .fullTransfer(let start):
             run.host.notice("full transfer from \(link.endpoint)")
             writer.publish { $0.phase = .receiving }
-            try load(try link.receiveDump { count in writer.publish { $0.dumpBytes = count } }, link, at: start)
+            try load(link, at: start)
         case .resumption(let position):
             try writer.transact { $0.stream = position }
             writer.publish { ($0.phase, $0.offset, $0.resumptions) = (.following, position.offset, $0.resumptions + 1) }
-        case .refusal(let reason):
-            run.host.notice("\(link.endpoint) refuses PSYNC, so its keys are copied as they change: \(reason)")
-            return try ScanFollower(run, link.endpoint, writer).follow()
+        case .refusal(let reason): return reason
         }
         link.appliedOffset = writer.position.stream?.offset ?? 0
         run.host.notice("following the stream of \(link.endpoint) from offset \(link.appliedOffset)")
@@ -59,24 +65,15 @@ final class ShardFollower {
 
     // MARK: The dump
 
-    /// The dump is read twice, so that one that is damaged or has an unsupported key changes nothing.
-    private func load(_ dump: SpoolFile, _ link: PrimaryLink, at start: StreamPosition) throws(FollowFailure) {
-        var keyCount = 0
-        let checked = try read(dump, link, verifies: true) { (item, reader) throws(FollowFailure) in
-            try writer.check(item, reader.name, database: reader.database)
-            keyCount += 1
-        }
+    /// The dump is checked as it arrives and stored afterwards, so that one that is damaged or has an unsupported key
+    /// changes nothing.
+    private func load(_ link: PrimaryLink, at start: StreamPosition) throws(FollowFailure) {
+        let dump = try FollowFailure.linking { try SpoolFile(in: run.host.spoolDirectory) }
+        let (checked, keyCount) = try receive(dump, link)
         if checked.moduleRecords > 0 { run.host.warn("the settings of \(link.endpoint)'s modules are not copied") }
+        link.keepAlive()
         try writer.beginTransfer(isEmpty: keyCount == 0)
-        keyCount = 0
-        _ = try read(dump, link, verifies: false) { (item, reader) throws(FollowFailure) in
-            try writer.store(item, reader.name, reader.value, database: reader.database, deadline: reader.deadline)
-            keyCount += 1
-            if keyCount % 1024 == 0 {
-                writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, reader.input.offset) }
-            }
-        }
-        writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, dump.count) }
+        try store(dump, link)
         // A primary that is itself a replica passes its stream on without a new SELECT.
         var position = start
         let database = checked.facts.first { $0.name == "repl-stream-db" }.flatMap { UInt16($0.value) }
@@ -84,19 +81,52 @@ final class ShardFollower {
         try writer.endTransfer(libraries: checked.libraries, at: position)
     }
 
+    private func receive(_ dump: SpoolFile, _ link: PrimaryLink) throws(FollowFailure) -> (RDBReader, keyCount: Int) {
+        var (end, keyCount) = (try link.awaitDump(), 0)
+        let reader = try read(from: link, verifies: true) { [writer] (bytes, count) throws(FollowFailure) in
+            let got = try link.readDump(&end, into: bytes, count: count)
+            try FollowFailure.linking { try dump.append(ByteView(start: UnsafePointer(bytes), count: got)) }
+            writer.publish { $0.dumpBytes = dump.count }
+            return got
+        } body: { (item, reader) throws(FollowFailure) in
+            try writer.check(item, reader.name, database: reader.database)
+            keyCount += 1
+        }
+        return (reader, keyCount)
+    }
+
+    private func store(_ dump: SpoolFile, _ link: PrimaryLink) throws(FollowFailure) {
+        let threadCount = run.host.node.identity.loopCount / shards.count
+        let loader = DumpLoader(writer, dumpBytes: dump.count, threadCount: threadCount)
+        defer { loader.close() }
+        var (offset, keyCount) = (0, 0)
+        _ = try read(from: link, verifies: false) { (bytes, count) throws(FollowFailure) in
+            link.keepAlive()
+            let got = try FollowFailure.linking { try dump.read(at: offset, into: bytes, count: count) }
+            offset += got
+            return got
+        } body: { (item, reader) throws(FollowFailure) in
+            try loader.add(SourceKey(item, reader))
+            keyCount += 1
+            if keyCount % 1024 == 0 {
+                writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, reader.input.offset) }
+            }
+        }
+        try loader.finish()
+        writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, dump.count) }
+    }
+
     private func read(
-        _ dump: SpoolFile, _ link: PrimaryLink, verifies: Bool,
-        _ body: (RDBItem, RDBReader) throws(FollowFailure) -> Void
+        from link: PrimaryLink, verifies: Bool,
+        input source: @escaping (UnsafeMutablePointer<UInt8>, Int) throws(FollowFailure) -> Int,
+        body: (RDBItem, RDBReader) throws(FollowFailure) -> Void
     ) throws(FollowFailure) -> RDBReader {
-        var offset = 0
         let input = RDBInput(name: "the dump of \(link.endpoint)", keepsChecksum: verifies) {
             (bytes, count) throws(RDBFailure) in
-            link.keepAlive()
-            do throws(SystemError) {
-                let got = try dump.read(at: offset, into: bytes, count: count)
-                offset += got
-                return got
-            } catch { throw RDBFailure(.unreadable, error.description) }
+            do throws(FollowFailure) { return try source(bytes, count) } catch {
+                guard case .link(let reason) = error else { throw RDBFailure(.unreadable, "cancelled") }
+                throw RDBFailure(.unreadable, reason)
+            }
         }
         let reader = try FollowFailure.reading { () throws(RDBFailure) in try RDBReader(input) }
         while let item = try FollowFailure.reading(reader.next) {
@@ -160,13 +190,17 @@ final class ShardFollower {
 
     /// Returns the reason why the command cannot be applied.
     private func apply(_ arguments: Arguments, _ database: inout Int) -> String? {
-        guard let found = CommandTable.shared.find(arguments[0]) else { return "a2 does not have this command" }
+        guard let found = CommandTable.shared.find(arguments[0]) else {
+            return Self.changesNoValue(arguments) ? nil : "a2 does not have this command"
+        }
         let command = CommandTable.shared.resolve(found, arguments)
         let flags = command.pointee.flags
         if !command.pointee.hasKeys, let outcome = applyKeyless(arguments, &database) { return outcome.error }
+        // PFCOUNT is sent when it has refreshed the cached estimate, which a2 does not store.
+        if flags.contains(.readOnly) { return nil }
         // The source is trusted with the data, but not with this node's users, settings or processes.
         guard flags.mayWrite, flags.isDisjoint(with: [.admin, .managesUsers, .runsScript, .noMulti]) else {
-            return "a primary does not send this command"
+            return Self.changesNoValue(arguments) ? nil : "a primary does not send this command"
         }
         guard command.pointee.accepts(argumentCount: arguments.count) else { return "wrong number of arguments" }
         if command.pointee.hasKeys, database >= run.host.node.configuration.selectableCount {
@@ -182,6 +216,11 @@ final class ShardFollower {
         // An operator loads and deletes a library on each shard.
         let isRepeated = error.hasSuffix("already exists") || error.hasSuffix("Library not found")
         return writer.isPartOfCluster && flags.contains(.managesFunctions) && isRepeated ? nil : error
+    }
+
+    /// PFDEBUG changes an encoding, and before Redis 7.0 SCRIPT is sent for the cache of scripts.
+    private static func changesNoValue(_ arguments: Arguments) -> Bool {
+        arguments.isWord(0, "pfdebug") || arguments.isWord(0, "script")
     }
 
     private struct Outcome { var error: String? }

@@ -14,6 +14,7 @@ final class ShardWriter {
     private let run: FollowRun
     private let node: Node
     private let positions: SourcePositions
+    private let shard: SourceShard
     private let index: Int
     /// By slot; nil if the shard has all.
     private let ownsSlot: [Bool]?
@@ -21,12 +22,20 @@ final class ShardWriter {
     var keepAlive: () throws(FollowFailure) -> Void = {}
     private var bytesSinceCheck = 0
 
+    /// These limit how long a frame of loaded keys keeps readers waiting.
+    private static let frameKeysMax = 16
+    private static let frameBytesMax = 4096
+
     init(_ run: FollowRun, _ shard: SourceShard, _ index: Int, _ positions: SourcePositions) {
-        (self.run, node, self.index, self.positions) = (run, run.host.node, index, positions)
+        (self.run, node, self.shard, self.index, self.positions) = (run, run.host.node, shard, index, positions)
         client = run.host.client(replaysPrimary: true)
         var owns = [Bool](repeating: false, count: Slots.count)
         for slot in shard.slots.joined() { owns[slot] = true }
         ownsSlot = shard.hasAllSlots ? nil : owns
+    }
+
+    var forAnotherThread: @Sendable () -> ShardWriter {
+        { [run, shard, index, positions] in ShardWriter(run, shard, index, positions) }
     }
 
     var position: SourcePositions.Shard { positions[index] }
@@ -187,22 +196,39 @@ final class ShardWriter {
         if let problem { throw .stop("\(problem). \(FollowFailure.remedy)") }
     }
 
-    /// Replaces the key with the value just read, in a frame of its own. Without an item, deletes it.
-    func store(_ item: RDBItem?, _ name: ByteView, _ value: ByteView, database: Int, deadline: Int64?)
-        throws(FollowFailure)
-    {
-        bytesSinceCheck += 1024 + value.count
+    /// Replaces or deletes the key, in a frame of its own.
+    func store(_ key: SourceKey) throws(FollowFailure) {
+        bytesSinceCheck += 1024 + key.value.count
         if bytesSinceCheck > 256 << 10 { try pauseBetweenKeys() }
-        // Records use the extremes for "never" and "ended".
-        let deadline = deadline.map { min(max($0, Lifetime.longAgo + 1), .max - 1) }
-        try write(in: Slots.partition(of: name)) { visit in
-            let key = visit.key(name, database: database)
-            switch item {
-            case .string: key.set(.bytes(value), deadline: deadline.map { .at(milliseconds: $0) } ?? .none)
-            case .collection(let type, let count):
-                _ = key.replace(with: type, value, partsPerElement: count, deadline: deadline)
-            case .empty, .unsupported, nil: key.delete()
+        try write(in: Slots.partition(of: key.name)) { Self.replace(key, $0) }
+    }
+
+    /// Replaces keys of one partition, several in each frame.
+    func store(in partition: Int, next: () -> SourceKey?) throws(FollowFailure) {
+        try pauseBetweenKeys()
+        var pending = next()
+        while pending != nil {
+            try write(in: partition) { visit in
+                client.openDraft()
+                var (count, bytes) = (0, 0)
+                while let key = pending, count < Self.frameKeysMax, bytes < Self.frameBytesMax {
+                    Self.replace(key, visit)
+                    (pending, count, bytes) = (next(), count + 1, bytes + key.value.count)
+                }
             }
+        }
+        run.host.announceWrites()
+    }
+
+    private static func replace(_ source: SourceKey, _ visit: PartitionVisit) {
+        // Records use the extremes for "never" and "ended".
+        let deadline = source.deadline.map { min(max($0, Lifetime.longAgo + 1), .max - 1) }
+        let key = visit.key(source.name, database: source.database)
+        switch source.item {
+        case .string: key.set(.bytes(source.value), deadline: deadline.map { .at(milliseconds: $0) } ?? .none)
+        case .collection(let type, let count):
+            _ = key.replace(with: type, source.value, partsPerElement: count, deadline: deadline)
+        case .empty, .unsupported, nil: key.delete()
         }
     }
 

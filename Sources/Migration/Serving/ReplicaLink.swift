@@ -18,26 +18,30 @@ struct ReplicaFailure: Error {
 final class ReplicaLink: @unchecked Sendable {
     private let socket: Int32
     private let tls: TLSStream?
+    let client: ReplicationClient
     private var input = ByteBuffer(capacity: 1024)
     private var parser = RequestParser()
     private var arguments = ArgumentList(capacity: 16)
-    private var lastInputMilliseconds = SystemClock.monotonicMilliseconds
     private(set) var acknowledgedOffset: Int64 = 0
 
     /// Redis' default for repl-timeout.
     private static let silenceSecondsMax: Int64 = 60
     private static let inputBytesMax = 16 << 10
 
-    init(_ socket: Int32, _ tls: TLSStream?) { (self.socket, self.tls) = (socket, tls) }
+    init(_ socket: Int32, _ tls: TLSStream?, _ client: ReplicationClient) {
+        (self.socket, self.tls, self.client) = (socket, tls, client)
+    }
 
     deinit {
         tls?.end()
         Socket.close(socket)
     }
 
-    var silentSeconds: Int64 { (SystemClock.monotonicMilliseconds - lastInputMilliseconds) / 1000 }
+    var silentSeconds: Int64 { client.silentMilliseconds / 1000 }
 
-    func restartTimer() { lastInputMilliseconds = SystemClock.monotonicMilliseconds }
+    private func requireNotKilled() throws(ReplicaFailure) {
+        if client.isKilled { throw ReplicaFailure("CLIENT KILL has named it") }
+    }
 
     func send(_ text: String) throws(ReplicaFailure) {
         try Array(text.utf8).withView { (bytes) throws(ReplicaFailure) in try send(bytes) }
@@ -46,6 +50,7 @@ final class ReplicaLink: @unchecked Sendable {
     func send(_ bytes: ByteView) throws(ReplicaFailure) {
         var (rest, lastProgress) = (bytes, SystemClock.monotonicMilliseconds)
         while !rest.isEmpty {
+            try requireNotKilled()
             let count = tls?.send(rest) ?? Socket.send(socket, rest)
             if count >= 0 {
                 (rest, lastProgress) = (rest.dropFirst(count), SystemClock.monotonicMilliseconds)
@@ -63,6 +68,7 @@ final class ReplicaLink: @unchecked Sendable {
     }
 
     func receive(expectsOffsets: Bool) throws(ReplicaFailure) {
+        try requireNotKilled()
         input.reserve(1024)
         let count =
             tls?.receive(into: input.writable, count: input.writableCount)
@@ -73,7 +79,7 @@ final class ReplicaLink: @unchecked Sendable {
         }
         guard count > 0 else { throw ReplicaFailure("it has disconnected") }
         input.commit(count)
-        restartTimer()
+        client.noteInput()
         while case .command(let range, _) = parser.next(input.view, into: &arguments, limits: ParserLimits()) {
             guard range.count >= 3, arguments.bytes(at: range.lowerBound + 1, in: input.view).equalsIgnoringCase("ack")
             else { continue }

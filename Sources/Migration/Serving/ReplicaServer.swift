@@ -18,7 +18,6 @@ public final class ReplicaServer {
     private let host: MigrationHost
     private let link: ReplicaLink
     private let request: SyncRequest
-    private let user: User
     private let feed: ChangeFeed
     private let client: DirectClient<HostLocking>
     private let encoder: KeyEncoder
@@ -30,29 +29,31 @@ public final class ReplicaServer {
 
     /// Takes over the socket.
     public static func start(
-        _ host: MigrationHost, _ socket: Int32, _ tls: TLSStream?, _ request: SyncRequest, from address: String,
-        as user: User
+        _ host: MigrationHost, _ socket: Int32, _ tls: TLSStream?, _ request: SyncRequest, _ client: ReplicationClient
     ) {
-        let link = ReplicaLink(socket, tls)
+        let (link, address) = (ReplicaLink(socket, tls, client), client.address)
         guard let feed = host.node.listeners.replicas.add() else { return }
         let hostName = address.prefix(upTo: address.lastIndex(of: ":") ?? address.endIndex)
         feed.update { ($0.host, $0.port) = (hostName.filter { !"[]".contains($0) }, request.listeningPort) }
+        host.clients.add(client)
         do throws(SystemError) {
             _ = try Thread.start(name: "a2-replica") {
                 host.notice("sending a dump to the Redis replica \(address)")
-                do throws(ReplicaFailure) { try ReplicaServer(host, link, request, user, feed).serve() } catch {
+                do throws(ReplicaFailure) { try ReplicaServer(host, link, request, feed).serve() } catch {
                     host.notice("closed the link to the Redis replica \(address): \(error.reason)")
                 }
                 host.node.listeners.replicas.remove(feed)
+                host.clients.remove(client)
             }
         } catch {
             host.node.listeners.replicas.remove(feed)
+            host.clients.remove(client)
             host.warn("cannot serve the Redis replica \(address): \(error)")
         }
     }
 
-    private init(_ host: MigrationHost, _ link: ReplicaLink, _ request: SyncRequest, _ user: User, _ feed: ChangeFeed) {
-        (self.host, self.link, self.request, self.user, self.feed) = (host, link, request, user, feed)
+    private init(_ host: MigrationHost, _ link: ReplicaLink, _ request: SyncRequest, _ feed: ChangeFeed) {
+        (self.host, self.link, self.request, self.feed) = (host, link, request, feed)
         client = host.client(replaysPrimary: false)
         encoder = KeyEncoder(host.node, feed)
     }
@@ -88,7 +89,7 @@ public final class ReplicaServer {
         guard now >= nextCheckMilliseconds else { return }
         nextCheckMilliseconds = now + 1000
         var isAllowed = false
-        if let current = node.users[user.name], current.continues(user) {
+        if let current = node.users[link.client.user.name], current.continues(link.client.user) {
             let command: [[UInt8]] = request.hasOffsets ? .init(words: "PSYNC", "?", "-1") : .init(words: "SYNC")
             Transaction(words: command).forEach { isAllowed = current.access?.denial($0, $1) == nil }
         }
@@ -159,7 +160,7 @@ public final class ReplicaServer {
             chunk.removeAll()
         }
         isPreparingDump = false
-        link.restartTimer()
+        link.client.noteInput()
     }
 
     // MARK: Changes

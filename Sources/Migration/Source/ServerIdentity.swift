@@ -1,6 +1,25 @@
-/// Recognizes a server by its INFO, whatever address has led to it.
+/// Recognizes a server: by its certificate, or by its INFO, whatever address has led to it.
 import Client
+import Options
 import RESP
+import TLS
+
+extension Endpoint {
+    /// For the connections that a node opens to Redis servers. It presents its own certificate.
+    public mutating func encrypt(as settings: Settings) {
+        var profile = TLSProfile()
+        profile.verification = .always
+        profile.authorityFile = settings.text(.tlsReplicationCACertFile)
+        if profile.authorityFile.isEmpty {
+            profile.authorityFile = settings.text(.tlsCACertFile)
+            profile.authorityDirectory = settings.text(.tlsCACertDir)
+        }
+        profile.certificateFile = settings.text(.tlsCertFile)
+        profile.keyFile = settings.text(.tlsKeyFile)
+        profile.keyPassword = settings.text(.tlsKeyFilePass)
+        (security, scheme) = (ClientSecurity.Settings(profile, serverName: nil), .encrypted)
+    }
+}
 
 extension Connection {
     /// False too if the server refuses INFO.

@@ -7,6 +7,7 @@ import Base
 import Client
 import Core
 import Engine
+import Migration
 import NodeState
 import OS
 import Options
@@ -111,7 +112,9 @@ enum RestoreVerb {
     /// Removes only a data directory's own files.
     private static func clear(_ path: String, _ names: [String]) throws {
         // The identity goes first: a directory without one is new, whatever else is left in it.
-        for name in ["identity", "MANIFEST"] where names.contains(name) { try remove(path + "/" + name) }
+        for name in ["identity", "MANIFEST", SourceLogin.fileName] where names.contains(name) {
+            try remove(path + "/" + name)
+        }
         for folder in ["log", "snapshot", "strong"] where names.contains(folder) {
             try removeContents(of: path + "/" + folder)
         }

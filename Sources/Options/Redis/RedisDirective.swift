@@ -39,7 +39,6 @@ public enum RedisDirective: Sendable, Equatable {
         "unixsocketgroup": ("give the socket's directory that group and the setgid bit", ""),
         "bind-source-addr": ("the system's routes choose the source address", ""),
         "tls-client-cert-file": (oneCertificate, ""), "tls-client-key-file": (oneCertificate, ""),
-        "tls-cluster": ("MIGRATE would not use TLS; links between nodes are encrypted without it", "no"),
         "import-mode": ("keys would expire during the import; use REPLICAOF", "no"),
         "rdma-port": ("a2 has no RDMA", "0"),
     ]

@@ -19,7 +19,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case maxmemoryClients
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case logSegmentBytes, repairFromPeers
-    case replicaof, masteruser, masterauth, tlsReplication
+    case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
     case quotaWait, quotaIsolation, strong, strongTimeout
@@ -52,7 +52,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "maxmemory-clients",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "snapshot-keep-hours",
         "snapshot-keep-disk-percent", "log-segment-bytes", "repair-from-peers",
-        "replicaof", "masteruser", "masterauth", "tls-replication",
+        "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
         "quota-wait", "quota-isolation", "strong", "strong-timeout",
@@ -352,10 +352,18 @@ public enum OptionTable {
             "User that REPLICAOF authenticates as. It needs PSYNC, REPLCONF, PING, INFO and CLUSTER NODES."),
         OptionRow(
             .masterauth, section: "source", .text, "", changeable: true, secret: true,
-            "Password that REPLICAOF sends to the Redis server."),
+            "Password that REPLICAOF sends to the Redis server. If CONFIG SET has given it, the node keeps it in the file "
+                + "source-login of its data directory for as long as it follows."),
         OptionRow(
             .tlsReplication, section: "source", .flag, "no", changeable: true,
-            "Let REPLICAOF connect with TLS. The server is verified against tls-ca-cert-file, or the system's CAs."),
+            "Let REPLICAOF connect with TLS."),
+        OptionRow(
+            .tlsCluster, section: "source", .flag, "no", changeable: true,
+            "Let MIGRATE connect with TLS. Links between nodes are encrypted without it."),
+        OptionRow(
+            .tlsReplicationCACertFile, section: "source", .path, "", changeable: true,
+            "CA certificates that the servers of REPLICAOF and MIGRATE are verified against. Default: those of "
+                + "tls-ca-cert-file and tls-ca-cert-dir, or else the system's."),
     ]
 
     private static let otherRows = [

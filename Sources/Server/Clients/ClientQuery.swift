@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Core
+import Migration
 import NodeState
 import RESP
 
@@ -39,6 +40,23 @@ final class ClientQuery: Sendable {
         if let complete { reply.complete(closing: complete.killsAsker) { write(complete, to: &$0) } }
     }
 
+    /// One loop answers for the links that have threads of their own.
+    func answer(for links: ReplicationClients, nowMilliseconds now: Int64) -> Answer {
+        var answer = Answer()
+        for link in links.all {
+            let connection = Connection(describing: link)
+            switch question {
+            case .list(let filter) where connection.matches(filter, asker: reply.client.client, nowMilliseconds: now):
+                answer.lines.append((link.id, connection.listLine(nowMilliseconds: now)))
+            case .kill(let filter, _) where connection.matches(filter, asker: reply.client.client, nowMilliseconds: now):
+                answer.count += 1
+                link.kill()
+            case .list, .kill, .unblock: break
+            }
+        }
+        return answer
+    }
+
     private func write(_ answer: Answer, to reply: inout ReplyWriter) {
         switch question {
         case .list(let filter):
@@ -59,8 +77,9 @@ extension EventLoop {
     }
 
     func answer(_ query: ClientQuery) {
-        var answer = ClientQuery.Answer()
         let (asker, now) = (query.reply.client.client, steadyMilliseconds)
+        var answer =
+            index == 0 ? query.answer(for: shared.replicationClients, nowMilliseconds: now) : ClientQuery.Answer()
         for case (let slot, let connection?) in connections.slots.enumerated() {
             let client = connection.session.pointee.id
             switch query.question {

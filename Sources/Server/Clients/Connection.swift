@@ -21,6 +21,8 @@ struct Connection: ~Copyable {
     private(set) var clientProtocol: (any ProtocolDriver)?
     /// Takes over the socket when the loop has dropped the connection.
     var successor: ((Int32, TLSStream?) -> Void)?
+    /// Nil unless this stands for a `ReplicationClient`.
+    var replicationType: ClientType?
     /// Nil unless the client came through the Sentinel port.
     var sentinel: SentinelClient?
     /// Nil on the plain port, and once the handshake is over.

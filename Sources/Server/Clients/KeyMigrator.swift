@@ -4,6 +4,7 @@ import Client
 import Migration
 import NodeState
 import OS
+import Options
 import RESP
 import Synchronization
 
@@ -42,7 +43,7 @@ final class KeyMigrator: Sendable {
             !hasRoom
             ? nil
             : try? Thread.start(name: "a2-migrate") { [self] in
-                let outcome = transfer(request, from: database, ownLines: ownLines)
+                let outcome = transfer(request, from: database, ownLines: ownLines, node.settings)
                 running.subtract(1, ordering: .relaxed)
                 mailbox.post(.migrated(client, outcome))
             }
@@ -54,11 +55,13 @@ final class KeyMigrator: Sendable {
     }
 
     /// `ownLines` are the lines of INFO by which a target shows that it has the same data as this node.
-    private func transfer(_ request: MigrationRequest, from database: Int, ownLines: [String]) -> MigrationOutcome {
+    private func transfer(_ request: MigrationRequest, from database: Int, ownLines: [String], _ settings: Settings)
+        -> MigrationOutcome
+    {
         var outcome = MigrationOutcome(of: request)
         func note(_ failure: String) { outcome.failure = outcome.failure ?? failure }
         do throws(ClientError) {
-            let connection = try connect(request)
+            let connection = try connect(request, settings)
             // The deletion here would remove the only copy.
             if request.selection.last == String(database), request.round == 1,
                 try connection.reportsAny(of: ownLines, timeoutMilliseconds: request.timeoutMilliseconds)
@@ -90,12 +93,12 @@ final class KeyMigrator: Sendable {
     }
 
     /// A kept connection is used only if it still answers, and its password is still valid.
-    private func connect(_ request: MigrationRequest) throws(ClientError) -> Client.Connection {
+    private func connect(_ request: MigrationRequest, _ settings: Settings) throws(ClientError) -> Client.Connection {
         let credentials = request.credentials
         var endpoint = Endpoint(
             host: request.host, port: request.port, user: credentials.count == 2 ? credentials[0] : nil,
             password: credentials.last)
-        endpoint.scheme = .plain
+        if settings.flag(.tlsCluster) { endpoint.encrypt(as: settings) } else { endpoint.scheme = .plain }
         let wanted = endpoint
         let kept = idle.withLock { idle in
             idle.lastIndex { $0.connection.endpoint == wanted }.map { idle.remove(at: $0) }

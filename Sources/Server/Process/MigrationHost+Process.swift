@@ -1,5 +1,6 @@
 /// Connects the threads that follow a Redis server, or serve a Redis replica, to the process.
 import Base
+import Commands
 import Core
 import Migration
 import NodeState
@@ -16,6 +17,7 @@ extension MigrationHost {
         let directory = node.settings.flag(.ephemeral) ? nil : node.settings.text(.dataDir)
         self.init(
             node, locking: HostLocking(acquire: { locks.acquire($0) }, release: { locks.release($0) }),
+            clients: shared.replicationClients, nextClientID: { shared.nextClient.add(1, ordering: .relaxed).oldValue },
             spoolDirectory: directory ?? Environment.all["TMPDIR"] ?? "/tmp",
             mayWrite: { now in
                 shared.stop.current.kind == .none && shared.log?.mustHold(node.backlog, nowMilliseconds: now) != true
@@ -39,15 +41,29 @@ extension MigrationHost {
 }
 
 extension Connection {
+    /// Only for the filters and the line of CLIENT LIST.
+    init(describing client: ReplicationClient) {
+        var session = Session(id: client.id, isAuthenticated: true)
+        (session.user, session.name) = (client.user, client.name)
+        session.address = Array(client.address.utf8)
+        self.init(
+            descriptor: Self.noSocket, session: session, address: client.address, localAddress: client.localAddress,
+            nowMilliseconds: client.createdMilliseconds)
+        (replicationType, lastActiveMilliseconds) = (client.type, client.lastInputMilliseconds)
+    }
+
     /// The loop closes the connection as after QUIT, but the socket passes to a `ReplicaServer`.
     mutating func handOverToReplicaServer(_ shared: ProcessState) {
         if output.pointee.hasOutput || !pendingReplies.isEmpty || clientProtocol != nil {
             return reply.pointee.error("ERR SYNC and PSYNC are invalid with pending output")
         }
-        let (request, user, address) = (session.pointee.syncRequest, session.pointee.user, address)
+        let request = session.pointee.syncRequest
+        let client = ReplicationClient(
+            id: session.pointee.id, type: .replica, socket: descriptor, user: session.pointee.user,
+            name: session.pointee.name)
         closesAfterReply = true
         successor = { socket, tls in
-            ReplicaServer.start(MigrationHost(shared), socket, tls, request, from: address, as: user)
+            ReplicaServer.start(MigrationHost(shared), socket, tls, request, client)
         }
     }
 }

@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Core
+import Migration
 import NodeState
 import OS
 import Options
@@ -55,6 +56,7 @@ final class ProcessState: Sendable {
     let followerWakeUp: WakeUp
     let certificates: CertificateWatch
     let bound = Guarded<BoundListeners?>(nil)
+    let replicationClients = ReplicationClients()
     let migrations = KeyMigrator()
     let invitations = Guarded(Invitations())
     /// Nil where nothing is kept on disk.

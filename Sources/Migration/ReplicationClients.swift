@@ -1,0 +1,46 @@
+/// The links to Redis replicas and to the followed primaries, for CLIENT LIST and CLIENT KILL. No event loop has them.
+import Base
+import Commands
+import NodeState
+import OS
+import Synchronization
+
+public final class ReplicationClient: Sendable {
+    public let id: UInt64
+    /// `master` or `replica`.
+    public let type: ClientType
+    public let address: String
+    public let localAddress: String
+    public let user: User
+    public let name: [UInt8]
+    public let createdMilliseconds = SystemClock.monotonicMilliseconds
+    private let lastInput = Atomic<Int64>(SystemClock.monotonicMilliseconds)
+    private let killed = Atomic<Bool>(false)
+
+    public init(id: UInt64, type: ClientType, socket: Int32, user: User, name: [UInt8] = []) {
+        (self.id, self.type, self.user, self.name) = (id, type, user, name)
+        (address, localAddress) = (Socket.peerAddress(socket), Socket.localAddress(socket))
+    }
+
+    public var lastInputMilliseconds: Int64 { lastInput.load(ordering: .relaxed) }
+    var silentMilliseconds: Int64 { SystemClock.monotonicMilliseconds - lastInputMilliseconds }
+
+    func noteInput() { lastInput.store(SystemClock.monotonicMilliseconds, ordering: .relaxed) }
+
+    /// The link's thread closes it before it uses the socket again.
+    public func kill() { killed.store(true, ordering: .relaxed) }
+
+    var isKilled: Bool { killed.load(ordering: .relaxed) }
+}
+
+public final class ReplicationClients: Sendable {
+    private let clients = Guarded<[ReplicationClient]>([])
+
+    public init() {}
+
+    public var all: [ReplicationClient] { clients.withLock { $0.filter { !$0.isKilled } } }
+
+    func add(_ client: ReplicationClient) { clients.withLock { $0.append(client) } }
+
+    func remove(_ client: ReplicationClient) { clients.withLock { $0.removeAll { $0 === client } } }
+}
