@@ -36,8 +36,10 @@ extension Guide {
             removes or evicts keys. The copy waits until every member is reachable, and needs disk space for the dump.
             After a broken link or a restart, the node continues where it was, or copies everything again.
 
-            Give the source's password in the URI. The node holds it in memory only: set masterauth in its
-            configuration, or run a2 migrate again after a restart. Without the tool, REPLICAOF HOST PORT does the same.
+            Give the source's password in the URI. Until the switch, the node keeps it in the file source-login of its
+            data directory. For a rediss:// source with another CA than the cluster's, set the node's
+            tls-replication-ca-cert-file. REPLICAOF HOST PORT and a2 snapshot import-rdb --follow start the same copy
+            without the check. You may copy from a replica, but name its primary for the switch.
 
             If a hosted service refuses PSYNC, set its notify-keyspace-events to AE. The node then copies each key
             again when it changes, which is slow for large keys that change often.
@@ -45,7 +47,7 @@ extension Guide {
             # When the follower stops
 
             It stops at a key or command that a2 cannot take, at maxmemory, when a slot moves between shards, and when
-            the source returns without any keys. The data stays, and a2_source_failure in INFO replication names the
+            the source returns without any keys. The data stays, and a2 cluster status names the
             cause. Remove it, then copy again with --force. If the following node is lost, expel it and use --force
             with another node.
 
@@ -55,7 +57,8 @@ extension Guide {
                 switched: writes were paused for ...
                 us$ a2 console INCR visits
 
-            The old server now rejects writes with NOREPLICAS, until it restarts. Point the clients at a2.
+            The switch needs all members, and starts again if the cluster is too far behind to keep the pause under a
+            second. The old server now rejects writes with NOREPLICAS, until it restarts. Point the clients at a2.
 
             # The way back
 

@@ -211,7 +211,10 @@ struct NodePage {
 
     var alarms: [String] {
         var alarms: [String] = []
-        if let gate = info["a2_write_gate"], !gate.isEmpty { alarms.append("writes are refused: \(gate)") }
+        if let gate = info["a2_write_gate"], !gate.isEmpty {
+            let following = gate.hasPrefix("READONLY") ? FollowingNode.state(in: info) : nil
+            alarms.append("writes are refused: \(following ?? gate)")
+        }
         if let warning = info["a2_eviction_warning"], !warning.isEmpty { alarms.append(warning) }
         if let forks = info.integer("a2_forks"), forks > 0 {
             alarms.append(

@@ -10,6 +10,7 @@ struct FollowingNode {
     let sources: [Connection]
 
     private static let unlinkedMillisecondsMax: Int64 = 15_000
+    private static let membersMillisecondsMax: Int64 = 120_000
 
     private struct Shard {
         let fields: [InfoText.Field]
@@ -20,6 +21,19 @@ struct FollowingNode {
     }
 
     init(_ connection: Connection, sources: [Connection]) { (self.connection, self.sources) = (connection, sources) }
+
+    /// For status reports; nil unless the node's cluster follows a source.
+    static func state(in info: InfoText) -> String? {
+        guard let source = info["a2_source"] else { return nil }
+        guard let failure = info["a2_source_failure"] else {
+            return "node \(info["a2_source_follower"] ?? "?") follows \(source) for the cluster"
+        }
+        if !failure.isEmpty { return "it has STOPPED following \(source), and the data is stale: \(failure)" }
+        if let error = info["a2_source_link_error"], !error.isEmpty {
+            return "it has NO LINK to \(source), and the data is stale: \(error)"
+        }
+        return "it \(info["master_link_status"] == "up" ? "follows" : "is copying") \(source). a2 migrate ends the move"
+    }
 
     /// Throws if the node has stopped following, or has had no link since `linkedMilliseconds` for too long.
     private func shards(_ linkedMilliseconds: inout Int64) throws -> [Shard] {
@@ -57,23 +71,41 @@ struct FollowingNode {
         }
     }
 
+    /// Waits for the other members to apply all that the node has. If some do not, returns their names.
+    func awaitMembers() throws -> String? {
+        let end = SystemClock.monotonicMilliseconds + Self.membersMillisecondsMax
+        while true {
+            let peers = (try connection.ask("A2.PEERS").elements ?? []).map(PeerLine.init).filter(\.isPresent)
+            let count = Set(peers.map(\.id)).count
+            if try connection.ask("WAIT", "\(count)", "1000").integer ?? 0 >= count { return nil }
+            let absent = peers.filter { $0.isGivenUp && !$0.isConnected }
+            guard absent.isEmpty, SystemClock.monotonicMilliseconds < end else {
+                return absent.isEmpty ? "a member" : absent.map(\.name).joined(separator: ", ")
+            }
+        }
+    }
+
     /// Returns when the node has applied every write that the source has made so far.
     func catchUp(withinMilliseconds limit: Int64, _ progress: Progress? = nil) throws {
+        if try catchesUp(withinMilliseconds: limit, progress) { return }
+        throw ToolFailure.refused("\(connection.endpoint) has not caught up with the source in \(limit / 1000) s")
+    }
+
+    func catchesUp(withinMilliseconds limit: Int64, _ progress: Progress? = nil) throws -> Bool {
         defer { progress?.end() }
         var linked = SystemClock.monotonicMilliseconds
         let end = linked + limit
         let offsets = try sources.map { try $0.info("replication").integer("master_repl_offset") ?? 0 }
         // A node that scans counts rounds, and the current one may have begun before now.
         let targets = zip(try shards(&linked), offsets).map { $0["method"] == "scan" ? $0.number("offset") + 2 : $1 }
-        for round in 0... {
+        var round = 0
+        while true {
             let missing = zip(try shards(&linked), targets).map { shard, target in
                 shard["state"] == "following" ? min(max(target, 0), 1 << 52) - shard.number("offset") : 1
             }
-            if missing.allSatisfy({ $0 <= 0 }) { return }
-            guard SystemClock.monotonicMilliseconds < end else {
-                throw ToolFailure.refused(
-                    "\(connection.endpoint) has not caught up with the source in \(limit / 1000) s")
-            }
+            if missing.allSatisfy({ $0 <= 0 }) { return true }
+            guard SystemClock.monotonicMilliseconds < end else { return false }
+            round += 1
             progress?.show("\(String(humanBytes: Int(missing.reduce(0) { $0 + max($1, 0) }))) behind")
             MigrationHost.sleep(milliseconds: round < 200 ? 2 : 20)
         }

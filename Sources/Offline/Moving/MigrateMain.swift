@@ -12,6 +12,22 @@ public enum MigrateMain {
     public static func run(_ arguments: Options.Arguments) -> Int32 {
         Tool.run(arguments) { tool in try Move(tool).run() }
     }
+
+    /// `import-rdb --follow`: the second and third steps alone.
+    static func follow(_ tool: Tool) throws -> Int32 {
+        let partial = [
+            "output", "key", "counter-keys", "keep-existing", "skip-unsupported", "node-id", "cluster", "check",
+        ]
+        if let flag = partial.first(where: tool.has) {
+            throw UsageError("--follow makes the cluster an exact copy, so it cannot be combined with --\(flag)")
+        }
+        guard NodeAccess.isNode(try tool.operand(0, "URI")) else {
+            throw UsageError("--follow needs a running server, as HOST:PORT or a URI")
+        }
+        try Move(tool).follow { _, _ in }
+        tool.note("all nodes reject writes until a2 migrate switches, or until REPLICAOF NO ONE")
+        return ExitStatus.success
+    }
 }
 
 private final class Move {
@@ -23,7 +39,7 @@ private final class Move {
 
     init(_ tool: Tool) throws {
         guard let into = tool.value("into") else {
-            throw UsageError("migrate needs --into URI, a node of the a2 cluster")
+            throw UsageError("\(tool.arguments.invoked.name) needs --into URI, a node of the a2 cluster")
         }
         self.tool = tool
         endpoint = try NodeAccess.endpoint(try tool.operand(0, "SOURCE"), tool.arguments)
@@ -41,35 +57,59 @@ private final class Move {
     func run() throws -> Int32 {
         step(1, "check")
         try check()
-        step(2, "copy")
-        try attach()
-        let keyCount = try node.awaitTransfer(Progress(tool, "copying"))
-        step(3, "follow")
-        try node.catchUp(withinMilliseconds: 3_600_000, Progress(tool, "catching up"))
-        tool.print("\(keyCount) keys were copied, and the cluster follows every write")
+        try follow(announcing: step)
         step(4, "verify")
-        var diff = try verify()
+        let diff = try verify()
         step(5, "switch")
         guard confirm() else {
             tool.print("not switched: the cluster keeps following. Run this command again with --yes to switch")
             return ExitStatus.success
         }
-        try node.catchUp(withinMilliseconds: 600_000, Progress(tool, "catching up"))
-        try Switch(sources: source.connections, node: node, tool: tool).run {
+        var (open, uncompared) = (diff.map { Array($0.differences.keys) } ?? [], 0)
+        try Switch(sources: source.connections, node: node, tool: tool).run { end in
             // These keys changed too often to be compared while the source took writes.
-            try diff?.recheck(source, target) {}
-            if let diff { try requireEqual(diff) }
+            while !open.isEmpty, SystemClock.monotonicMilliseconds < end, var part = diff {
+                let keys = Array(open.suffix(128))
+                open.removeLast(keys.count)
+                part.keep(only: keys)
+                let changing = try part.recheck(source, target) {}
+                try requireEqual(part, except: changing)
+                uncompared += changing.count
+            }
+        }
+        if case let count = open.count + uncompared, count > 0 {
+            tool.print("\(count) keys that change all the time were not compared, to keep the pause short")
         }
         return ExitStatus.success
+    }
+
+    func follow(announcing step: (Int, String) -> Void) throws {
+        step(2, "copy")
+        try attach()
+        let keyCount = try node.awaitTransfer(Progress(tool, "copying"))
+        step(3, "follow")
+        try node.catchUp(withinMilliseconds: 3_600_000, Progress(tool, "catching up"))
+        // A node that has resumed after a restart no longer knows the count.
+        tool.print((keyCount > 0 ? "\(keyCount) keys were copied, and " : "") + "the cluster follows every write")
     }
 
     private func check() throws {
         let check = try SourceCheck(source, tool)
         check.print(tool)
-        let limit = Int(try node.connection.setting("maxmemory") ?? "") ?? 0
-        let fits = limit == 0 || check.estimatedBytes <= limit
-        if !fits { tool.print("obstacle: the node's maxmemory is \(String(humanBytes: limit))") }
-        guard fits && check.obstacles.isEmpty || tool.has("ignore-obstacles") else {
+        var limits = [("the node", Int64(try node.connection.setting("maxmemory") ?? "") ?? 0)]
+        // Every member has all keys, and one that evicts removes them everywhere.
+        let survey = try? MemberSurvey(node.connection.endpoint)
+        if survey == nil { tool.print("note: the other members could not be listed: check their maxmemory yourself") }
+        for member in survey?.members ?? [] where member.id != survey?.first.id {
+            guard let info = member.info else {
+                tool.print("note: \(member.name) does not answer this tool: check its maxmemory yourself")
+                continue
+            }
+            limits.append((member.name, info.integer("maxmemory") ?? 0))
+        }
+        let tooLow = limits.filter { $0.1 > 0 && $0.1 < check.estimatedBytes }
+        for (name, limit) in tooLow { tool.print("obstacle: \(name)'s maxmemory is \(String(humanBytes: Int(limit)))") }
+        guard tooLow.isEmpty && check.obstacles.isEmpty || tool.has("ignore-obstacles") else {
             throw ToolFailure.refused("nothing was changed: remove the obstacles, or add --ignore-obstacles")
         }
     }

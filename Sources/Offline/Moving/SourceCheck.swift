@@ -48,6 +48,7 @@ struct SourceCheck {
             if info.integer("number_of_cached_scripts") ?? 0 > 0 {
                 note("cached scripts are not copied: clients must load them again after NOSCRIPT")
             }
+            if let text = Switch.otherWriter(of: info) { note("the source \(text)") }
             try checkServer(fetcher.connection)
         }
         for (name, count) in calls.sorted(by: { $0.key < $1.key }) where count > 0 && !Self.hasCommand(name) {

@@ -157,6 +157,8 @@ enum ImportVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let from = try tool.operand(0, "FILE")
         let rules = ImportRules(tool)
+        if tool.has("follow") { return try MigrateMain.follow(tool) }
+        if tool.has("force") { throw UsageError("--force needs --follow") }
         if tool.has("check") { return try SourceCheck.run(from, tool) }
         let source: any ImportSource =
             NodeAccess.isNode(from)
@@ -172,9 +174,14 @@ enum ImportVerb {
         var report = ImportReport()
         var writer: NodeWriter?
         if let node = tool.value("into") {
-            let made = try NodeWriter(
-                try NodeAccess.connect(node, tool.arguments), keepsExisting: tool.has("keep-existing"))
+            let connection = try NodeAccess.connect(node, tool.arguments)
+            func evictions() -> Int64 { (try? connection.info("stats"))?.integer("evicted_keys") ?? 0 }
+            let (made, before) = (try NodeWriter(connection, keepsExisting: tool.has("keep-existing")), evictions())
             report = try write(source, into: made, rules)
+            if case let after = evictions(), after > before {
+                tool.warn("\(connection.endpoint) has evicted keys meanwhile: raise its maxmemory, and import again")
+                status = ExitStatus.negative
+            }
             if let error = made.firstError {
                 tool.warn("\(made.failed) commands failed; the first: \(error)")
                 status = ExitStatus.negative

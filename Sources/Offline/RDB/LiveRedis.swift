@@ -4,6 +4,7 @@ import Base
 import Client
 import Migration
 import NodeState
+import Options
 import RDB
 
 struct LiveRedis: ImportSource {
@@ -19,6 +20,14 @@ struct LiveRedis: ImportSource {
             let connection =
                 shard.endpoint == named.endpoint ? named : try NodeAccess.connect(shard.endpoint, tool: "snapshot")
             return (shard, try KeyFetcher(connection))
+        }
+        // The SCAN of an a2 node leaves out the keys that the user may not read.
+        if !tool.has("key"),
+            try named.call("DUMP", "\u{1}", timeoutMilliseconds: 60_000).errorText?.hasPrefix("NOPERM") == true
+        {
+            throw ToolFailure(
+                ExitStatus.authentication,
+                "\(named.endpoint): this user may not DUMP all keys: use another user, or --key")
         }
         self.rules = rules
         self.tool = tool

@@ -11,7 +11,8 @@ extension Subcommand {
             CommandFlag("force", "Replace the keys that the cluster has, and start the copy again."),
             CommandFlag("ignore-obstacles", "Continue although the check has found something that a2 lacks."),
             CommandFlag("no-verify", "Do not compare the keys before the switch."),
-            CommandFlag("writers-stopped", "Switch although the source refuses CLIENT PAUSE: no client writes to it."),
+            CommandFlag(
+                "writers-stopped", "Switch although the source is a replica or refuses CLIENT PAUSE: no client writes."),
             SharedFlags.quiet,
         ] + SharedFlags.asking + SharedFlags.credentials,
         description:

@@ -148,6 +148,11 @@ extension Subcommand {
                 "check",
                 "Write nothing. Report the commands, types and settings of a running server that a2 lacks, and "
                     + "estimate the memory that a2 needs."),
+            CommandFlag(
+                "follow",
+                "With --into: let that node copy the running server and then apply its writes, as a2-migrate(1) does. "
+                    + "The cluster rejects other writes until the switch."),
+            CommandFlag("force", "With --follow: replace the keys that the cluster has."),
             CommandFlag("skip-unsupported", "Exit with status 0 even if keys had to be skipped."),
             CommandFlag("cluster", value: "NAME", "Cluster name to record in the snapshot. Default: a2."),
         ] + into + SharedFlags.credentials,
@@ -155,7 +160,7 @@ extension Subcommand {
             "Reads an RDB file (- for standard input), or a running server (HOST:PORT or a URI) with SCAN and "
             + "DUMP. For a Redis Cluster, name any node, and all primaries are read. Keys keep their TTLs. If a "
             + "key or a function library has to be skipped, the rest is imported and the exit status is 1. Stop "
-            + "all writers before you import from a running server, or their writes may be missed; a2-migrate(1) does not miss them.",
+            + "all writers before you import from a running server, or their writes may be missed; --follow and a2-migrate(1) do not miss them.",
         examples: [
             ("a2 snapshot import-rdb dump.rdb -o from-redis.a2s", "convert an RDB file to a snapshot"),
             ("a2 snapshot import-rdb old:6379 --into localhost:6379", "copy a running Redis server into a node"),
