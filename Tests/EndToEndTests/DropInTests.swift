@@ -1,4 +1,5 @@
-/// A node in the place of a Redis server: its files, flags, sockets and Sentinel. The steps are in dropin.py.
+/// A node in the place of a Redis server: its files, flags, sockets and Sentinel. The steps are in dropin.py,
+/// which has its own `isTimely`.
 import TestSupport
 import Testing
 
@@ -9,7 +10,7 @@ extension EndToEnd {
             arguments: [
                 "sentinel_clients", "sentinel_pair", "sentinel_port", "debian_file", "directives", "dump_at_start",
                 "unix_socket",
-                "client_eviction", "migrate", "monitoring", "two_regions",
+                "client_eviction", "migrate", "encrypted_links", "monitoring", "two_regions",
             ])
         func steps(name: String) throws { try runSteps(name, of: "dropin.py") }
 

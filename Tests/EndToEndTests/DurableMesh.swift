@@ -73,6 +73,8 @@ final class DurableMesh {
 
     func address(_ number: Int) -> String { "127.0.0.1:\(ports[number])" }
 
+    func path(_ number: Int) -> String { directory.file("data-\(number)") }
+
     func log(_ number: Int) -> String { processes[number]?.output ?? "" }
 
     func waitUntilWritable(_ number: Int) throws {

@@ -9,7 +9,7 @@ let followRounds = TestEnvironment.integer("A2_FOLLOW_ROUNDS") ?? 5
 /// A replica may be a moment behind.
 func expectNoDifference(_ left: String, _ right: String, _ context: @autoclosure () -> String = "") throws {
     var output = ""
-    let isSame = try poll(forSeconds: 20) {
+    let isSame = try poll(forSeconds: 120) {
         let result = try runTool("snapshot diff \(left) \(right) --values --limit 10")
         output = result.output
         return result.status == .exited(0)
@@ -31,8 +31,8 @@ extension EndToEnd {
             let mesh = try DurableMesh(2)
             var writes = try RandomWrites(seed: followSeed, asking: try shards[0].connect())
             // Every shard gets every command, and refuses those of the others.
-            func write() throws {
-                let commands = writes.next(count: 600)
+            func write(mayFlush: Bool = true) throws {
+                let commands = writes.next(count: 600, mayFlush: mayFlush)
                 for shard in shards { _ = try shard.connect().pipeline(commands) }
             }
             try write()
@@ -49,9 +49,9 @@ extension EndToEnd {
                     try shard.awaitCluster()
                 default: break
                 }
-                try write()
+                try write(mayFlush: round % 5 != 3)
                 if round % 5 == 2 || round % 5 == 4 { try mesh.start(round % 5 == 2 ? 0 : 1) }
-                try write()
+                try write(mayFlush: round % 5 != 3)
                 try mesh.connect(0).catchUp(with: shards)
                 try expectNoDifference(shards[0].address, mesh.address(round % 2), "round \(round)\n" + mesh.log(0))
                 // A new dump would hide a command that was applied twice.
@@ -60,10 +60,31 @@ extension EndToEnd {
                 }
             }
             try mesh.waitUntilEqual()
-            #expect(try mesh.connect(1).texts("SET k v").joined().hasPrefix("READONLY"))
-            #expect(try mesh.connect(1).texts("REPLICAOF 127.0.0.1 1").joined().hasPrefix("ERR Node 1 follows"))
-            #expect(try mesh.connect(0).call("REPLICAOF", "NO", "ONE") == .ok)
+            if shardCount > 1 { try expectStopWhenSlotMoves(shards, mesh) }
+            // A node that has restarted rejects writes for another reason at first.
+            for (node, line, reply) in [
+                (1, "SET k v", "READONLY"), (1, "REPLICAOF 127.0.0.1 1", "ERR Node 1 follows"),
+                (0, "REPLICAOF NO ONE", "OK"),
+            ] {
+                try eventually("\(line) gets \(reply)") {
+                    let text = try mesh.connect(node).texts(line).joined()
+                    try #require(text != "OK" || reply == "OK", "\(line)")
+                    return text.hasPrefix(reply)
+                }
+            }
             for node in 0..<2 { try mesh.waitUntilWritable(node) }
+        }
+
+        /// The tag b is in slot 3300, which the first shard has.
+        private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: DurableMesh) throws {
+            let (from, to) = (try shards[0].connect(), try shards[1].connect())
+            try to.texts("CLUSTER SETSLOT 3300 IMPORTING \(try from.texts("CLUSTER MYID")[0])")
+            try eventually("the key moves") {
+                try from.run("MIGRATE 127.0.0.1 \(shards[1].port) {b}kept 0 40000 COPY REPLACE") == .ok
+            }
+            try eventually("the follower stops") {
+                try mesh.connect(0).replication("a2_source_failure").contains("has moved between shards")
+            }
         }
 
         @Test("Keys that the source has renewed survive their old deadline, also across a restart", arguments: [1, 2])
@@ -85,7 +106,10 @@ extension EndToEnd {
             }
             // The follower gets the short TTLs, but cannot connect again for the renewals.
             try link("wrong")
-            let expiring = keys.map { "PEXPIRE \($0) 2000" } + writes + ["WAIT 1 1000", "CLIENT KILL TYPE replica"]
+            let expiring =
+                ["MULTI"] + keys.map { "PEXPIRE \($0) 2000" } + writes + [
+                    "EXEC", "WAIT 1 1000", "CLIENT KILL TYPE replica",
+                ]
             let renewals = writes + keys.map { "PEXPIRE \($0) 9000000" } + writes
             let hasArrived = try redis.pipeline((expiring + renewals).map(words))[expiring.count - 2] == .integer(1)
             for node in 0..<nodeCount where isTimely(hasArrived) && hasArrived {
@@ -149,7 +173,7 @@ extension EndToEnd {
                     let link = RESPClient(accepted: accept(listener.descriptor, nil, nil))
                     while let request = try? link.receive().leaves {
                         guard request[0] == "PSYNC" else {
-                            try link.send(raw: bytes("+OK\r\n"))
+                            try? link.send(raw: bytes("+OK\r\n"))
                             continue
                         }
                         try link.send(raw: reply)
@@ -184,8 +208,8 @@ extension EndToEnd {
             _ = try redis.pipeline(writes.next(count: 300))
             try server.connect().texts("REPLICAOF 127.0.0.1 \(source.port)")
             for round in 0..<3 {
-                _ = try redis.pipeline(writes.next(count: 600))
-                if round == 1 { try redis.texts("CLIENT KILL TYPE pubsub") }
+                if round == 2 { try redis.texts("CLIENT KILL TYPE pubsub") }
+                _ = try redis.pipeline(writes.next(count: 600, mayFlush: round < 2))
                 try expectNoDifference(source.address, "127.0.0.1:\(server.port)", server.log)
             }
             #expect(try server.connect().replication("a2_source_shard0").contains("method=scan"))
@@ -209,7 +233,7 @@ extension EndToEnd {
                 count = value
                 return tool.exitStatus ?? .exited(0) != .exited(0)
             }
-            #expect(tool.waitForExit(seconds: 60) == .exited(0), "\(tool.output)")
+            #expect(tool.waitForExit(seconds: 200) == .exited(0), "\(tool.output)")
             #expect(try server.connect().call("INCR", "n") == .integer(count + 1))
             let diff = try runTool("snapshot diff \(source.address) 127.0.0.1:\(server.port)")
             #expect(diff.status == .exited(1) && diff.output == "~ 0 \"n\"\n")

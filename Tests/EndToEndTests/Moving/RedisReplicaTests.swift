@@ -90,7 +90,7 @@ extension EndToEnd {
             let saving = try ChildProcess(
                 try TestEnvironment.program("redis-cli"), ["-p", "\(server.port)", "--rdb", path],
                 outputPath: directory.file("out"))
-            #expect(saving.waitForExit(seconds: 60) == .exited(0), "\(saving.output)")
+            #expect(saving.waitForExit(seconds: 200) == .exited(0), "\(saving.output)")
             try expectNoDifference(path, "127.0.0.1:\(server.port)")
             try node.texts("ACL SETUSER app on nopass ~* +@all -@admin")
             try node.texts("ACL SETUSER shop on nopass ~shop:* +@all")

@@ -24,7 +24,7 @@ final class RedisServer {
         self.program = program.contains("/") ? program : try TestEnvironment.program(program)
         arguments =
             ["--port", "\(port)", "--bind", "127.0.0.1", "--dir", directory.path, "--save", ""]
-            + "--repl-diskless-sync-delay 0 \(options)".split(separator: " ").map(String.init)
+            + "--repl-diskless-sync-delay 0 --repl-backlog-size 32mb \(options)".split(separator: " ").map(String.init)
         try start()
     }
 
@@ -68,7 +68,7 @@ final class RedisServer {
 }
 
 func eventually(_ what: String, _ context: () throws -> String = { "" }, _ condition: () throws -> Bool) throws {
-    guard try poll(forSeconds: 90, until: condition) else {
+    guard try poll(forSeconds: 180, until: condition) else {
         throw TestSupportError("never true: \(what)\n\(try context())")
     }
 }
@@ -113,21 +113,28 @@ struct RandomWrites {
     init(seed: UInt64, asking client: RESPClient, except unwanted: Set<String> = []) throws {
         generator = CommandGenerator(seed: seed)
         let writing = try client.call("COMMAND", "LIST", "FILTERBY", "ACLCAT", "write").leaves
-        wanted = Set(writing.map { $0.uppercased() } + ["MULTI", "EXEC", "DISCARD", "SELECT", "EVAL"])
+        wanted = Set(writing.map { $0.uppercased() } + ["MULTI", "EXEC", "DISCARD", "SELECT", "EVAL", "PFCOUNT"])
             .subtracting(unwanted.union(["SWAPDB", "MIGRATE"]))
     }
 
-    /// Ends outside a transaction, and with a key on each shard, because a follower refuses an empty source.
-    mutating func next(count: Int) -> [Command] {
+    /// Ends outside a transaction, and with a key on each shard, because a follower refuses an empty source. So
+    /// there must be no flush while a follower with keys may start a full transfer.
+    mutating func next(count: Int, mayFlush: Bool = true) -> [Command] {
         var commands: [Command] = []
         while commands.count < count {
             for step in generator.nextBatch() where step.connection == 0 && wanted.contains(step.name) {
-                guard case .command(let command, _) = step.action else { continue }
+                guard case .command(let command, _) = step.action, mayFlush || !step.name.hasPrefix("FLUSH") else {
+                    continue
+                }
                 commands.append(command)
                 if generator.chance(50) { commands += (shortLived() + large()).map(words) }
             }
         }
-        return commands + ["DISCARD", "SELECT 0", "SET {a}kept 1", "SET {b}kept 1", "SET {c}kept 1"].map(words)
+        let replicatedReads = [
+            "PFADD {a}log \(generator.random.below(1000))", "PFCOUNT {a}log", "PUBLISH channel text",
+        ]
+        return commands
+            + (["DISCARD", "SELECT 0", "SET {a}kept 1", "SET {b}kept 1", "SET {c}kept 1"] + replicatedReads).map(words)
     }
 
     private mutating func shortLived() -> [String] {

@@ -1,0 +1,135 @@
+/// The operator's side of a move: the tools, their refusals, the login, and the links in CLIENT LIST.
+import Foundation
+import TestSupport
+import Testing
+
+extension EndToEnd {
+    @Suite struct Moves {
+        /// Keys of all types. Those with the tag fill a group of one partition, and one is larger than any group.
+        private static let filling = """
+            for i = 1, 1500 do
+              local k, v = (i % 2 == 0 and '{tag}' or '') .. i, string.rep(i, 20) .. redis.sha1hex(i)
+              local writes = {{'set', k, v}, {'hset', k, 'f', v, 'g', i}, {'sadd', k, v, i}, {'rpush', k, v, i}, {'zadd', k, i, v}}
+              redis.call(unpack(writes[i % 5 + 1]))
+              if i % 7 == 0 then redis.call('expire', k, 9000 + i) end
+            end
+            for i = 1, 2000 do redis.call('rpush', 'large', redis.sha1hex(i)) end
+            redis.call('select', 3) redis.call('xadd', '{tag}2', '*', 'f', 'v')
+            """
+
+        @Test("import-rdb --follow copies on several threads, and resumes with its password after a crash")
+        func login() throws {
+            let source = try RedisServer(RedisServer.programs[0], "--requirepass opensesame")
+            let (mesh, redis) = (try DurableMesh(1, extra: ["--threads", "3"]), try source.connect())
+            let (uri, login) = ("redis://:opensesame@" + source.address, mesh.path(0) + "/source-login")
+            try redis.texts("AUTH opensesame")
+            #expect(try redis.call("EVAL", Self.filling, "0").isNull)
+            let line = "snapshot import-rdb \(uri) --into \(mesh.address(0)) --follow"
+            #expect(try runTool(line + " --key a*").status == .exited(2))
+            let result = try runTool(line + " --force")
+            #expect(result.status == .exited(0) && result.output.contains("1502 keys were copied"), "\(result)")
+            #expect(try FileManager.default.attributesOfItem(atPath: login)[.posixPermissions] as? Int == 0o600)
+            try mesh.connect(0).texts("WAITAOF 1 0 0")
+            mesh.end(0, SIGKILL)
+            try redis.texts("INCR later")
+            try mesh.start(0)
+            try eventually("it resumes", { mesh.log(0) }) { try mesh.connect(0).texts("GET later") == ["1"] }
+            try expectNoDifference(uri, mesh.address(0))
+            #expect(try mesh.connect(0).replication("a2_source_shard0").contains("full_transfers=0"))
+            try redis.texts("SWAPDB 1 2")
+            try eventually("the status names the failure") {
+                try runTool("cluster status --node \(mesh.address(0))").output.contains(
+                    "STOPPED following \(source.address)")
+            }
+            #expect(try mesh.connect(0).texts("REPLICAOF NO ONE") == ["OK"])
+            try eventually("the login is removed") { !FileManager.default.fileExists(atPath: login) }
+        }
+
+        @Test("There is no switch while writes could be lost, or a member would serve stale keys") func refusals()
+            throws
+        {
+            let (primary, replica, mesh) = (try RedisServer(), try RedisServer(), try DurableMesh(2))
+            func migrate(_ source: RedisServer, _ flags: String = "") throws -> String {
+                try runTool("migrate \(source.address) --into \(mesh.address(0)) --yes \(flags)").output
+            }
+            try primary.connect().texts("SET n 1")
+            try replica.connect().texts("REPLICAOF 127.0.0.1 \(primary.port)")
+            try eventually("the link is up") { try replica.connect().replication("master_link_status") == "up" }
+            #expect(try migrate(replica, "--force").contains("not switched: \(replica.address) is a replica"))
+            mesh.end(1, SIGKILL)
+            #expect(try primary.connect().texts("INCR n") == ["2"])
+            #expect(try migrate(primary).contains("lacks the latest writes"))
+            #expect(try primary.connect().texts("INCR n") == ["3"])
+            try mesh.start(1)
+            var output = ""
+            try eventually("the switch", { output }) {
+                output = try migrate(primary)
+                return output.contains("switched: writes were paused")
+            }
+            try mesh.waitUntilWritable(1)
+            #expect(try mesh.connect(1).texts("INCR n") == ["4"])
+        }
+
+        @Test("CLIENT LIST shows the links to the source and to a replica, and CLIENT KILL closes them") func links()
+            throws
+        {
+            let (source, server, replica) = (try RedisServer(), try ServerProcess.start(.a2), try RedisServer())
+            let node = try server.connect()
+            try source.connect().texts("SET k v")
+            try node.texts("REPLICAOF 127.0.0.1 \(source.port)")
+            try node.catchUp(with: [source])
+            try replica.connect().texts("REPLICAOF 127.0.0.1 \(server.port)")
+            for (type, flag) in [("master", "M"), ("replica", "S")] {
+                var lines = ""
+                func awaitLink(otherThan id: String) throws -> String {
+                    try eventually("the \(type) is listed", { lines }) {
+                        lines = try node.texts("CLIENT LIST TYPE \(type)").joined()
+                        return lines.contains(" flags=\(flag) ") && !lines.hasPrefix("id=\(id) ")
+                    }
+                    return String(lines.dropFirst(3).prefix { $0 != " " })
+                }
+                let id = try awaitLink(otherThan: "")
+                #expect(try !node.texts("CLIENT LIST TYPE normal").joined().contains("flags=\(flag)"))
+                #expect(try node.texts("CLIENT KILL ID \(id)") == ["1"])
+                _ = try awaitLink(otherThan: id)
+            }
+            try source.connect().texts("SET k w")
+            try eventually("both links work again") { try replica.connect().texts("GET k") == ["w"] }
+        }
+
+        @Test("Conditions are linearizable in a strong keyspace, which excludes Redis' replication") func strong()
+            throws
+        {
+            let mesh = try Mesh(3, settings: [("strong-timeout", "35000")], isDurable: true)
+            try mesh.waitUntilAllWritable()
+            let clients = try (0..<3).map(mesh.connect)
+            #expect(try clients[0].texts("REPLICAOF 127.0.0.1 1 FORCE") == ["OK"])
+            #expect(try clients[0].texts("A2.KEYSPACE CREATE s PREFIX s:").joined().contains("follows a Redis server"))
+            #expect(try clients[0].texts("REPLICAOF NO ONE") == ["OK"])
+            try mesh.waitUntilAllWritable()
+            try eventually("the keyspace exists") { try clients[0].run("A2.KEYSPACE CREATE s PREFIX s:") == .ok }
+            for client in clients {
+                try eventually("all know it") { try client.run("A2.KEYSPACE OF s:") == .text("s") }
+            }
+            for line in ["REPLICAOF 127.0.0.1 1 FORCE", "SYNC", "PSYNC ? -1"] {
+                #expect(try clients[1].texts(line).joined().contains("has a strong keyspace"), "\(line)")
+            }
+            let digest = try clients[0].texts("SET plain 0") + clients[0].texts("DIGEST plain")
+            let races: [(line: String, win: Reply)] = [
+                ("SET s:k 1 IFEQ 0", .ok), ("SET s:k 1 IFNE 1", .ok), ("SET s:k 1 IFDEQ \(digest[1])", .ok),
+                ("DELIFEQ s:k 0", .integer(1)), ("DELEX s:k IFEQ 0", .integer(1)),
+                ("MSETEX 2 s:k:a 1 s:k:b 1 NX", .integer(1)),
+                ("INCREX s:k UBOUND 1", .array([.integer(1), .integer(1)])),
+            ]
+            for (number, race) in (races + races + races).enumerated() {
+                try eventually("the key is set") { try clients[number % 3].run("SET s:\(number) 0") == .ok }
+                for client in clients { try client.start(race.line.replacing("s:k", with: "s:\(number)")) }
+                let replies = try clients.map { try $0.receive() }
+                // After a change of the owner, the winner may get an error.
+                let errors = replies.count(where: \.isError)
+                let wins = replies.count { $0 == race.win }
+                #expect(wins == 1 || wins == 0 && isTimely(errors == 0) && errors > 0, "\(race.line): \(replies)")
+            }
+        }
+    }
+}
