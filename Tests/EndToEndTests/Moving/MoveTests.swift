@@ -70,6 +70,23 @@ extension EndToEnd {
             #expect(try mesh.connect(1).texts("INCR n") == ["4"])
         }
 
+        @Test("Keys that would be evicted, or that the user cannot see, fail the tools") func lostKeys() throws {
+            let (source, server) = (try RedisServer(), try ServerProcess.start(.a2))
+            let (node, address) = (try server.connect(), "127.0.0.1:\(server.port)")
+            _ = try source.connect().pipeline((0..<40).map { words("SETRANGE \($0) 100000 x") })
+            try node.texts("CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lru")
+            try node.texts("ACL SETUSER shop on >p ~shop:* +@all")
+            let failures: KeyValuePairs = [
+                "migrate \(source.address) --into \(address)": "obstacle: the node's maxmemory",
+                "snapshot import-rdb \(source.address) --into \(address)": "has evicted keys",
+                "snapshot import-rdb redis://shop:p@\(address) --into \(source.address)": "may not DUMP all keys",
+            ]
+            for (line, text) in failures {
+                let result = try runTool(line)
+                #expect(result.status != .exited(0) && result.output.contains(text), "\(result)")
+            }
+        }
+
         @Test("CLIENT LIST shows the links to the source and to a replica, and CLIENT KILL closes them") func links()
             throws
         {
