@@ -46,7 +46,11 @@ public final class ChildProcess: Sendable {
 
     public func signal(_ number: Int32) {
         // A pid that was reaped may belong to somebody else by now.
-        if isRunning { kill(identifier, number) }
+        guard isRunning else { return }
+        kill(identifier, number)
+        // Threads that are running may answer until the whole process has stopped.
+        var event = siginfo_t()
+        if number == SIGSTOP { waitid(P_PID, id_t(identifier), &event, WSTOPPED | WEXITED | WNOWAIT) }
     }
 
     @discardableResult

@@ -145,8 +145,7 @@ def sentinel_clients():
     second, stranded = client_of_named(nodes)
     assert is_timely(second is not first), "a node that has restarted takes no clients back"
     # A stopped process neither answers nor closes a connection, like one behind a network partition.
-    second.process.send_signal(signal.SIGSTOP)
-    os.waitpid(second.process.pid, os.WUNTRACED)
+    second.pause()
     others = [node for node in nodes if node is not second]
     all_reach(others)
     third = named(others)
@@ -161,7 +160,7 @@ def sentinel_pair():
     # If a busy machine stalls the other node too, either may be named afterwards.
     for _ in range(5):
         first, stranded = client_of_named(nodes)
-        first.process.send_signal(signal.SIGSTOP)
+        first.pause()
         named([nodes[1 - nodes.index(first)]])
         first.process.send_signal(signal.SIGCONT)
         if is_closed_soon(stranded):

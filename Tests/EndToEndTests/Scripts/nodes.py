@@ -1,5 +1,5 @@
 """Real nodes with certificates in a temporary directory, for scripts that are called with BINARY and the name of a function."""
-import contextlib, os, signal, socket, ssl, subprocess, sys, tempfile, time
+import contextlib, os, signal, socket, ssl, subprocess, sys, tempfile, time, traceback
 import redis
 
 BINARY = os.path.abspath(sys.argv[1])
@@ -74,6 +74,11 @@ class Node:
         self.logs("serving")
         self.call = Client(self.port)
 
+    def pause(self):
+        """SIGSTOP is asynchronous: threads that are running may answer until the whole process has stopped."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
+
     def logs(self, text):
         until(lambda: text in open(f"log{self.number}").read())
 
@@ -99,7 +104,10 @@ def run(functions):
             assert made.returncode == 0, made
         try:
             functions[sys.argv[2]]()
-        except BaseException:
+        except BaseException as error:
+            # The gate shows only the first lines of a failure.
+            print(repr(error), *(f"{frame.name}:{frame.lineno}" for frame in traceback.extract_tb(error.__traceback__)))
             for name in sorted(name for name in os.listdir() if name.startswith("log")):
                 print(name, open(name).read()[-2000:])
+            sys.stdout.flush()
             raise
