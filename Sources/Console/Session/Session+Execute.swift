@@ -152,7 +152,7 @@ extension Session {
         if output.isStopped {
             let bits = a2_console_signals_take()
             if bits & Int32(A2_SIGNALLED_END) != 0 { isQuitting = true }
-            if isTerminalOutput { Terminal.print("\n") }
+            if isTerminalOutput { Terminal.print(bits & Int32(A2_SIGNALLED_INTERRUPT) != 0 ? "^C\n" : "\n") }
         }
         if output.failure != nil { isQuitting = true }
     }
