@@ -80,6 +80,16 @@ import Testing
         #expect(try client.call("INFO", "stats").string?.contains("total_error_replies:0") == true)
     }
 
+    @Test(":diff does not call a key absent that the user may not read")
+    func forbiddenKey() throws {
+        let server = try ServerProcess.start(.a2)
+        _ = try console(server, "SET secret 1", "ACL SETUSER ops on >pw ~ops:* +@all")
+        let result = try ChildProcess.run(
+            try TestEnvironment.a2Binary(),
+            ["console", "-p", "\(server.port)", "--user", "ops", "-a", "pw", "-c", ":diff secret"])
+        #expect(result.exit != .exited(0) && !result.output.contains("absent"), "\(result)")
+    }
+
     @Test("Hot keys come from A2.HOT, or from MONITOR", arguments: [ServerProcess.Kind.redis, .a2])
     func hot(_ kind: ServerProcess.Kind) throws {
         let (server, directory) = (try ServerProcess.start(kind), try TemporaryDirectory())

@@ -71,7 +71,10 @@ struct ClusterQuestions {
         let nodes = reading.nodes
         let first = ask(&reading, responsive(reading)) { ClusterKey.firstRequests(key, of: nodes[$0]) }
             .filter { Redirection($0.value[0].value) == nil }
-        let second = ask(&reading, first.keys.sorted()) { place in
+        for (place, replies) in first {
+            if let error = replies[0].error { reading.nodes[place].condition = .silent("TYPE: \(error)") }
+        }
+        let second = ask(&reading, first.filter { $0.value[0].error == nil }.keys.sorted()) { place in
             let type = first[place]?[0].text ?? "none"
             return [
                 ClusterKey.readRequest(type: type, key) ?? [Array("TYPE".utf8), key],
@@ -85,9 +88,7 @@ struct ClusterQuestions {
         func type(_ place: Int) -> String { first[place]?[0].text ?? "none" }
         let now = SystemClock.wallMilliseconds
         let rows = [
-            row("type") { place in
-                type(place) == "none" ? SideCell("absent", .null) : SideCell(first[place]?[0].error ?? type(place))
-            },
+            row("type") { place in type(place) == "none" ? SideCell("absent", .null) : SideCell(type(place)) },
             row("value") { place in
                 guard type(place) != "none", let reply = second[place]?[0] else { return nil }
                 return ClusterKey.valueCell(type: type(place), reply)
