@@ -31,4 +31,10 @@ import Testing
             ])
         #expect(row("peers", NodePage(info, [peer(2, lag: 1, "up")])) == "1 of 2 linked, lag at most 1 ms")
     }
+
+    @Test("A disk that is filling raises an alarm before writes are rejected")
+    func fillingDisk() {
+        #expect(NodePage(InfoText("a2_disk_low:0\r\n"), []).alarms.isEmpty)
+        #expect(NodePage(InfoText("a2_disk_low:1\r\n"), []).alarms.first?.hasPrefix("the disk is nearly full") == true)
+    }
 }

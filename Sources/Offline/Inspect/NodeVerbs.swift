@@ -235,6 +235,9 @@ struct NodePage {
         if info["aof_last_write_status"] == "err" {
             alarms.append("the write-ahead log cannot be written: free disk space")
         }
+        if info["a2_disk_low"] == "1" {
+            alarms.append("the disk is nearly full, and writes are rejected once it is full: free space or enlarge it")
+        }
         if info["loading"] == "1" { alarms.append("still loading") }
         if let used = info.integer("used_memory"), let most = info.integer("maxmemory"), most > 0, used > most / 10 * 9
         {
