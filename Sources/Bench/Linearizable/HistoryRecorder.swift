@@ -1,4 +1,5 @@
 /// Collects the calls of all clients, and tells them which object of each kind to use.
+import Base
 import Synchronization
 
 struct ObjectID: Hashable, Sendable {
@@ -25,7 +26,7 @@ final class HistoryRecorder: Sendable {
     private static let unknownCallsMax = 4
     private static let callsMax = 2000
 
-    private let shared = Mutex(Contents())
+    private let shared = Guarded(Contents())
     private let lastValue = Atomic<Int64>(0)
 
     var contents: Contents { shared.withLock { $0 } }

@@ -193,9 +193,9 @@ final class EventLoop {
 
     @inline(__always)
     func readClock() {
-        let now = SystemClock.wallMilliseconds
-        executor.context.pointee.nowMilliseconds = now
-        executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
+        let (now, context) = (SystemClock.wallMilliseconds, executor.context)
+        context.pointee.nowMilliseconds = now
+        context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
         steadyMilliseconds = SystemClock.monotonicMilliseconds
     }
 
