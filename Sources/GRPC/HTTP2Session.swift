@@ -10,6 +10,8 @@ open class HTTP2Stream {
     /// Data that flow control or the socket has not admitted yet.
     public final var outgoing = ByteBuffer(capacity: 32)
     fileprivate final var id: Int32 = 0
+    /// In the session's `streams`.
+    fileprivate final var position = 0
     fileprivate final var hasSentHead = false
     fileprivate final var ending = Ending.open
 
@@ -32,7 +34,7 @@ open class HTTP2Stream {
 }
 
 public final class HTTP2Session {
-    public private(set) var streams: [Int32: HTTP2Stream] = [:]
+    public private(set) var streams: [HTTP2Stream] = []
     /// The other end has sent its preface.
     public private(set) var isEstablished = false
     private var handle: OpaquePointer?
@@ -85,7 +87,19 @@ public final class HTTP2Session {
         }
     }
 
-    private func check(_ result: Int32) { if nghttp2_is_fatal(result) != 0 { hasFailed = true } }
+    private func check(_ result: Int32) { if result < 0, nghttp2_is_fatal(result) != 0 { hasFailed = true } }
+
+    private func insert(_ stream: HTTP2Stream) {
+        stream.position = streams.count
+        streams.append(stream)
+    }
+
+    private func remove(_ stream: HTTP2Stream) {
+        assert(streams[stream.position] === stream, "a stream is closed twice")
+        let last = streams.removeLast()
+        if last !== stream { (streams[stream.position], last.position) = (last, stream.position) }
+        stream.closed()
+    }
 
     // MARK: The server's side
 
@@ -138,7 +152,7 @@ public final class HTTP2Session {
         stream.ending = .endOfData
         stream.id = nghttp2_submit_request(handle, nil, fields, fields.count, &provider, provider.source.ptr)
         withExtendedLifetime(values) {}
-        if stream.id < 0 { hasFailed = true } else { streams[stream.id] = stream }
+        if stream.id < 0 { hasFailed = true } else { insert(stream) }
     }
 
     // MARK: Headers
@@ -223,7 +237,7 @@ public final class HTTP2Session {
             let stream = accept?()
         else { return }
         stream.id = frame.pointee.hd.stream_id
-        streams[stream.id] = stream
+        insert(stream)
         check(nghttp2_session_set_stream_user_data(handle, stream.id, Unmanaged.passUnretained(stream).toOpaque()))
     }
 
@@ -258,8 +272,8 @@ public final class HTTP2Session {
             if let frame { HTTP2Session.of(context)?.received(frame.pointee.hd) }
             return 0
         }
-        nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { _, id, _, context in
-            HTTP2Session.of(context)?.streams.removeValue(forKey: id)?.closed()
+        nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { handle, id, _, context in
+            if let stream = HTTP2Session.stream(handle, id) { HTTP2Session.of(context)?.remove(stream) }
             return 0
         }
         return callbacks

@@ -2,7 +2,7 @@
 import Base
 import RESP
 
-public struct Method: Sendable {
+public final class Method: Sendable {
     public enum Shape: Sendable {
         case unary, streamsResponses
         /// Each request gets its responses before the next one is read.
@@ -28,14 +28,18 @@ public struct Method: Sendable {
 
     public var requestBytesMax: Int { isPublic ? 4 << 10 : 4 << 20 }
 
-    private static let all = ProtoFile.all.flatMap { file in
-        file.methods.map { (path: Array("/\(file.serviceName)/\($0.name)".utf8), method: $0) }
+    private static let all = ProtoFile.all.flatMap(\.methods)
+    /// In the order of `all`, and never freed, so that a search counts no references.
+    nonisolated(unsafe) private static let paths = ProtoFile.all.flatMap { file in
+        file.methods.map { method in
+            let path = Array("/\(file.serviceName)/\(method.name)".utf8)
+            let copy = UnsafeMutablePointer<UInt8>.allocate(capacity: path.count)
+            copy.initialize(from: path, count: path.count)
+            return ByteView(start: copy, count: path.count)
+        }
     }
 
-    public static func at(path: ByteView) -> Method? {
-        for index in all.indices where all[index].path.withView({ $0 == path }) { return all[index].method }
-        return nil
-    }
+    public static func at(path: ByteView) -> Method? { paths.firstIndex { $0 == path }.map { all[$0] } }
 }
 
 /// The facts about the node that methods need.
@@ -119,6 +123,7 @@ func unsigned(ofField number: Int, in message: ByteView) throws(CallStatus) -> U
 /// Every occurrence of a repeated field.
 func elements(ofField number: Int, in message: ByteView, countMax: Int) throws(CallStatus) -> [ByteView] {
     var (reader, found) = (ProtobufReader(message), [ByteView]())
+    found.reserveCapacity(8)
     while let field = try reader.next() {
         guard field.number == number else { continue }
         guard found.count < countMax else { throw CallStatus(.resourceExhausted, "more than \(countMax) elements") }

@@ -69,19 +69,20 @@ extension EventLoop {
 }
 
 private func withArguments(_ words: [[UInt8]], _ body: (Arguments) -> Bool) -> Bool {
-    var bytes = ByteBuffer()
-    let ranges = UnsafeMutablePointer<ArgumentRange>.allocate(capacity: words.count)
-    let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
-    defer {
-        ranges.deallocate()
-        noBlocks.deallocate()
-    }
-    for (index, word) in words.enumerated() {
-        ranges[index] = ArgumentRange(offset: Int32(bytes.count), count: word.count)
-        bytes.append(word)
-    }
-    let start = bytes.view.start
-    return withExtendedLifetime(bytes) {
-        body(Arguments(ranges: ranges, count: words.count, buffer: start, side: start, blocks: noBlocks))
+    let rangesBytes = words.count * MemoryLayout<ArgumentRange>.stride
+    let headBytes = MemoryLayout<CountedBlock>.stride + rangesBytes
+    return withUnsafeTemporaryAllocation(byteCount: words.reduce(headBytes) { $0 + $1.count }, alignment: 16) {
+        memory in
+        guard let base = memory.baseAddress else { preconditionFailure("no memory for the arguments") }
+        let noBlocks = base.bindMemory(to: CountedBlock.self, capacity: 1)
+        let ranges = (base + headBytes - rangesBytes).bindMemory(to: ArgumentRange.self, capacity: words.count)
+        let start = (base + headBytes).bindMemory(to: UInt8.self, capacity: memory.count - headBytes)
+        var offset = 0
+        for (index, word) in words.enumerated() {
+            ranges[index] = ArgumentRange(offset: Int32(offset), count: word.count)
+            (start + offset).update(from: word, count: word.count)
+            offset += word.count
+        }
+        return body(Arguments(ranges: ranges, count: words.count, buffer: start, side: start, blocks: noBlocks))
     }
 }

@@ -14,10 +14,12 @@ final class CallRunner: ClientProtocol {
     private let slot: Int
     /// Nil once the loop has closed the client.
     private var client: UnsafeMutablePointer<Connection>?
-    private weak var owner: GRPCConnection?
+    /// Nil once either is closed. A weak reference would slow every count of the owner's references.
+    private var owner: GRPCConnection?
     /// Nil while it is idle, or finishes the command of a cancelled call.
     var call: GRPCCall?
-    private var commands: ArraySlice<[[UInt8]]> = []
+    private var commands: [[[UInt8]]] = []
+    private var nextCommand = 0
     private var repliesAwaited = 0
     private var collector = ReplyCollector()
     private var replies: [ReplyValue] = []
@@ -70,7 +72,7 @@ final class CallRunner: ClientProtocol {
         }
         client.session.pointee.strong.readMode = readMode
         client.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
-        (self.commands, repliesAwaited, isStarting) = (commands[...], commands.count, true)
+        (self.commands, nextCommand, repliesAwaited, isStarting) = (commands, 0, commands.count, true)
         loop.execute(slot, client)
         isStarting = false
     }
@@ -91,11 +93,17 @@ final class CallRunner: ClientProtocol {
 
     /// The client is closed, which drops the commands that have not run. One that is under way ends first, so that
     /// cancelling calls cannot pile up work.
-    func retire(on loop: EventLoop, waits: Bool = true) {
+    func retire(on loop: EventLoop) {
         (call, commands, replies) = (nil, [], [])
         guard let client else { return }
         if case .paused = client.pointee.hold { return loop.expel(slot, client) }
-        if waits, client.pointee.isHeld { isRetired = true } else { loop.expel(slot, client) }
+        if owner != nil, client.pointee.isHeld { isRetired = true } else { loop.expel(slot, client) }
+    }
+
+    /// The owner is being closed, so the client is closed at once.
+    func abandon(on loop: EventLoop) {
+        owner = nil
+        retire(on: loop)
     }
 
     // MARK: For the loop
@@ -108,9 +116,12 @@ final class CallRunner: ClientProtocol {
         if !isStarting, let call { owner?.wake(call) }
     }
 
-    func decode(_ input: inout ByteBuffer) -> [[UInt8]]? { commands.first }
+    func decode(_ input: inout ByteBuffer) -> [[UInt8]]? { nextCommand < commands.count ? commands[nextCommand] : nil }
 
-    func advance() { if !commands.isEmpty { commands.removeFirst() } }
+    func advance() {
+        nextCommand += 1
+        if nextCommand >= commands.count { commands = [] }
+    }
 
     func encode(_ writer: inout ReplyWriter) -> Bool {
         hasOverflowed = !collector.take(from: &writer) { reply in
@@ -127,7 +138,7 @@ final class CallRunner: ClientProtocol {
 
     func close() {
         client = nil
-        owner?.noteClosed(self)
+        owner.take()?.noteClosed(self)
         call = nil
     }
 }

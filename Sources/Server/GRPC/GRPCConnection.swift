@@ -86,7 +86,7 @@ final class GRPCConnection: ProtocolDriver {
 
     /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner.
     func tick(at nowMilliseconds: Int64) {
-        for case let call as GRPCCall in session.streams.values {
+        for case let call as GRPCCall in session.streams {
             if call.deadlineMilliseconds <= nowMilliseconds {
                 expire(call)
                 loop.makeReady(slot, connection)
@@ -105,7 +105,7 @@ final class GRPCConnection: ProtocolDriver {
     }
 
     func close() {
-        for runner in exchange(&runners, with: []) { runner.retire(on: loop, waits: false) }
+        for runner in exchange(&runners, with: []) { runner.abandon(on: loop) }
     }
 
     // MARK: Events of calls and runners
