@@ -13,6 +13,27 @@ import Testing
         #expect(try cluster.write(at: 2) < 2500)
     }
 
+    @Test("A voter knows of a commit when its client does, so that it can answer LOCAL reads without the owner")
+    func commitBeforeReply() throws {
+        let cluster = try ToyCluster(ToyCluster.plan([1, 1, 1]))
+        let (owner, origin) = (cluster.world.machine(1), cluster.world.machine(2))
+        var commits: [Int?] = []
+        cluster.application.write(to: cluster.keyspace, at: origin) {
+            commits = [owner, origin].map { $0.status(cluster.keyspace)?.commit }
+        }
+        try cluster.wait { !commits.isEmpty }
+        #expect(commits[0] == commits[1])
+    }
+
+    @Test("A voter whose clock is ahead gives up its keyspace, and is not elected again") func clockAhead() throws {
+        let cluster = try ToyCluster(ToyCluster.plan([1, 1, 1]))
+        #expect(try cluster.change(.owner(1), at: 1) == "")
+        for node in [1, 2] as [UInt8] { cluster.world.machine(node).consensus?.setClockAhead(true) }
+        try cluster.wait { cluster.owner == 3 }
+        cluster.world.run(milliseconds: 3000)
+        #expect(cluster.owner == 3)
+    }
+
     @Test("Voters whose syncs outlast the election timeout still elect an owner") func slowDisks() throws {
         var plan = ToyCluster.plan([5])
         (plan.namedNodes, plan.diskMicroseconds) = ([1, 2, 3, 4, 5], 6_000_000)

@@ -1,7 +1,8 @@
 /// Sends and receives the messages of one link, the large ones in pieces.
 ///
 /// Copying and checksumming an entry of 512 MB at once, for each follower, would stop the heartbeats for longer than
-/// the election timeout. So a message stays a reference until the link has room for its next piece.
+/// the election timeout. So a message stays a reference until the link has room for its next piece, and the receiver
+/// collects the pieces in the array that the message will hold.
 import Base
 
 public struct MessageSender {
@@ -42,23 +43,25 @@ public struct MessageSender {
         guard let tail = message.tail, tail.count > Self.pieceBytes else { return message.encode(into: &out) }
         let start = out.beginEnvelope()
         out.append(DirectMessageKind.piece.rawValue)
-        message.withEmptyTail.appendBody(to: &out)
-        if case .voting = message {
-            out.truncate(to: out.count - 1)
-            out.append(varint: tail.count)
-        }
+        out.append(varint: tail.count)
+        message.with(tail: []).appendBody(to: &out)
         out.endEnvelope(start)
         rest = tail[...]
     }
 }
 
 public struct MessageReceiver: ~Copyable {
-    private var pieces = ByteBuffer()
+    /// A message whose tail is arriving.
+    private var head: (message: DirectMessage, tailBytes: Int)?
+    private var tail: [UInt8] = []
+
+    /// Above this the array grows as the pieces arrive, so that a false length reserves little.
+    private static let reservedBytesMax = 1 << 30
 
     public init() {}
 
     /// Some pieces of a message have arrived.
-    public var isAssembling: Bool { !pieces.isEmpty }
+    public var isAssembling: Bool { head != nil }
 
     /// Consumes the next message from `input`. Nil if it is incomplete.
     public mutating func next(from input: inout ByteBuffer) throws(DirectMessage.Malformed) -> DirectMessage? {
@@ -66,15 +69,31 @@ public struct MessageReceiver: ~Copyable {
             defer { input.consume(byteCount) }
             let kind = DirectMessageKind(rawValue: body[0])
             guard kind == .piece || kind == .lastPiece else {
-                guard pieces.isEmpty else { throw DirectMessage.Malformed() }
+                guard head == nil else { throw DirectMessage.Malformed() }
                 return try DirectMessage(body: body)
             }
-            pieces.append(body.dropFirst(1))
+            guard let (message, tailBytes) = head else {
+                try begin(body.dropFirst(1))
+                continue
+            }
+            tail.append(contentsOf: body.dropFirst(1).raw)
+            guard kind == .lastPiece ? tail.count == tailBytes : tail.count < tailBytes else {
+                throw DirectMessage.Malformed()
+            }
             guard kind == .lastPiece else { continue }
-            defer { pieces = ByteBuffer() }
-            return try DirectMessage(body: pieces.view)
+            head = nil
+            return message.with(tail: exchange(&tail, with: []))
         }
         return nil
+    }
+
+    private mutating func begin(_ piece: ByteView) throws(DirectMessage.Malformed) {
+        var reader = ByteReader(piece)
+        let tailBytes = reader.boundedNumber()
+        let message = try DirectMessage(body: reader.view(reader.remaining))
+        guard reader.isValid, message.tail?.isEmpty == true else { throw DirectMessage.Malformed() }
+        head = (message, tailBytes)
+        tail.reserveCapacity(min(tailBytes, Self.reservedBytesMax))
     }
 }
 
@@ -90,18 +109,18 @@ extension DirectMessage {
         }
     }
 
-    fileprivate var withEmptyTail: DirectMessage {
+    fileprivate func with(tail: [UInt8]) -> DirectMessage {
         switch self {
         case .voting(let keyspace, .accept(var accept)):
-            accept.items[accept.items.count - 1].content = .payload([])
+            accept.items[accept.items.count - 1].content = .payload(tail)
             return .voting(keyspace, .accept(accept))
         case .voting(let keyspace, .entries(let ballot, let previous, var items)):
-            items[items.count - 1].content = .payload([])
+            items[items.count - 1].content = .payload(tail)
             return .voting(keyspace, .entries(ballot, previous: previous, items))
         case .voting(let keyspace, .snapshotPiece(let ballot, var piece)):
-            piece.chunks[piece.chunks.count - 1] = []
+            piece.chunks[piece.chunks.count - 1] = tail
             return .voting(keyspace, .snapshotPiece(ballot, piece))
-        default: return .parcel([])
+        default: return .parcel(tail)
         }
     }
 }

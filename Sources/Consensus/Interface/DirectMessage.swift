@@ -51,6 +51,9 @@ public struct LogPromise: Equatable, Sendable {
 
 /// Without entries it is a heartbeat.
 public struct Accept: Equatable, Sendable {
+    /// The round of an Accept that only announces the commit.
+    static let unansweredRound = 0
+
     public var ballot: Ballot
     public var previous: LogPosition
     public var items: [LogItem]

@@ -25,6 +25,8 @@ public final class ConsensusNode {
     /// By node, when `noteProgress` last reached the participants.
     private var progressMilliseconds: [UInt8: Int64] = [:]
 
+    private static let roundTripMillisecondsMax: Int64 = 1250
+
     /// `isDurable` is false for a node whose disk is in memory.
     public init(
         node: UInt8, region: String, isDurable: Bool, settings: ConsensusSettings = ConsensusSettings(),
@@ -57,6 +59,17 @@ public final class ConsensusNode {
 
     /// `nowMilliseconds` is monotonic and not negative.
     public func begin(nowMilliseconds: Int64) { context.now = nowMilliseconds }
+
+    /// An owner waits five times as long for a quorum before it steps down. Call within a turn.
+    public func setElectionTimeout(milliseconds: Int64) {
+        guard milliseconds != context.settings.electionMilliseconds else { return }
+        context.settings.electionMilliseconds = milliseconds
+        context.settings.quorumLossMilliseconds = 5 * milliseconds
+        for participant in participants where !participant.log.isOnlyVoter { participant.postponeElection() }
+    }
+
+    /// The log's time never runs backwards, so a node whose clock is ahead must not own a keyspace. It still votes.
+    public func setClockAhead(_ isAhead: Bool) { context.isClockAhead = isAhead }
 
     /// Returns the turn's effects, and the time at which the next turn is due without any input.
     public func finish() -> (output: ConsensusOutput, deadlineMilliseconds: Int64) {
@@ -219,7 +232,7 @@ public final class ConsensusNode {
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent), to: node)
         case .pong(let sent):
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
-            let sample = min(max(context.now - sent, 0), context.settings.quorumLossMilliseconds / 4)
+            let sample = min(max(context.now - sent, 0), Self.roundTripMillisecondsMax)
             let estimate = link.roundTripMilliseconds.map { min(sample, $0 + (sample - $0 + 7) / 8) }
             context.links[Int(node)]?.roundTripMilliseconds = estimate ?? sample
         }

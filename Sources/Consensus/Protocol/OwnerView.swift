@@ -74,7 +74,7 @@ final class OwnerView {
         next.nearest = nearest(of: readers, was: route.nearest)
         next.local = nearest(of: readers.filter { $0.region == context.region }, was: route.local) ?? next.nearest
         guard next != route || found != service else { return }
-        next.epoch += 1
+        if found != service { next.epoch += 1 }
         (route, service) = (next, found)
         context.output.events.append(.route(log.keyspace, route))
     }

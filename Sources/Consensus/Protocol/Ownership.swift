@@ -12,6 +12,8 @@ final class FollowerProgress {
     var next: Int
     var matched = 0
     var round = 0
+    /// The commit index in the last message to it.
+    var sentCommit = 0
     /// Nil before its first answer.
     var heardMilliseconds: Int64?
     var isReady = false
@@ -169,9 +171,19 @@ final class Ownership {
         for follower in followers { consider(follower.round) }
         let commit = log.commit
         for batch in held where batch.index <= commit && batch.round <= answered {
-            for parcel in batch.parcels { context.deliver(parcel) }
+            for parcel in batch.parcels {
+                announceCommit(of: batch.index, to: parcel.node)
+                context.deliver(parcel)
+            }
         }
         held.removeAll { $0.index <= commit && $0.round <= answered }
+    }
+
+    /// A voter learns of a commit before its clients do. If this node then fails, that voter can still answer their
+    /// LOCAL reads, which must not be older than the reply.
+    private func announceCommit(of index: Int, to node: UInt8) {
+        guard let follower = follower(node), follower.sentCommit < index, !follower.isProbing else { return }
+        send([], to: follower, round: Accept.unansweredRound)
     }
 
     // MARK: Sending
@@ -195,8 +207,10 @@ final class Ownership {
         return hasSent
     }
 
-    private func send(_ items: [LogItem], to follower: FollowerProgress) {
+    private func send(_ items: [LogItem], to follower: FollowerProgress, round: Int? = nil) {
         guard let previous = log.outline.position(at: follower.next - 1) else { return }
+        let round = round ?? self.round
+        follower.sentCommit = log.commit
         log.send(
             .accept(Accept(ballot: ballot, previous: previous, items: items, commit: log.commit, round: round)),
             to: follower.node)

@@ -105,6 +105,10 @@ extension Participant {
                 stepDown(because: "too few voters have answered")
                 break
             }
+            if context.isClockAhead, !log.isOnlyVoter {
+                stepDown(because: "its clock is ahead")
+                break
+            }
             tenure.ownership.tick()
             tenure.handOver.tick()
             if !tenure.handOver.isActive { tenure.changes.tick() }

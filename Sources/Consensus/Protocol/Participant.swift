@@ -73,7 +73,7 @@ final class Participant {
     var candidacy: Candidacy? { if case .candidate(let candidacy) = role { candidacy } else { nil } }
 
     /// Whether this node could become the owner now.
-    var isReady: Bool { feed.isReady && !context.isRetiring && !log.isDiskFull }
+    var isReady: Bool { feed.isReady && !context.isRetiring && !log.isDiskFull && !context.isClockAhead }
 
     func postponeElection() {
         let patience = context.patienceMilliseconds(log.configuration)
@@ -189,7 +189,7 @@ final class Participant {
         owed.matched = max(owed.matched, end)
         owed.round = max(owed.round, accept.round)
         // New entries are answered after their sync. Other rounds need not wait for the disk.
-        owed.isDue = owed.isDue || accept.items.isEmpty || end <= log.durableIndex
+        if accept.round != Accept.unansweredRound, accept.items.isEmpty || end <= log.durableIndex { owed.isDue = true }
         acknowledgement = owed
     }
 

@@ -18,7 +18,7 @@ final class ProtocolContext {
     let node: UInt8
     let region: String
     let isDurable: Bool
-    let settings: ConsensusSettings
+    var settings: ConsensusSettings
     var random: SeededRandom
     /// Monotonic milliseconds.
     var now: Int64 = 0
@@ -30,6 +30,8 @@ final class ProtocolContext {
     /// Empty until they are known.
     var members: [ClusterMember] = []
     var isRetiring = false
+    /// The node's peers have found its wall clock ahead.
+    var isClockAhead = false
 
     #if DEBUG
         var faults: ConsensusFaults = []
