@@ -67,6 +67,50 @@ import Testing
         #expect(try disk.list(directory + "/strong") == [])
     }
 
+    @Test("The previous snapshot and its log are kept for undo, also across a restart, and nothing older")
+    func history() throws {
+        let disk = MemoryDisk()
+        let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
+        for round in 0..<4 {
+            let store = StrongStore(in: "/", on: disk, segmentBytes: 4096, keepsHistory: true)
+            _ = try open(store, as: 1)
+            let indices = 20 * round + 1...20 * round + 20
+            let mark = SnapshotMark(
+                first: LogPosition(index: indices.upperBound, ballot: ballot), lastIndex: indices.upperBound,
+                configuration: Configuration(voters, scope: .global, founder: 1), byteCount: 1)
+            let entries = indices.map { LogChange.entry(LogItem(ballot: ballot, .payload(payload($0))), index: $0) }
+            _ = try perform(
+                [
+                    .write(entries + [.commit(indices.upperBound)]), .writeDraft(draft: 0, chunks: [[UInt8(round)]]),
+                    .write([.snapshot(mark, keepsLog: true)]),
+                ], store)
+            try store.close()
+            var (chunks, payloads): ([[UInt8]], [[UInt8]]) = ([], [])
+            try StrongFolder(keyspace, in: "/", fromEarlier: true, on: disk).replay { order in
+                if case .load(let chunk) = order { chunks.append(chunk) }
+                if case .apply(let more, _) = order { payloads += more }
+            }
+            #expect(chunks == (round == 0 ? [] : [[UInt8(round - 1)]]) && payloads == indices.map(payload))
+            #expect(try disk.list("/strong/\(keyspace)/snapshot").count <= 2)
+            #expect(try disk.list("/strong/\(keyspace)/log").count <= 7)
+        }
+    }
+
+    @Test("A last segment that is cut within a batch is damage, also after a crash") func truncation() throws {
+        let directory = try TemporaryDirectory()
+        let store = StrongStore(in: directory.path, on: SystemDisk(), segmentBytes: 1 << 16)
+        _ = try open(store, as: 1)
+        for index in 1...3 {
+            _ = try perform([.write([.entry(LogItem(ballot: ballot, .payload(payload(index))), index: index)])], store)
+        }
+        let log = directory.file("strong/\(keyspace)/log")
+        let name = try #require(try SystemDisk().list(log).first { $0.first?.isNumber == true })
+        try FileHandle(forWritingTo: URL(filePath: log + "/" + name)).truncate(atOffset: 900)
+        let (voter, hasWarning) = try open(
+            StrongStore(in: directory.path, on: SystemDisk(), segmentBytes: 1 << 16), as: 2)
+        #expect(voter.id.rawValue == 2 && hasWarning)
+    }
+
     @Test("A folder replays its snapshot and its committed entries, and can be removed") func replay() throws {
         let directory = try TemporaryDirectory()
         try roundTrip(directory.path, on: SystemDisk())

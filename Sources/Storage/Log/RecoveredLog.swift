@@ -104,7 +104,7 @@ extension LogWriter {
         if stray > 0, !log.faults.contains(.tailKept) {
             try disk.writeZeros(stray, to: file, at: last.endOffset, path: path)
         }
-        try disk.sync(file, path: path)
         extend()
+        try disk.sync(file, path: path)
     }
 }

@@ -57,16 +57,28 @@ public struct StrongFolder<D: Disk> {
             .compactMap { $0.utf8.count == 16 ? UInt64($0, radix: 16) : nil }.sorted().map(KeyspaceID.init)
     }
 
-    /// While a node serves from the directory, this or `replay` may fail because a file has just been replaced.
-    public init(_ keyspace: KeyspaceID, in directory: String, on disk: D) throws(StorageError) {
-        try self.init(StrongPaths(keyspace, in: directory), on: disk, mayChange: true, faults: [])
+    /// Reads no log.
+    public static func label(of keyspace: KeyspaceID, in directory: String, on disk: D) throws(StorageError) -> [UInt8]
+    {
+        try StrongCheckpoint(StrongPaths(keyspace, in: directory).checkpoint, on: disk).label
     }
 
-    init(_ paths: StrongPaths, on disk: D, mayChange: Bool, faults: StorageFaults) throws(StorageError) {
+    /// While a node serves from the directory, this or `replay` may fail because a file has just been replaced.
+    /// `fromEarlier`: start at the previous snapshot, which fails if that has not been kept.
+    public init(_ keyspace: KeyspaceID, in directory: String, fromEarlier: Bool = false, on disk: D)
+        throws(StorageError)
+    {
+        try self.init(
+            StrongPaths(keyspace, in: directory), fromEarlier: fromEarlier, on: disk, mayChange: true, faults: [])
+    }
+
+    init(_ paths: StrongPaths, fromEarlier: Bool = false, on disk: D, mayChange: Bool, faults: StorageFaults)
+        throws(StorageError)
+    {
         self.paths = paths
         self.disk = disk
         (voter, isCopy) = try VoterFile.read(paths, on: disk)
-        checkpoint = try StrongCheckpoint(paths, on: disk)
+        checkpoint = try StrongCheckpoint(fromEarlier ? paths.earlier : paths.checkpoint, on: disk)
         (promised, commit) = (checkpoint.promised, checkpoint.commit)
         outline = LogOutline(after: checkpoint.snapshot?.mark)
         let directory = DataDirectory(folder: paths.folder, on: disk)
@@ -134,15 +146,26 @@ public struct StrongFolder<D: Disk> {
 
     /// The orders that build the committed state in a runner.
     public func replay(_ body: (RunnerOrder) -> Void) throws(StorageError) {
+        try loadSnapshot(body)
+        forEachEntry { payload, index in body(.apply([payload], through: index)) }
+    }
+
+    /// The first of those orders, up to the end of the snapshot.
+    public func loadSnapshot(_ body: (RunnerOrder) -> Void) throws(StorageError) {
         body(.reset)
         try forEachChunk { body(.load($0)) }
         if snapshot != nil || restoredBytes != nil { body(.finishLoading) }
+    }
+
+    /// The payloads of the committed entries after the snapshot.
+    public func forEachEntry(_ body: (_ payload: [UInt8], _ index: Int) -> Void) {
         var index = outline.snapshotIndex
         var rest = places.prefix(commit - index)
         log.forEachBatch { batch in
-            let items = batch.items(at: &rest)
-            index += items.count
-            if !items.isEmpty { body(.apply(items.compactMap(\.payload), through: index)) }
+            for item in batch.items(at: &rest) {
+                index += 1
+                if let payload = item.payload { body(payload, index) }
+            }
         }
     }
 }

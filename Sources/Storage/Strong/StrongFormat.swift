@@ -3,6 +3,7 @@
 ///     voter        preamble(16) voter id(8) home(8) crc(4)
 ///     checkpoint   preamble(16) promise, commit, log start, durable, last segment, label, restored length,
 ///                  snapshot number [snapshot mark, file length], crc(4)
+///     earlier      the checkpoint of the previous snapshot, which is kept with its log for undo
 ///     log/         segments as in `LogFormat`, whose entries are records:
 ///                  promise: ballot   entry: index, entry   commit: index
 ///     snapshot/    preamble(16), then chunks: length(8) crc(4) bytes
@@ -27,6 +28,7 @@ struct StrongPaths {
     var root: String { FileNames.parent(of: folder) }
     var voter: String { FileNames.join(folder, "voter") }
     var checkpoint: String { FileNames.join(folder, "checkpoint") }
+    var earlier: String { FileNames.join(folder, "earlier") }
     var restored: String { FileNames.join(folder, "restored") }
     var log: String { FileNames.join(folder, FileNames.log) }
     var snapshots: String { FileNames.join(folder, FileNames.snapshot) }
@@ -115,8 +117,8 @@ struct StrongCheckpoint {
 
     init() {}
 
-    init(_ paths: StrongPaths, on disk: some Disk) throws(StorageError) {
-        let isValid = try disk.readChecked(paths.checkpoint, Self.magic, what: "a checkpoint").withView { bytes in
+    init(_ path: String, on disk: some Disk) throws(StorageError) {
+        let isValid = try disk.readChecked(path, Self.magic, what: "a checkpoint").withView { bytes in
             var reader = ByteReader(bytes)
             (promised, commit) = (reader.ballot(), reader.boundedNumber())
             (logStart, durable, lastSegment) = (reader.varint(), reader.varint(), reader.varint())
@@ -125,10 +127,10 @@ struct StrongCheckpoint {
             if number > 0 { snapshot = (number, reader.snapshotMark(), reader.boundedNumber()) }
             return reader.isValid && reader.isAtEnd
         }
-        guard isValid else { throw StorageError(.damaged, paths.checkpoint, "malformed contents") }
+        guard isValid else { throw StorageError(.damaged, path, "malformed contents") }
     }
 
-    func write(_ paths: StrongPaths, on disk: some Disk) throws(StorageError) {
+    func write(_ paths: StrongPaths, asEarlier: Bool = false, on disk: some Disk) throws(StorageError) {
         var out = ByteBuffer()
         Preamble.append(Self.magic, version: formatVersion, to: &out)
         out.append(promised)
@@ -141,7 +143,7 @@ struct StrongCheckpoint {
             out.append(varint: snapshot.fileBytes)
         }
         out.append(littleEndian: checksum(out.view))
-        try disk.replace(paths.checkpoint, in: paths.folder, with: out.view)
+        try disk.replace(asEarlier ? paths.earlier : paths.checkpoint, in: paths.folder, with: out.view)
     }
 }
 

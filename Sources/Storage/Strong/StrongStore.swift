@@ -22,12 +22,17 @@ public final class StrongStore<D: Disk> {
     private let disk: D
     private let directory: String
     private let segmentBytes: Int
+    private let keepsHistory: Bool
     private let faults: StorageFaults
     private var slots: [Slot] = []
     private var replies: [DiskReply] = []
 
-    /// `directory` is the node's data directory.
-    public init(in directory: String, on disk: D, segmentBytes: Int = 8 << 20, faults: StorageFaults = []) {
+    /// `directory` is the node's data directory. `keepsHistory`: keep the previous snapshot and its log, for undo.
+    public init(
+        in directory: String, on disk: D, segmentBytes: Int = 8 << 20, keepsHistory: Bool = false,
+        faults: StorageFaults = []
+    ) {
+        self.keepsHistory = keepsHistory
         self.directory = directory
         self.disk = disk
         self.segmentBytes = segmentBytes
@@ -139,7 +144,7 @@ public final class StrongStore<D: Disk> {
             try VoterFile.write(newVoter, paths, on: disk)
             reply(slot, .warning("\(paths.folder) is a copy, so this node continues as another voter. \(Self.advice)"))
         }
-        let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes)
+        let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes, keepsHistory: keepsHistory)
         if let label { try writer.setLabel(label) }
         slot.writer = writer
         var stored = StoredVoter(
@@ -156,9 +161,15 @@ public final class StrongStore<D: Disk> {
     /// Creates the folder if it is missing or damaged.
     private func read(_ paths: StrongPaths, _ slot: Slot, newVoter: VoterID) throws(StorageError) -> StrongFolder<D> {
         if try exists(paths) {
-            do {
+            do throws(StorageError) {
                 let folder = try StrongFolder(paths, on: disk, mayChange: false, faults: faults)
                 try folder.forEachChunk { _ in }
+                // A segment is allocated before it is written, so a crash can tear a batch but not shorten the file.
+                if let last = folder.log.segments.last?.segment, folder.log.tornBytes > 0,
+                    last.contents.view.count < segmentBytes
+                {
+                    throw StorageError(.damaged, last.path, at: last.contents.view.count, "the file is truncated")
+                }
                 return folder
             } catch {
                 guard error.isCorruption else { throw error }
@@ -213,7 +224,7 @@ public final class StrongStore<D: Disk> {
     }
 
     private func copy(_ source: StrongPaths, to target: StrongPaths, adding changes: [LogChange]) throws(StorageError) {
-        var checkpoint = try StrongCheckpoint(source, on: disk)
+        var checkpoint = try StrongCheckpoint(source.checkpoint, on: disk)
         let isRestored = exchange(&checkpoint.restoredBytes, with: 0) > 0
         for name in try disk.list(source.log).sorted() {
             guard let number = FileNames.number(of: name, suffix: FileNames.segmentSuffix) else { continue }

@@ -16,6 +16,8 @@ final class StrongWriter<D: Disk> {
     private let paths: StrongPaths
     private let segmentBytes: Int
     private var checkpoint: StrongCheckpoint
+    private let keepsHistory: Bool
+    private var earlier: StrongCheckpoint?
     /// Opened by the first write, because it allocates two segments, and most nodes never write.
     private var writer: LogWriter<D>?
     private var unopenedLog: RecoveredLog?
@@ -36,8 +38,10 @@ final class StrongWriter<D: Disk> {
     private static var owner: LogOwner { LogOwner(node: 0, generation: 0, incarnation: 0) }
 
     /// Afterwards everything that `folder` has read is durable.
-    init(_ folder: StrongFolder<D>, on disk: D, segmentBytes: Int) throws(StorageError) {
+    init(_ folder: StrongFolder<D>, on disk: D, segmentBytes: Int, keepsHistory: Bool = false) throws(StorageError) {
         self.disk = disk
+        self.keepsHistory = keepsHistory
+        earlier = keepsHistory ? try? StrongCheckpoint(folder.paths.earlier, on: disk) : nil
         self.segmentBytes = segmentBytes
         (paths, checkpoint, places) = (folder.paths, folder.checkpoint, folder.places)
         (promised, commit) = (folder.promised, folder.commit)
@@ -231,6 +235,7 @@ final class StrongWriter<D: Disk> {
         let kept = keepsLog ? Array(places.dropFirst(mark.first.index - snapshotIndex)) : []
         let start = kept.first?.position ?? writer?.endPosition ?? 0
         let committed = max(commit, mark.first.index)
+        if keepsHistory { try keepAsEarlier(keepsLog: keepsLog) }
         try writeCheckpoint {
             ($0.snapshot, $0.logStart, $0.commit) = ((number, mark, draft.byteCount), start, committed)
         }
@@ -238,13 +243,25 @@ final class StrongWriter<D: Disk> {
         disk.close(draft.file)
         do {
             try removeOtherSnapshots()
-            _ = try writer?.removeSegments(endingBefore: start)
+            _ = try writer?.removeSegments(endingBefore: earlier?.logStart ?? start)
         } catch { throw stopping(error) }
     }
 
+    /// The entries after a snapshot from another node do not continue the old log. History gives way to a full disk.
+    private func keepAsEarlier(keepsLog: Bool) throws(StorageError) {
+        earlier = nil
+        do throws(StorageError) {
+            if keepsLog {
+                try checkpoint.write(paths, asEarlier: true, on: disk)
+                return earlier = checkpoint
+            }
+        } catch { if !error.isFull { throw error } }
+        do { try disk.remove(paths.earlier) } catch { if error.errno != StorageError.noEntry { throw error } }
+    }
+
     private func removeOtherSnapshots() throws(StorageError) {
-        let kept = checkpoint.snapshot.map { FileNames.snapshot($0.number) }
-        for name in try disk.list(paths.snapshots).sorted() where name != kept {
+        let kept = [checkpoint, earlier].compactMap { $0?.snapshot }.map { FileNames.snapshot($0.number) }
+        for name in try disk.list(paths.snapshots).sorted() where !kept.contains(name) {
             try disk.remove(FileNames.join(paths.snapshots, name))
         }
     }
