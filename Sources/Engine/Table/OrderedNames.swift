@@ -11,15 +11,20 @@ public final class OrderedNames {
     /// In ascending order. No leaf is empty.
     private var leaves: [[Name]] = []
     private(set) var count = 0
+    private var nameBytes = 0
     private var nextLeafToPrune = 0
 
     private static let leafNamesMax = 256
+    /// An array's header, the allocator's overhead, and the place in a leaf.
+    private static let bytesPerName = 60
+
+    fileprivate var footprintBytes: Int { nameBytes + count * Self.bytesPerName }
 
     fileprivate init(database: Int, names: [Name]) {
         self.database = database
         var sorted: [Name] = []
         for name in names.sorted(by: Self.precedes) where name != sorted.last { sorted.append(name) }
-        count = sorted.count
+        (count, nameBytes) = (sorted.count, sorted.reduce(0) { $0 + $1.count })
         let step = Self.leafNamesMax / 2
         leaves = stride(from: 0, to: count, by: step).map { Array(sorted[$0..<min($0 + step, sorted.count)]) }
     }
@@ -45,13 +50,14 @@ public final class OrderedNames {
 
     func insert(_ name: ByteView) {
         if leaves.isEmpty {
-            (leaves, count) = ([[name.array]], 1)
+            (leaves, count, nameBytes) = ([[name.array]], 1, name.count)
             return
         }
         let (leaf, index) = place(of: name)
         if index < leaves[leaf].count, leaves[leaf][index].withView({ $0 == name }) { return }
         leaves[leaf].insert(name.array, at: index)
         count += 1
+        nameBytes += name.count
         guard leaves[leaf].count > Self.leafNamesMax else { return }
         leaves.insert(leaves[leaf].suffix(Self.leafNamesMax / 2), at: leaf + 1)
         leaves[leaf].removeLast(Self.leafNamesMax / 2)
@@ -80,9 +86,13 @@ public final class OrderedNames {
     fileprivate func prune(keeping isPresent: (ByteView) -> Bool) {
         if leaves.isEmpty { return }
         let leaf = nextLeafToPrune % leaves.count
-        count -= leaves[leaf].count
-        leaves[leaf].removeAll { !$0.withView(isPresent) }
-        count += leaves[leaf].count
+        var (removedCount, removedBytes) = (0, 0)
+        leaves[leaf].removeAll { name in
+            if name.withView(isPresent) { return false }
+            (removedCount, removedBytes) = (removedCount + 1, removedBytes + name.count)
+            return true
+        }
+        (count, nameBytes) = (count - removedCount, nameBytes - removedBytes)
         nextLeafToPrune = leaf + 1
         guard leaves[leaf].isEmpty || leaf > 0 && leaves[leaf - 1].count + leaves[leaf].count < Self.leafNamesMax / 2
         else { return }
@@ -93,6 +103,9 @@ public final class OrderedNames {
 }
 
 extension Partition {
+    /// Not part of `usedBytes`, which every write under maxmemory computes.
+    public var orderedNamesBytes: Int { mutating get { names?.footprintBytes ?? 0 } }
+
     /// The index is built by the first call, so that only a partition with range scans pays for it.
     public mutating func orderedNames(database: Int) -> OrderedNames {
         if let names, names.database == database { return names }

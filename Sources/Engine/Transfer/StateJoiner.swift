@@ -22,7 +22,7 @@ struct StateJoiner {
     private var names: Set<UInt64> = []
     private let keepsNames: Bool
     private let partition: UnsafeMutablePointer<Partition>
-    private let context: UnsafeMutablePointer<ExecutionContext>
+    var context: UnsafeMutablePointer<ExecutionContext>
     private let faults: Faults
     /// Neither side has pending removes.
     private let isUnhindered: Bool
@@ -43,19 +43,23 @@ struct StateJoiner {
         if known.hasApplied(document.head.context) { return .joined(keysChanged: 0) }
         if meetsUnknownReplica { partition.pointee.causal.postponeSettling() }
         var joiner = StateJoiner(document.head, known, keepsNames: keepsNames, partition, context)
-        joiner.raisesCut = joiner.mayRaiseCut(to: document.head, known)
         joinCells(&joiner)
-        partition.pointee.settleTouched(document.latestWrite)
-        // A state does not list the keys that its sender has removed.
-        partition.pointee.resurrectedKeys.noteRemoval(document.head.context.versions.stamps.max() ?? .zero)
-        partition.pointee.resurrectedKeys.noteKept(from: joiner.keptFrom)
-        partition.pointee.causal.advance(over: joiner)
-        partition.pointee.digestCache.invalidate()
-        partition.pointee.settleWhatIsStable(&context.pointee)
+        joiner.finish(latestWrite: document.latestWrite)
         return .joined(keysChanged: joiner.keysChanged)
     }
 
-    private init(
+    /// Call after the last cell.
+    func finish(latestWrite: Stamp) {
+        partition.pointee.settleTouched(latestWrite)
+        // A state does not list the keys that its sender has removed.
+        partition.pointee.resurrectedKeys.noteRemoval(head.context.versions.stamps.max() ?? .zero)
+        partition.pointee.resurrectedKeys.noteKept(from: keptFrom)
+        partition.pointee.causal.advance(over: self)
+        partition.pointee.digestCache.invalidate()
+        partition.pointee.settleWhatIsStable(&context.pointee)
+    }
+
+    init(
         _ head: StateHead, _ known: StateContext, keepsNames: Bool, _ partition: UnsafeMutablePointer<Partition>,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
@@ -65,12 +69,13 @@ struct StateJoiner {
             head.context.deferred = Deferred()
             head.context.pendingClears = PendingClears()
         }
-        var known = known
-        if faults.contains(.joinRaisesEarly) { known.versions.formUnion(head.context.versions) }
+        var raised = known
+        if faults.contains(.joinRaisesEarly) { raised.versions.formUnion(head.context.versions) }
         self.head = head
-        self.known = known
+        self.known = raised
         self.keepsNames = keepsNames
         isUnhindered = known.deferred.isEmpty && known.pendingClears.isEmpty
+        raisesCut = mayRaiseCut(to: head, known)
     }
 
     /// Whether the sender's cuts also hold here after the join. They do not if a replica unknown to the sender has

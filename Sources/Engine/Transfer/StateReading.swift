@@ -138,6 +138,9 @@ public struct StateReader {
         self.head = head
     }
 
+    /// The number of bytes read so far.
+    var offset: Int { reader.offset }
+
     /// Nil after the last item.
     public mutating func next() throws(StateFailure) -> Item? {
         if isDone { return nil }

@@ -1,0 +1,63 @@
+/// Loads a state into an empty partition piece by piece, so that its thread can do other work in between.
+///
+/// Each piece ends with a whole slice. Nothing else may use the partition until `finish`.
+import Base
+import CRDT
+
+public struct StateLoader {
+    private let partition: UnsafeMutablePointer<Partition>
+    /// The encoded head, which makes each piece a state that can be validated by itself.
+    private var head: [UInt8] = []
+    /// Nil for a state that began before the first write.
+    private var joiner: StateJoiner?
+    private var latestWrite = Stamp.zero
+    private var hasEnd = false
+
+    public init(into partition: UnsafeMutablePointer<Partition>) {
+        precondition(
+            partition.pointee.keyCount == 0 && partition.pointee.versions.stamps.isEmpty, "a snapshot loaded over keys")
+        self.partition = partition
+    }
+
+    /// The first piece begins with the head.
+    public mutating func load(_ piece: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(StateFailure)
+    {
+        var slices = piece
+        if head.isEmpty {
+            let reader = try StateReader(piece, databases: partition.pointee.databaseCount)
+            (head, slices) = (piece.slice(0, reader.offset).array, piece.dropFirst(reader.offset))
+            let known = partition.pointee.causal.stateContext
+            if !known.hasApplied(reader.head.context) {
+                joiner = StateJoiner(reader.head, known, keepsNames: false, partition, context)
+            }
+        }
+        if hasEnd { throw .malformed }
+        hasEnd = slices.raw.last == StateExport.Tag.endOfState
+        var state = ByteBuffer(capacity: head.count + slices.count + 1)
+        state.append(head)
+        state.append(slices)
+        if !hasEnd { StateExport.endState(into: &state) }
+        try join(state.view, context)
+        state.removeAll()
+    }
+
+    private mutating func join(_ state: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>)
+        throws(StateFailure)
+    {
+        let document = try StateDocument(state, databases: partition.pointee.databaseCount)
+        latestWrite = max(latestWrite, document.latestWrite)
+        partition.pointee.causal.clock.observe(latestWrite)
+        joiner?.context = context
+        for slice in document.slices { joiner?.join(slice) }
+    }
+
+    public mutating func finish(_ context: UnsafeMutablePointer<ExecutionContext>) throws(StateFailure) {
+        guard hasEnd else { throw .malformed }
+        joiner?.context = context
+        joiner.take()?.finish(latestWrite: latestWrite)
+        partition.pointee.causal.resumeOwnWrites()
+    }
+
+    /// Call instead of `finish` before the partition is destroyed.
+    public func abandon() { partition.pointee.settleTouched(latestWrite) }
+}
