@@ -43,6 +43,9 @@ public struct MemoryBudget: ~Copyable, Sendable {
         if change != 0 { data.add(change, ordering: .relaxed) }
     }
 
+    /// For data that no partition counts.
+    public func report(changeBytes: Int) { if changeBytes != 0 { data.add(changeBytes, ordering: .relaxed) } }
+
     /// Call before a partition is destroyed.
     public func withdraw(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition)

@@ -106,6 +106,24 @@ import Testing
         #expect(member.keeper.isDue(now: 400) && member.keeper.answers.last?.reply.hasPrefix("-ERR") == true)
     }
 
+    @Test("The wish of a silent creator stays while that is a member, and is dropped afterwards") func orphan() {
+        let member = Member()
+        var peer = ClusterReport.Peer(replica: Replica(node: 2, generation: 0))
+        peer.membership = "member"
+        member.harness.node.cluster.withLock { $0.peers = [peer] }
+        member.hear(0x101, prefix: "s:")
+        member.run(milliseconds: 21_000)
+        #expect(member.harness("SET", "s:a", "v").hasPrefix("-TRYAGAIN"))
+        // Node 3 may have heard that the keyspace was opened.
+        peer.replica = Replica(node: 3, generation: 0)
+        member.harness.node.cluster.withLock { $0.peers = [peer] }
+        member.run()
+        #expect(member.harness("SET", "s:a", "v").hasPrefix("-TRYAGAIN"))
+        member.harness.node.cluster.withLock { $0.peers = [] }
+        member.run()
+        #expect(member.harness("SET", "s:a", "v") == "+OK")
+    }
+
     @Test("A wish is dropped when a member does not vote, and its keys are CRDT keys again") func silence() {
         let member = Member()
         var peer = ClusterReport.Peer(replica: Replica(node: 2, generation: 0))

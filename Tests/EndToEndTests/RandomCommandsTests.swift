@@ -51,14 +51,17 @@ extension EndToEnd {
         @Test("They are answered the same in a strong database, through a node that is not the owner")
         func likeRedisWhenStrong() throws {
             let plan = DifferencePlan.current
-            let mesh = try Mesh(3, settings: [("strong-timeout", "40000")], isDurable: true)
+            // An election would fail the EXEC of a WATCH.
+            let timeouts = [("strong-timeout", "40000"), ("strong-election-timeout", "40000")]
+            let mesh = try Mesh(3, settings: timeouts, isDurable: true)
             try mesh.waitUntilAllWritable()
             let operating = try mesh.connect(1)
             try mesh.waitUntilEqual()
             try operating.run("FLUSHALL")
             try mesh.waitUntilEqual()
             try #require(try operating.run("A2.KEYSPACE CREATE all") == .ok)
-            try #require(try operating.run("A2.KEYSPACE OWNER all 2") == .ok)
+            try #require(try poll(forSeconds: 40) { try operating.run("A2.KEYSPACE VOTERS all 1 2 3") == .ok })
+            try #require(try poll(forSeconds: 40) { try operating.run("A2.KEYSPACE OWNER all 2") == .ok })
             let oracle = try ServerProcess.start(.redis)
             let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
             var (summary, seed, batches, handOvers) = (DifferenceSummary(), plan.firstSeed, 0, 0)

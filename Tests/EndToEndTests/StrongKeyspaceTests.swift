@@ -5,6 +5,24 @@ import Testing
 
 extension EndToEnd {
     @Suite struct StrongKeyspaceTests {
+        /// Node 1 owns s:, and no stall of this machine can cause an election.
+        private static func pinnedMesh() throws -> Mesh {
+            let timeouts = [("strong-timeout", "40000"), ("strong-election-timeout", "40000")]
+            let mesh = try Mesh(
+                3, settings: timeouts + [("script-time-limit", "0"), ("enable-debug-command", "yes")], isDurable: true)
+            try mesh.waitUntilAllWritable()
+            let (owner, other) = (try mesh.connect(0), try mesh.connect(1))
+            // Both wishes are the same, so whichever wins answers both.
+            try other.send(raw: bytes("A2.KEYSPACE CREATE s PREFIX s:\r\n"))
+            try #require(try owner.run("A2.KEYSPACE CREATE s PREFIX s:").string?.hasPrefix("OK") == true)
+            #expect(try other.receive().string?.hasPrefix("OK") == true)
+            // The keyspace may have been created before all nodes had joined.
+            try #require(try poll(forSeconds: 40) { try owner.run("A2.KEYSPACE VOTERS s 1 2 3") == .ok })
+            try #require(try poll(forSeconds: 40) { try owner.run("A2.KEYSPACE OWNER s 1") == .ok })
+            try #require(try poll(forSeconds: 40) { try other.keyspaceField("s", "owner") == .integer(1) })
+            return mesh
+        }
+
         @Test("A keyspace is created, inspected, recovered and dropped")
         func lifeCycle() throws {
             let server = try ServerProcess.start(.a2, .init(settings: [("strong-timeout", "40000")]))
@@ -71,23 +89,18 @@ extension EndToEnd {
             }
             for line in ["MULTI", "INCR a:1", "A2.SET a:2 v IFVER 0"] { try client.run(line) }
             #expect(try client.errorCode("EXEC") == "VERMISMATCH")
+            for line in ["RPUSH a:list v", "MULTI", "INCR a:1", "A2.DEL a:list IFVER 5"] { try client.run(line) }
+            #expect(try client.errorCode("EXEC") == "WRONGTYPE")
             #expect(try client.run("EVAL return(redis.call('incr','a:1')) 0") == .integer(2))
             #expect(try client.run("GET c:1") == .text("1"))
             #expect(try client.run("FLUSHDB") == .ok)
             #expect(try client.run("KEYS *") == .array([]))
         }
 
-        @Test("Through a node that is not the owner: scripts, permissions, messages, tracking and blocked clients")
+        @Test("Through a node that is not the owner: scripts, permissions, messages and blocked clients")
         func forwarding() throws {
-            let mesh = try Mesh(
-                3, settings: [("strong-timeout", "40000"), ("script-time-limit", "0")], isDurable: true)
-            try mesh.waitUntilAllWritable()
+            let mesh = try Self.pinnedMesh()
             let (owner, client, other) = (try mesh.connect(0), try mesh.connect(1), try mesh.connect(1))
-            // Both wishes are the same, so whichever wins answers both.
-            try other.send(raw: bytes("A2.KEYSPACE CREATE s PREFIX s:\r\n"))
-            try #require(try owner.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok)
-            #expect(try other.receive() == .ok)
-            try #require(try owner.run("A2.KEYSPACE OWNER s 1") == .ok)
 
             let script = "return(redis.call('incr',ARGV[1]))"
             let hash = try #require(try client.call("SCRIPT", "LOAD", script).string)
@@ -95,11 +108,14 @@ extension EndToEnd {
             let library = "#!lua name=l\nredis.register_function('f', function(k) return redis.call('incr', k[1]) end)"
             #expect(try client.call("FUNCTION", "LOAD", library) == .text("l"))
             #expect(try client.run("FCALL f 1 s:a") == .integer(2))
+            try client.run("CONFIG SET busy-reply-threshold 10")
             let endless = "redis.call('incr', KEYS[1]) while true do end"
             other.enqueue(["EVAL", endless, "1", "s:a"].map(bytes))
             try other.flush()
-            try #require(try poll(forSeconds: 40) { try client.run("SCRIPT KILL") == .ok })
+            try #require(try poll(forSeconds: 40) { try client.errorCode("PING") == "BUSY" })
+            #expect(try client.run("SCRIPT KILL") == .ok)
             #expect(try other.receive().string?.contains("killed") == true)
+            #expect(try client.run("PING").string == "PONG")
             try other.run("ACL SETUSER app on >secret ~s:a* +@all")
             try other.run("AUTH app secret")
             #expect(try other.run("EVALSHA \(hash) 1 s:a s:hidden").string?.contains("ACL") == true)
@@ -107,10 +123,6 @@ extension EndToEnd {
             #expect(try other.run("A2.SCAN s: s;").elements?.first?.elements?.count == 1)
 
             let listener = try mesh.node(1).connect(protocolVersion: 3)
-            #expect(try listener.errorCode("CLIENT TRACKING ON BCAST") == "ERR")
-            for line in ["CLIENT TRACKING ON OPTOUT", "CLIENT CACHING NO", "GET s:hidden"] { try listener.run(line) }
-            #expect(try listener.run("GET s:a") == .text("2"))
-            #expect(try listener.receive().elements == [.text("invalidate"), .array([.text("s:a")])])
             try listener.run("SUBSCRIBE news")
             try #require(try poll(forSeconds: 40) { try owner.run("PUBLISH news first") == .integer(1) })
             try client.run("EVAL redis.call('publish','news','second') 1 s:a")
@@ -124,6 +136,7 @@ extension EndToEnd {
             try #require(try poll(forSeconds: 40) { try client.run("CLIENT UNBLOCK \(id) ERROR") == .integer(1) })
             #expect(try other.receive().string?.hasPrefix("UNBLOCKED") == true)
             try mesh.kill(0)
+            for number in [1, 2] { try mesh.connect(number).run("CONFIG SET strong-election-timeout 1000") }
             #expect(try client.run("RPUSH s:aq job") == .integer(1))
             #expect(try other.receive() == .array([.text("s:aq"), .text("job")]))
 
@@ -134,6 +147,100 @@ extension EndToEnd {
             try client.run("CONFIG SET strong-timeout 40000")
             try other.run("A2.READ LOCAL")
             #expect(try other.run("GET s:a") == .text("2"))
+        }
+
+        @Test("Caches and monitors on a node that is not the owner follow the writes through any node")
+        func tracking() throws {
+            let mesh = try Self.pinnedMesh()
+            let (writer, local) = (try mesh.connect(2), try mesh.connect(1))
+            let reader = try mesh.node(1).connect(protocolVersion: 3)
+            let listener = try mesh.node(1).connect(protocolVersion: 3)
+            func invalidation(_ key: String) -> [Reply] { [.text("invalidate"), .array([.text(key)])] }
+
+            #expect(try listener.run("CLIENT TRACKING ON BCAST PREFIX s:b NOLOOP") == .ok)
+            try writer.run("SET s:b1 1")
+            #expect(try listener.receive().elements == invalidation("s:b1"))
+            try listener.run("SET s:b2 own")
+            try writer.run("SET s:b3 1 PX 1")
+            #expect(try listener.receive().elements == invalidation("s:b3"))
+
+            for line in ["CLIENT TRACKING ON OPTOUT", "CLIENT CACHING NO", "GET s:x", "GET s:y", "GET s:z"] {
+                #expect(try reader.run(line).elements == nil)
+            }
+            for key in ["s:x", "s:y"] { try writer.run("INCR \(key)") }
+            #expect(try reader.receive().elements == invalidation("s:y"))
+            let monitor = try mesh.connect(1)
+            try monitor.run("MONITOR")
+            #expect(try reader.run("EVAL return(redis.call('get','s:x')) 1 s:y") == .text("1"))
+            #expect(try reader.receive().elements == invalidation("s:x"))
+            #expect(try monitor.receive().string?.contains(#""EVAL""#) == true)
+            #expect(try monitor.receive().string?.hasSuffix(#"lua] "get" "s:x""#) == true)
+
+            // The next owner knows no reader, and must still learn of the prefix.
+            try #require(try poll(forSeconds: 40) { try local.run("A2.KEYSPACE OWNER s 3") == .ok })
+            #expect(try reader.receive().elements?.last?.isNull == true)
+            try local.run("GET s:x")
+            try writer.run("SET s:b4 1")
+            while try listener.receive().elements != invalidation("s:b4") {}
+        }
+
+        @Test("Conditional writes, RANDOMKEY, DEBUG OBJECT, MIGRATE and the memory figures work for strong keys")
+        func commands() throws {
+            let settings = [("strong", "0:s:"), ("strong-timeout", "40000"), ("enable-debug-command", "yes")]
+            let server = try ServerProcess.start(.a2, .init(settings: settings))
+            let client = try server.connect()
+            try #require(try poll(forSeconds: 40) { try client.run("A2.READY") == .ok })
+            #expect(try client.run("RANDOMKEY").isNull)
+            let script: [(String, Reply?)] = [
+                ("SET s:a 1 IFEQ 0", nil), ("SET s:a 1 IFNE 0", .ok), ("SET s:a 2 IFEQ 0", nil),
+                ("SET s:a 2 IFEQ 1 GET", .text("1")), ("DELIFEQ s:a 1", .integer(0)), ("DELEX s:a IFNE 2", .integer(0)),
+                ("MSETEX 2 s:a 3 s:b 3 NX EX 900", .integer(0)), ("DELEX s:a IFEQ 2", .integer(1)),
+                ("MSETEX 2 s:a 3 s:b 3 NX EX 900", .integer(1)), ("DELIFEQ s:b 3", .integer(1)),
+                ("RANDOMKEY", .text("s:a")),
+            ]
+            for (line, expected) in script {
+                let reply = try client.run(line)
+                #expect(expected.map { $0 == reply } ?? reply.isNull, "\(line): \(reply)")
+            }
+            let digest = try #require(try client.run("DIGEST s:a").string)
+            #expect(try client.run("SET s:a 4 IFDNE \(digest)").isNull)
+            #expect(try client.run("SET s:a 4 IFDEQ \(digest)") == .ok)
+            #expect(try client.run("DEBUG OBJECT s:a").string?.contains("encoding:int") == true)
+            try client.run("SET crdt v")
+            #expect(Set(try (0..<60).map { _ in try client.run("RANDOMKEY").string }) == ["s:a", "crdt"])
+
+            let target = try ServerProcess.start(.a2)
+            try client.run("RPUSH s:moved a b")
+            #expect(try client.run("MIGRATE 127.0.0.1 \(target.port) s:moved 0 40000") == .ok)
+            #expect(try client.run("MIGRATE 127.0.0.1 \(target.port) s:moved 0 40000").string == "NOKEY")
+            #expect(try target.connect().run("LLEN s:moved") == .integer(2))
+
+            // The index holds a copy of the name, and the row a copy of the reply.
+            let large = "s:" + String(repeating: "x", count: 1 << 20)
+            _ = try client.call("SET", large, large)
+            for (words, megabytes) in [(["A2.SCAN", "s:a", "s:b"], 3), (["SET", large, large, "GET"], 4)] {
+                _ = try client.call(words)
+                #expect(
+                    try poll(forSeconds: 40) {
+                        try client.keyspaceField("db0-s:", "memory-bytes")?.integerValue ?? 0 > megabytes << 20
+                    })
+            }
+        }
+
+        @Test("A pipeline with large replies runs in parts, as its client reads them")
+        func largeReplies() throws {
+            let server = try ServerProcess.start(.a2, .init(settings: [("strong", "0:"), ("strong-timeout", "40000")]))
+            let (client, other) = (try server.connect(), try server.connect())
+            try #require(try poll(forSeconds: 40) { try client.run("A2.READY") == .ok })
+            _ = try client.call("SET", "large", String(repeating: "v", count: 1 << 20))
+            let rounds = String(repeating: "GET large\r\nMULTI\r\nINCR n\r\nEXEC\r\n", count: 60)
+            _ = client.sendWithoutReading(raw: bytes(rounds))
+            try #require(try poll(forSeconds: 40) { try !other.run("GET n").isNull })
+            #expect(try other.run("GET n") != .text("60"))
+            for round in 1...Int64(60) {
+                let replies = try (0..<4).map { _ in try client.receive() }
+                #expect(replies[1] == .ok && replies[3] == .array([.integer(round)]))
+            }
         }
 
         @Test("Acknowledged increments survive the kill of all nodes, and none is doubled while the owner changes")

@@ -154,7 +154,7 @@ private final class CountingCluster {
             #expect(isLost || cluster.log(node).contains(".damaged."))
         }
         try cluster.start(4)
-        #expect(try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok)
+        try cluster.wait("the pinned owner") { try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok }
         #expect(try cluster.call(1, "A2.LEAVE").isError == false)
         cluster.forgetClient(1)
         try cluster.wait("the departure") { cluster.log(1).contains("it has left the cluster") }

@@ -9,13 +9,13 @@ public enum CommandReach: Sendable {
     case keys
     /// It has keys, and depends on CRDT state that a strong partition lacks.
     case crdtKeys
-    case watch, script, move, copy, sort
+    case watch, script, move, copy, sort, migrate
     /// It has the same effect on any node.
     case anyNode
     /// It concerns this node or this connection.
     case thisNode
     case multi, select
-    case keysMatching, scan, range
+    case keysMatching, randomKey, scan, range, debug
     /// It reads the whole database, and is content with the CRDT keys unless all keys are strong.
     case database
     case flushDatabase, flushAll, digest, export, drop
@@ -27,9 +27,9 @@ public enum CommandReach: Sendable {
         "watch": .watch, "move": .move, "copy": .copy, "sort": .sort, "sort_ro": .sort, "multi": .multi,
         "select": .select, "ping": .anyNode, "echo": .anyNode, "time": .anyNode, "publish": .anyNode,
         "spublish": .anyNode, "unwatch": .anyNode, "keys": .keysMatching, "scan": .scan, "a2.scan": .range,
-        "dbsize": .database, "randomkey": .database, "flushdb": .flushDatabase, "flushall": .flushAll,
-        "a2.digest": .digest, "a2.export": .export, "migrate": .crdtKeys,
-        "a2.keyspace|drop": .drop, "a2.restore": .crdtKeys, "a2.debug|corrupt": .crdtKeys,
+        "dbsize": .database, "randomkey": .randomKey, "flushdb": .flushDatabase, "flushall": .flushAll,
+        "a2.digest": .digest, "a2.export": .export, "migrate": .migrate,
+        "a2.keyspace|drop": .drop, "debug": .debug, "a2.debug|corrupt": .crdtKeys,
     ]
 
     /// By `CommandSpec.index`.
@@ -128,10 +128,14 @@ public struct KeyPlacement {
             guard let selected = Self.database(arguments[1]), selected != database else { return }
             (database, needsThisNode) = (selected, true)
         case .keys, .watch, .crdtKeys, .script, .move, .copy, .sort: addKeys(command, arguments, reach)
+        case .migrate:
+            // The owner reads and deletes the keys, and this node talks to the target.
+            addKeys(command, arguments, reach)
+            if let whole = keyspace, whole.isOpen, !touchesCRDTKeys { (spanned, keyspace) = ([whole], nil) }
         case .range: note(map.keyspace(of: arguments[1], database: database))
         case .database: note(map.keyspace(of: .empty, database: database))
         case .keysMatching: addAll(under: arguments[1].literalPrefix)
-        case .flushDatabase: addAll(under: .empty)
+        case .flushDatabase, .randomKey: addAll(under: .empty)
         case .flushAll, .kill: span(map.keyspaces)
         case .scan: addScan(arguments)
         case .digest where arguments.count == 1: span(map.keyspaces)
@@ -139,7 +143,9 @@ public struct KeyPlacement {
         case .drop where arguments.count == 3: spanNamed(arguments[2])
         case .export where arguments.count == 3 && arguments.isWord(1, "keyspace"):
             note(map.keyspace(named: arguments[2].string))
-        case .digest, .export, .drop: needsThisNode = true
+        case .debug where arguments.count == 3 && arguments.isWord(1, "object"):
+            note(map.keyspace(of: arguments[2], database: database))
+        case .digest, .export, .drop, .debug: needsThisNode = true
         }
     }
 
@@ -210,7 +216,7 @@ public struct KeyPlacement {
 
 extension ByteView {
     /// The bytes with which every match of this glob pattern begins.
-    var literalPrefix: ByteView { slice(0, raw.firstIndex { "*?[\\".utf8.contains($0) } ?? count) }
+    public var literalPrefix: ByteView { slice(0, raw.firstIndex { "*?[\\".utf8.contains($0) } ?? count) }
 }
 
 /// A SCAN cursor that has passed the CRDT keys. The keyspace takes the place of the partition, after the last one.

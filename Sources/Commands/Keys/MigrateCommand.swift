@@ -55,6 +55,7 @@ private struct MigrateOptions {
 private func migrate(_ call: inout Invocation) throws(CommandError) {
     let outcome = call.session.migration.take()
     var options = try MigrateOptions(call.arguments)
+    if let reply = call.session.strong.gathered?.first { return try follow(reply, options.request, &call) }
     var bytes = 0
     func add(_ key: MigrationRequest.Key) throws(CommandError) {
         bytes += key.command.reduce(0) { $0 + $1.count }
@@ -87,6 +88,19 @@ private func migrate(_ call: inout Invocation) throws(CommandError) {
         if options.request.keys.isEmpty { return call.reply.simple("NOKEY") }
     }
     call.effect = .host(.migrate(options.request))
+}
+
+/// The command has run at the owner of a strong keyspace, which has replied with a status or with the next round.
+private func follow(_ reply: [UInt8], _ options: MigrationRequest, _ call: inout Invocation) throws(CommandError) {
+    guard reply.first == UInt8(ascii: "$"), let lineEnd = reply.firstIndex(of: 10) else {
+        return reply.withView { call.reply.append(encoded: $0) }
+    }
+    guard let round = reply.withView({ MigrationOutcome(decoding: $0.dropFirst(lineEnd + 1)) }) else {
+        throw .fixed("ERR the keyspace's owner does not support this command")
+    }
+    var request = options
+    (request.round, request.failure, request.keys) = (round.round, round.failure, round.keys)
+    call.effect = .host(.migrate(request))
 }
 
 extension Invocation {

@@ -188,7 +188,8 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
 /// The yield flag applies to a whole draft, so this command is not allowed in MULTI or scripts.
 @Sendable
 private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
-    call.key(1).yieldToConcurrentWrites()
+    // A strong key has no concurrent writes.
+    if !call.session.strong.isHosted { call.key(1).yieldToConcurrentWrites() }
     try restore(&call)
 }
 

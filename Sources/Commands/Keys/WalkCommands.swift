@@ -104,7 +104,23 @@ private final class KeysWalk: Walk {
 
 @Sendable
 private func randomKey(_ call: inout Invocation) throws(CommandError) {
-    call.effect = .walk(RandomKeyWalk(database: call.session.database, listable: call.listableKeys))
+    let (database, node) = (call.session.database, call.node)
+    let walk = RandomKeyWalk(database: database, listable: call.listableKeys)
+    for reply in call.session.strong.gathered ?? [] {
+        // A null has one line.
+        guard let lineEnd = reply.firstIndex(of: 10), lineEnd + 2 < reply.count else { continue }
+        let key = Array(reply[(lineEnd + 1)...].dropLast(2))
+        let keyspace = key.withView { node.cluster.keyspaces.map.keyspace(of: $0, database: database) }
+        let count = KeyspaceReport.all(on: node).first { $0.keyspace.id == keyspace?.id }?.summary.keys ?? 0
+        walk.strongPicks.append(RandomPick(key: key, weight: max(count, 1)))
+    }
+    call.effect = .walk(walk)
+}
+
+/// A key, and the number of keys among which it was chosen.
+private struct RandomPick {
+    var key: [UInt8]?
+    var weight: Int
 }
 
 /// Picks a partition by weighted reservoir sampling, then probes random positions in it. If those hold only expired
@@ -118,10 +134,13 @@ private final class RandomKeyWalk: Walk {
     private let listable: ListableKeys?
     private var phase = Phase.counting
     private var total = 0
+    private var weight = 0
     private var chosen = 0
     private var rounds = 0
     private var position: UInt64 = 0
     private var key: [UInt8]?
+    /// One for each strong keyspace of the database that has keys.
+    var strongPicks: [RandomPick] = []
 
     private static let roundsMax = 4
     private static let placesMax = 16
@@ -143,8 +162,7 @@ private final class RandomKeyWalk: Walk {
         if here > 0, visit.randomNumber(below: total) < here { chosen = at }
         advance()
         if partition == nil, total > 0 {
-            phase = .sampling
-            partition = chosen
+            (phase, partition, weight) = (.sampling, chosen, total)
         }
     }
 
@@ -186,7 +204,12 @@ private final class RandomKeyWalk: Walk {
     }
 
     override func finish(_ call: inout Invocation) {
-        if let key { key.withView { call.reply.bulk($0) } } else { call.reply.null() }
+        var pick = RandomPick(key: key, weight: key == nil ? 0 : weight)
+        for other in strongPicks {
+            pick.weight += other.weight
+            if call.randomWord() % UInt64(pick.weight) < other.weight { pick.key = other.key }
+        }
+        if let key = pick.key { key.withView { call.reply.bulk($0) } } else { call.reply.null() }
     }
 }
 

@@ -31,13 +31,6 @@ func clientTracking(_ call: inout Invocation) throws(CommandError) {
     }
     try checkOverlap(wanted.prefixes, present?.prefixes ?? [])
     if broadcasts, wanted.prefixes.isEmpty { wanted.prefixes = [[]] }
-    // No write to a strong key is broadcast, so a cache that other connections fill would stay stale.
-    for prefix in wanted.prefixes {
-        let map = call.node.cluster.keyspaces.map
-        guard let strong = prefix.withView({ map.keyspaces(overlapping: $0, database: call.session.database).first })
-        else { continue }
-        throw .built("ERR BCAST cannot track the strong keyspace \(strong.definition.name); use a PREFIX outside it")
-    }
     wanted.prefixes = Set(wanted.prefixes + (present?.prefixes ?? [])).sorted { $0.lexicographicallyPrecedes($1) }
     call.node.listeners.tracking.set(wanted, of: call.sessionPointer)
     call.reply.ok()

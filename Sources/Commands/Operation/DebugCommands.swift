@@ -29,7 +29,7 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
         call.effect = .walk(
             ObjectWalk(
                 key: call.arguments[2].array, database: call.session.database,
-                EncodingThresholds(call.node.settings)))
+                partition: call.partitions.index(of: call.arguments[2]), EncodingThresholds(call.node.settings)))
     } else if call.arguments.isWord(1, "error"), count == 3 {
         call.reply.error(call.arguments[2])
     } else if call.arguments.isWord(1, "protocol"), count == 3 {
@@ -56,12 +56,12 @@ private final class ObjectWalk: Walk {
     private let thresholds: EncodingThresholds
     private var text: String?
 
-    init(key: [UInt8], database: Int, _ thresholds: EncodingThresholds) {
+    init(key: [UInt8], database: Int, partition: Int, _ thresholds: EncodingThresholds) {
         self.key = key
         self.thresholds = thresholds
         self.database = database
         super.init()
-        partition = key.withView { Slots.partition(of: $0) }
+        self.partition = partition
     }
 
     override func visit(_ visit: inout PartitionVisit) {

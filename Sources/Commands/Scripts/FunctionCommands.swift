@@ -220,7 +220,7 @@ extension ReplyWriter {
 
 @Sendable
 private func statistics(_ call: inout Invocation) throws(CommandError) {
-    let running = call.node.scripts.long.withLock { $0 }
+    let running = call.node.scripts.long.withLock { $0 } ?? call.node.scripts.overdueStrong
     call.reply.map(2)
     call.reply.bulk("running_script")
     if let running, running.kind == .function {

@@ -50,9 +50,9 @@ extension Invocation {
     }
 
     fileprivate mutating func require(version expected: Int64, of key: KeyHandle) throws(CommandError) {
-        if case .wrongType = key.peek() { throw .wrongType }
-        if key.version == expected { return }
-        let mismatch = CommandError.built("VERMISMATCH \(key.version)")
+        let isCollection = if case .wrongType = key.peek() { true } else { false }
+        if !isCollection, key.version == expected { return }
+        let mismatch = isCollection ? CommandError.wrongType : .built("VERMISMATCH \(key.version)")
         if isInTransaction { effect = .rollBack(mismatch) }
         throw mismatch
     }

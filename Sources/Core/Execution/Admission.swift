@@ -239,6 +239,11 @@ struct Admission {
             }
             if isBlocked { return .node }
         }
+        if flags.contains(.reportsBusy), node.cluster.keyspaces.generation != 0, session.pointee.isAuthenticated,
+            !isQueued, let kind = node.scripts.overdueStrong?.kind
+        {
+            throw kind.busy
+        }
         if flags.contains([.pubsub, .mayReplicate]), node.clientEvents.isCrowded { return .node }
         if isPaused(loop, declaredRules) { return .node }
         if flags.contains(.noAuth), command.pointee.hasPassword(in: arguments), !session.pointee.isLocal,

@@ -138,11 +138,10 @@ extension Executor {
 
     /// UNWATCH; also used by DISCARD, EXEC, RESET and when a connection closes.
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
-        session.pointee.strong.watch = nil
+        (session.pointee.strong.watch, session.pointee.watchedBytes) = (nil, 0)
         guard session.pointee.isWatching else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }
         session.pointee.watchedPartitions = PartitionSet()
-        session.pointee.watchedBytes = 0
     }
 
     /// Whether a key that the client watches has been written since. The partitions must be locked.

@@ -119,6 +119,10 @@ extension Executor {
         guard call.session.tracking?.remembersReads == true else { return }
         call.command.pointee.forEachKey(call.arguments) { index, _ in
             let key = call.arguments[index]
+            if let scope = keyspaces.scope {
+                scope.readKeys.insert(key.array)
+                return
+            }
             node.listeners[Slots.partition(of: key)].remember(key, readBy: call.session.tracker, node)
         }
     }

@@ -29,6 +29,7 @@ public final class CatalogKeeper {
         var applicant: Applicant?
         /// The protocol has been told of this stage.
         var isPosted = false
+        var hasWarned = false
 
         init(sinceMilliseconds: Int64, generation: UInt64) {
             (self.sinceMilliseconds, self.generation) = (sinceMilliseconds, generation)
@@ -134,12 +135,12 @@ public final class CatalogKeeper {
             if entry.isDropped || entry.isOpen {
                 settle(entry, progress, mayWrite: mayWrite, now: now)
             } else {
-                // The wish of a creator that is gone stays until an operator drops it.
                 let isRecent = now - progress.sinceMilliseconds < 20_000
                 nextStepMilliseconds = min(nextStepMilliseconds, now + (isRecent ? Self.pollMilliseconds : 200))
                 guard mayWrite, adoptedGeneration >= progress.generation else { continue }
                 if entry.isLive { vote(on: entry, progress, &executor, now: now) }
                 edits += creator.decide(entry, ageMilliseconds: now - progress.sinceMilliseconds)
+                if !isRecent { reviewOldWish(entry, progress) }
                 writeEdits(&executor)
             }
         }
@@ -203,6 +204,28 @@ public final class CatalogKeeper {
         guard owesEdit, mayWrite else { return }
         let heard = KeyspaceCatalog.Field.heard.name(of: entry.id, node: own)
         edits.append(entry.isDropped ? .removeCatalogFields(entry.fieldNames) : .setCatalogFields([(heard, [])]))
+    }
+
+    /// A creator that is down may have opened its wish, and decides when it returns. Once it has left the cluster, only
+    /// a member can still know of an opening, so the wish is dropped when every member has said that it knows none.
+    private func reviewOldWish(_ entry: KeyspaceCatalog.Entry, _ progress: Progress) {
+        let (own, members) = (node.replica.node, node.memberNodes)
+        guard members.contains(entry.creator) else {
+            let isAgreed = entry.orphanedBy.isSuperset(of: members)
+            guard isAgreed || !entry.orphanedBy.contains(own) else { return }
+            let field =
+                isAgreed
+                ? KeyspaceCatalog.Field.dropped.name(of: entry.id)
+                : KeyspaceCatalog.Field.orphaned.name(of: entry.id, node: own)
+            return edits.append(.setCatalogFields([(field, [])]))
+        }
+        guard entry.isLive, entry.creator != own, let name = entry.definition?.name,
+            !exchange(&progress.hasWarned, with: true)
+        else { return }
+        node.process.log(
+            3,
+            "the keys of keyspace \(name) get TRYAGAIN, because node \(entry.creator) has not finished creating it: "
+                + "restart that node, or expel it if it is gone for good")
     }
 
     // MARK: Voting

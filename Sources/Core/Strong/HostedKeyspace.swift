@@ -27,6 +27,9 @@ final class HostedKeyspace {
     private var reportedSummary: KeyspaceSummary?
     private var nextTickMilliseconds: Int64 = 0
     private var isUpkeepBehind = false
+    /// An owner without a usable clock runs nothing. It steps down, unless it is the single voter.
+    private var waitsForClock = false
+    private var hasWarnedOfTime = false
     var outputs: [ConsensusInput] = []
 
     private static let tickMilliseconds: Int64 = 100
@@ -47,7 +50,7 @@ final class HostedKeyspace {
 
     /// The monotonic time of the next `step` if nothing arrives.
     var nextStepMilliseconds: Int64 {
-        if owner?.isPaused == true { return nextTickMilliseconds }
+        if let owner, owner.isPaused || waitsForClock { return nextTickMilliseconds }
         if isUpkeepBehind || !requests.isEmpty { return .min }
         return parked.isEmpty ? nextTickMilliseconds : nextTickMilliseconds - Self.tickMilliseconds / 2
     }
@@ -88,7 +91,7 @@ final class HostedKeyspace {
         parked.removeAll { $0.sender == sender }
     }
 
-    func step(_ now: Moment) {
+    func step(_ now: Moment, isClockUsable: Bool) {
         let steady = now.monotonicMilliseconds
         let isTick = steady >= nextTickMilliseconds
         if isTick { nextTickMilliseconds = steady + Self.tickMilliseconds }
@@ -107,7 +110,9 @@ final class HostedKeyspace {
             runner.context.pointee.announcements.removeAll()
         case .follower: break
         case .owner(let owner):
-            if owner.isPaused { return }
+            waitsForClock = !isClockUsable
+            if owner.isPaused || waitsForClock { return }
+            if isTick { warnIfFrozen(now) }
             runBatch(owner, now, isTimeDue: isTick && owner.isTimeDue(wallMilliseconds: now.unixMilliseconds))
             if maintains { isUpkeepBehind = owner.maintain(sweeps: sweeps) }
             propose(owner, needsRound: true)
@@ -116,6 +121,15 @@ final class HostedKeyspace {
                 report(.summary(state.summary.encoded))
             }
         }
+    }
+
+    private func warnIfFrozen(_ now: Moment) {
+        let seconds = (state.timeMilliseconds - now.unixMilliseconds) / 1000
+        guard seconds >= 60, !exchange(&hasWarnedOfTime, with: true) else { return }
+        runner.node.process.log(
+            3,
+            "the time of strong keyspace \(state.definition.name) is \(seconds) s ahead of this node's clock, and none of "
+                + "its keys expires until then: check the clocks of all voters")
     }
 
     private func runBatch(_ owner: KeyspaceOwner, _ now: Moment, isTimeDue: Bool) {
@@ -152,7 +166,7 @@ final class HostedKeyspace {
         if runner.faults.contains(.publishesEarly) {
             outputs += exchange(&proposal.notices, with: []).map(ConsensusInput.send)
         }
-        runner.node.memory.report(state.partition)
+        state.reportMemory()
         report(.propose(proposal))
     }
 
@@ -171,9 +185,10 @@ final class HostedKeyspace {
             if let owner {
                 owner.answerStaleRead(queued, outcome)
             } else {
-                let (index, keyCount) = (state.index, state.keyCount)
-                outputs.append(
-                    .send(StrongReply.parcel(queued.id, index: index, keyCount: keyCount, outcome: outcome.encoded)))
+                let parcel = StrongReply.parcel(
+                    queued.id, index: state.index, keyCount: state.keyCount, outcome: outcome.encoded,
+                    details: runner.takeDetails())
+                outputs.append(.send(parcel))
             }
         }
         if let owner { return propose(owner, needsRound: false) }

@@ -31,7 +31,7 @@ struct KeyspaceCreator {
     /// For each declared keyspace by name: when to try next, and the pause after that.
     private var attempts: [String: (nextMilliseconds: Int64, pauseMilliseconds: Int64)] = [:]
 
-    private static let timeoutMilliseconds: Int64 = 10_000
+    private var timeoutMilliseconds: Int64 { max(10_000, node.cluster.keyspaces.timeoutMilliseconds) }
 
     init(node: Node, random: SeededRandom) { (self.node, self.random) = (node, random) }
 
@@ -42,7 +42,7 @@ struct KeyspaceCreator {
     mutating func begin(_ definition: KeyspaceDefinition, ticket: UInt64?, now: Int64) {
         creations.append(
             Creation(
-                definition: definition, ticket: ticket, deadlineMilliseconds: now + Self.timeoutMilliseconds,
+                definition: definition, ticket: ticket, deadlineMilliseconds: now + timeoutMilliseconds,
                 nextWishMilliseconds: now))
     }
 
@@ -64,7 +64,7 @@ struct KeyspaceCreator {
             }
         }
         if verdict == nil, let silent = needed.subtracting(applicants.map(\.voter.node)).min() {
-            guard ageMilliseconds >= Self.timeoutMilliseconds else { return [] }
+            guard ageMilliseconds >= timeoutMilliseconds else { return [] }
             verdict = .refused("node \(silent) has not voted; all members must be up and accept writes")
         }
         if verdict == nil {
@@ -145,7 +145,7 @@ struct KeyspaceCreator {
         }
         if let wish = creation.wish {
             guard catalog[wish]?.isDropped == true else {
-                return now < creation.deadlineMilliseconds + 2 * Self.timeoutMilliseconds
+                return now < creation.deadlineMilliseconds + 2 * timeoutMilliseconds
                     ? nil : "-ERR this node accepts no writes; the keyspace may still be created"
             }
             switch verdicts.removeValue(forKey: wish) {
@@ -184,7 +184,7 @@ struct KeyspaceCreator {
             guard let other = entry.definition, other.name == definition.name || other.overlaps(definition) else {
                 continue
             }
-            return "node \(entry.creator) is creating keyspace \(other.name); if it is gone, DROP that with FORCE"
+            return "node \(entry.creator) is creating keyspace \(other.name); restart it, or expel it if it is gone"
         }
         return unlinkedMember.map { "node \($0) is unreachable, and all members must be up" }
     }

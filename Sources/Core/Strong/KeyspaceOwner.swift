@@ -39,7 +39,7 @@ final class KeyspaceOwner {
     private var originEvents: KeyEvents = []
     private var hasEntry = false
     private var rows = ByteBuffer()
-    private var answers: [(id: RequestID, outcome: [UInt8])] = []
+    private var answers: [(id: RequestID, outcome: [UInt8], details: RunDetails)] = []
 
     /// A batch that only reads needs no entry while the last one is younger than this.
     private static let readTimeMillisecondsMax: Int64 = 10
@@ -60,6 +60,7 @@ final class KeyspaceOwner {
         let (age, deadline) = (now - state.timeMilliseconds, state.partition.pointee.earliestDeadlineMilliseconds)
         timedWaiters.removeAll(where: \.isClaimed)
         if state.isClosed { return false }
+        if state.rows.awaitsAging(wallMilliseconds: now), age >= 1000 { return true }
         return age >= 90 && (deadline <= now || !timedWaiters.isEmpty) || age >= 1000 && state.summary.volatileKeys > 0
     }
 
@@ -89,10 +90,11 @@ final class KeyspaceOwner {
             rows.removeAll()
             rows.shrink(to: 1 << 20)
         }
-        if payload.isEmpty, answers.isEmpty, scope.publications.isEmpty { return nil }
+        let invalidations = scope.invalidations.takeParcels()
+        if payload.isEmpty, answers.isEmpty, scope.publications.isEmpty, invalidations.isEmpty { return nil }
         let keyCount = state.keyCount
         let replies = answers.map {
-            StrongReply.parcel($0.id, index: state.index, keyCount: keyCount, outcome: $0.outcome)
+            StrongReply.parcel($0.id, index: state.index, keyCount: keyCount, outcome: $0.outcome, details: $0.details)
         }
         answers.removeAll(keepingCapacity: true)
         var proposal = Proposal(ballot: ballot, payload: payload, needsRound: needsRound, replies: replies)
@@ -100,6 +102,7 @@ final class KeyspaceOwner {
             let bytes = HeldPublications.encoded(exchange(&scope.publications, with: []))
             proposal.notices = [Parcel(node: runner.node.replica.node, bytes: bytes)]
         }
+        proposal.notices += invalidations
         return proposal
     }
 
@@ -122,7 +125,10 @@ final class KeyspaceOwner {
     /// `failure`: answer with this error, unless the request has an outcome already.
     func handle(_ queued: QueuedRequest, failure: CommandError? = nil) {
         let (request, id) = (queued.request, queued.id)
-        if let outcome = earlierOutcome(of: queued) { return answers.append((id, outcome)) }
+        scope.invalidations.note(request, from: queued.sender)
+        state.partition.pointee.hasTrackers = scope.invalidations.isWanted
+        if request.intent == .resubscribe { return }
+        if let outcome = earlierOutcome(of: queued) { return answers.append((id, outcome, RunDetails())) }
         var client = clients.removeValue(forKey: id.laneKey) ?? Client(id: id, sender: queued.sender)
         if let waiter = client.waiter.take(), waiter.claim() { runner.executor.dequeue(waiter) }
         if client.watch != request.watch || request.intent == .release { runner.unwatch(id.laneKey, &client.watch) }
@@ -131,9 +137,9 @@ final class KeyspaceOwner {
         if let outcome = outcome(of: request, &client, failure: failure) {
             let isOmitted = faults.contains(.omitsRowWithoutWrite) && runner.frames.bytes.count == frameBytes
             if case .needsScripts = outcome {
-                answers.append((id, outcome.encoded))
+                answers.append((id, outcome.encoded, RunDetails()))
             } else {
-                answer(id, outcome, leavesRow: request.mayWrite && !isOmitted)
+                answer(id, outcome, leavesRow: request.mayWrite && !isOmitted, runner.takeDetails())
             }
         }
         if client.watch != nil || client.waiter != nil { clients[id.laneKey] = client }
@@ -158,7 +164,7 @@ final class KeyspaceOwner {
     /// Nil if the client is blocked.
     private func outcome(of request: StrongRequest, _ client: inout Client, failure: CommandError?) -> Outcome? {
         switch request.intent {
-        case .cancel, .release, .killScript, .killFunction: return .cancelled
+        case .cancel, .release, .killScript, .killFunction, .probeScript, .subscribe, .resubscribe: return .cancelled
         case .close:
             state.isClosed = true
             return .done(replies: [5] + "+OK\r\n".utf8)
@@ -167,18 +173,22 @@ final class KeyspaceOwner {
         if let failure = state.isClosed ? .keyspaceNotOpen : failure { return .refused(failure.text) }
         guard runner.hasScripts(for: request) else { return .needsScripts }
         noteEvents(request.events, of: client.id.node)
+        scope.invalidations.writer = request.quietClient == 0 ? nil : (client.id.node, request.quietClient)
+        defer { scope.invalidations.writer = nil }
         switch runner.run(request, client.id, watch: &client.watch, ballot: ballot) {
         case .finished(let outcome): return outcome
         case .blocked(let waiter):
             client.waiter = waiter
             waiter.command.forEach { if CommandReach.waitsForTime($0, $1) { timedWaiters.append(waiter) } }
-            answers.append((client.id, notice(of: waiter)))
+            answers.append((client.id, notice(of: waiter), runner.takeDetails()))
             return nil
         }
     }
 
     /// A read that needs no quorum. It is still held until the state that it saw is committed.
-    func answerStaleRead(_ queued: QueuedRequest, _ outcome: Outcome) { answers.append((queued.id, outcome.encoded)) }
+    func answerStaleRead(_ queued: QueuedRequest, _ outcome: Outcome) {
+        answers.append((queued.id, outcome.encoded, runner.takeDetails()))
+    }
 
     /// Notifications follow the settings of the owner and of all origins, since CONFIG SET changes only one node.
     private func noteEvents(_ events: KeyEvents, of node: UInt8) {
@@ -188,9 +198,9 @@ final class KeyspaceOwner {
         runner.context.pointee.audience.events = runner.node.listeners.audience.events.union(originEvents)
     }
 
-    private func answer(_ id: RequestID, _ outcome: Outcome, leavesRow: Bool) {
+    private func answer(_ id: RequestID, _ outcome: Outcome, leavesRow: Bool, _ details: RunDetails = RunDetails()) {
         let bytes = outcome.encoded
-        answers.append((id, bytes))
+        answers.append((id, bytes, details))
         guard leavesRow else { return }
         let row = RequestRows.Row(number: id.number, outcome: bytes, timeMilliseconds: state.timeMilliseconds)
         state.rows[id.laneKey] = row
@@ -236,6 +246,8 @@ final class KeyspaceOwner {
     /// Drops the waiters and watches of one link, or of all.
     func dropClients(of sender: LinkEnd? = nil) {
         runner.enter(state, scope)
+        scope.invalidations.forget(sender)
+        state.partition.pointee.hasTrackers = scope.invalidations.isWanted
         for laneKey in clients.keys.sorted() where sender == nil || clients[laneKey]?.sender == sender {
             guard var client = clients.removeValue(forKey: laneKey) else { continue }
             if let waiter = client.waiter, waiter.claim() { runner.executor.dequeue(waiter) }

@@ -129,6 +129,9 @@ final class KeyspaceScope {
     var publications: [Publication] = []
     /// Keys that may have become ready for their waiters, other than by a push that has served them.
     var changedKeys: [WaitedKey] = []
+    let invalidations = CacheInvalidations()
+    /// The keys that the running request has read for a tracking client.
+    var readKeys: Set<[UInt8]> = []
 
     init(_ keyspace: Keyspace, _ partition: UnsafeMutablePointer<Partition>) {
         map = KeyspaceMap([keyspace])
@@ -141,8 +144,11 @@ final class KeyspaceScope {
             case .written(let database, let name):
                 let key = WaitedKey(database: database, name: name)
                 if !hasServed, listeners.queues[key] != nil { changedKeys.append(key) }
+                invalidations.noteWritten(name)
             case .changed: break
-            case .flushed: changedKeys += listeners.queues.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
+            case .flushed:
+                invalidations.noteFlush()
+                changedKeys += listeners.queues.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
             case .event(let name, _, let database, let key):
                 let events = context.pointee.audience.events
                 Publication.forEachNotification(name, database, key, events, position: 0) { publications.append($0) }

@@ -23,8 +23,10 @@ public final class KeyspaceState {
     var isClosed = false
     var rows = RequestRows()
     private let node: Node?
-    /// The chunks of a snapshot that is being loaded.
-    private var loaded = ByteBuffer()
+    /// Set while a snapshot is being loaded.
+    private var loader: StateLoader?
+    /// The memory of the rows and of the index of names, as the node counts it.
+    private var reportedBytes = 0
     private var walk: StateExport?
 
     private static let formatVersion: UInt8 = 1
@@ -38,7 +40,9 @@ public final class KeyspaceState {
     }
 
     deinit {
+        loader?.abandon()
         node?.memory.withdraw(partition)
+        node?.memory.report(changeBytes: -reportedBytes)
         partition.deinitialize(count: 1)
         partition.deallocate()
     }
@@ -47,9 +51,16 @@ public final class KeyspaceState {
 
     var summary: KeyspaceSummary {
         var summary = KeyspaceSummary()
-        (summary.index, summary.keys, summary.memoryBytes) = (index, keyCount, partition.pointee.usedBytes)
+        (summary.index, summary.keys) = (index, keyCount)
+        summary.memoryBytes = partition.pointee.usedBytes + reportedBytes
         summary.volatileKeys = partition.pointee.volatileCount(database: definition.database)
         return summary
+    }
+
+    func reportMemory() {
+        let bytes = rows.footprintBytes + partition.pointee.orderedNamesBytes
+        node?.memory.report(changeBytes: bytes - exchange(&reportedBytes, with: bytes))
+        node?.memory.report(partition)
     }
 
     /// Makes commands, replay and the sweep run at the log's time.
@@ -61,14 +72,14 @@ public final class KeyspaceState {
     /// Carries out `load`, `finishLoading` and `apply`, and ignores other orders.
     public func follow(_ order: RunnerOrder, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         switch order {
-        case .load(let chunk): loaded.append(chunk)
+        case .load(let chunk): try chunk.withView { (chunk) throws(ReplayFailure) in try load(chunk, context) }
         case .finishLoading: try finishLoading(context)
         case .apply(let entries, _):
             for entry in entries { try entry.withView { (entry) throws(ReplayFailure) in try apply(entry, context) } }
         default: return
         }
         context.pointee.announcements.removeAll()
-        node?.memory.report(partition)
+        reportMemory()
     }
 
     private func writeHead(to bytes: inout ByteBuffer) {
@@ -77,13 +88,14 @@ public final class KeyspaceState {
         bytes.append(UInt8(isClosed ? 1 : 0))
     }
 
-    private func readHead(_ reader: inout ByteReader, of what: String) throws(ReplayFailure) {
+    /// Checks the version, and returns the time and `isClosed`.
+    fileprivate static func readHead(_ reader: inout ByteReader, of what: String) throws(ReplayFailure) -> (Int64, Bool)
+    {
         let version = reader.byte()
-        guard version == Self.formatVersion else {
-            throw .version(what, found: Int(version), spoken: Int(Self.formatVersion))
-        }
-        (timeMilliseconds, isClosed) = (reader.littleEndian(Int64.self), reader.byte() != 0)
+        guard version == formatVersion else { throw .version(what, found: Int(version), spoken: Int(formatVersion)) }
+        let (timeMilliseconds, isClosed) = (reader.littleEndian(Int64.self), reader.byte() != 0)
         guard 0..<1 << 48 ~= timeMilliseconds else { throw .malformed(what) }
+        return (timeMilliseconds, isClosed)
     }
 
     // MARK: Entries
@@ -98,24 +110,30 @@ public final class KeyspaceState {
         return bytes.array
     }
 
-    private func apply(_ entry: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
-        var reader = ByteReader(entry)
-        try readHead(&reader, of: "an entry")
-        var frames = LoggedFrames(.frames(reader.lengthPrefixed()))
-        guard reader.isValid, rows.read(reader.view(reader.remaining), timeMilliseconds: timeMilliseconds) else {
-            throw .malformed("an entry")
-        }
+    private func apply(_ payload: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
+        var entry = try KeyspaceEntry(payload)
+        (timeMilliseconds, isClosed) = (entry.timeMilliseconds, entry.isClosed)
+        guard rows.read(entry.rows, timeMilliseconds: timeMilliseconds) else { throw .malformed("an entry") }
         index += 1
+        while let (header, records) = try entry.frames.next() {
+            try replay(header, records, timeMilliseconds: timeMilliseconds, context)
+        }
         setClock(of: context)
-        while let (header, records) = try frames.next() {
-            let outcome = partition.pointee.replay(
-                stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
-                hasAllDependencies: header.hasAllDependencies, records: records, &context.pointee)
-            if outcome == .malformed { throw .malformed("the records of a frame") }
-            guard outcome == .applied else {
-                throw .gap(
-                    partition: 0, origin: header.origin, last: partition.pointee.latestOwnStamp, frame: header.stamp)
-            }
+    }
+
+    /// Applies one frame of an entry with this time.
+    public func replay(
+        _ header: FrameHeader, _ records: ByteView, timeMilliseconds: Int64,
+        _ context: UnsafeMutablePointer<ExecutionContext>
+    ) throws(ReplayFailure) {
+        self.timeMilliseconds = timeMilliseconds
+        setClock(of: context)
+        let outcome = partition.pointee.replay(
+            stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
+            hasAllDependencies: header.hasAllDependencies, records: records, &context.pointee)
+        if outcome == .malformed { throw .malformed("the records of a frame") }
+        guard outcome == .applied else {
+            throw .gap(partition: 0, origin: header.origin, last: partition.pointee.latestOwnStamp, frame: header.stamp)
         }
     }
 
@@ -129,7 +147,7 @@ public final class KeyspaceState {
         let prunes = partition.pointee.pruneOrderedNames()
         partition.pointee.sampleDeadlines(nowMilliseconds: timeMilliseconds)
         rows.age(timeMilliseconds: timeMilliseconds)
-        node?.memory.report(partition)
+        reportMemory()
         return hasExpired || moves || frees || prunes
     }
 
@@ -177,17 +195,42 @@ public final class KeyspaceState {
         if walk.take() != nil { partition.pointee.causal.endWalk() }
     }
 
-    private func finishLoading(_ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
-        defer { loaded = ByteBuffer() }
-        var reader = ByteReader(loaded.view)
-        try readHead(&reader, of: "a snapshot")
-        index = reader.figure()
-        guard rows.read(reader.lengthPrefixed(), timeMilliseconds: timeMilliseconds), reader.isValid else {
-            throw .malformed("a snapshot")
+    /// Each chunk is loaded as it arrives, so that the runner serves its other keyspaces in between.
+    private func load(_ chunk: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
+        var reader = ByteReader(chunk)
+        if loader == nil {
+            (timeMilliseconds, isClosed) = try Self.readHead(&reader, of: "a snapshot")
+            index = reader.figure()
+            guard rows.read(reader.lengthPrefixed(), timeMilliseconds: timeMilliseconds), reader.isValid else {
+                throw .malformed("a snapshot")
+            }
+            loader = StateLoader(into: partition)
         }
         setClock(of: context)
-        guard case .joined = partition.pointee.reload(reader.view(reader.remaining), &context.pointee) else {
+        do { try loader?.load(reader.view(reader.remaining), context) } catch {
             throw .malformed("the state in a snapshot")
         }
+    }
+
+    private func finishLoading(_ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
+        setClock(of: context)
+        guard (try? loader?.finish(context)) != nil else { throw .malformed("the state in a snapshot") }
+        loader = nil
+    }
+}
+
+/// The parts of an entry's payload.
+public struct KeyspaceEntry {
+    public let timeMilliseconds: Int64
+    public var frames: LoggedFrames
+    fileprivate let isClosed: Bool
+    fileprivate let rows: ByteView
+
+    public init(_ payload: ByteView) throws(ReplayFailure) {
+        var reader = ByteReader(payload)
+        (timeMilliseconds, isClosed) = try KeyspaceState.readHead(&reader, of: "an entry")
+        frames = LoggedFrames(.frames(reader.lengthPrefixed()))
+        rows = reader.view(reader.remaining)
+        guard reader.isValid else { throw .malformed("an entry") }
     }
 }

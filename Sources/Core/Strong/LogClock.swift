@@ -9,22 +9,25 @@ struct LogClock {
     private var offsetMilliseconds: Int64?
     private var jumpedAtMilliseconds: Int64?
     private(set) var unixMilliseconds: Int64 = 0
+    /// The clock is ahead, and was so from the start, so the right time is unknown.
+    private(set) var isUnusable = false
 
     private static let jumpMilliseconds: Int64 = 60_000
     /// Long enough for another voter to take over. A single voter then follows its clock, as Redis does.
     private static let distrustMilliseconds: Int64 = 10_000
 
     /// Returns true once for each jump. `isDisputed`: the node's peers have found its clock ahead.
-    mutating func advance(to now: Moment, isDisputed: @autoclosure () -> Bool) -> Bool {
+    mutating func advance(to now: Moment, isDisputed: Bool) -> Bool {
         let offset = now.unixMilliseconds - now.monotonicMilliseconds
         guard let trusted = offsetMilliseconds, offset - trusted >= Self.jumpMilliseconds,
             now.monotonicMilliseconds - (jumpedAtMilliseconds ?? now.monotonicMilliseconds) < Self.distrustMilliseconds
-                || isDisputed()
+                || isDisputed
         else {
             (offsetMilliseconds, jumpedAtMilliseconds, unixMilliseconds) = (offset, nil, now.unixMilliseconds)
+            isUnusable = isDisputed
             return false
         }
-        unixMilliseconds = now.monotonicMilliseconds + trusted
+        (unixMilliseconds, isUnusable) = (now.monotonicMilliseconds + trusted, false)
         guard jumpedAtMilliseconds == nil else { return false }
         jumpedAtMilliseconds = now.monotonicMilliseconds
         return true

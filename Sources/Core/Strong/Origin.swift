@@ -19,8 +19,12 @@ public enum OriginEvent {
 public struct Completion {
     /// The bytes for the client; nil if they need too much memory.
     public fileprivate(set) var output: [UInt8]? = []
-    /// Keys whose cached values the client has to drop: no write to a strong key will invalidate them later.
-    public fileprivate(set) var trackedKeys: [[UInt8]] = []
+    /// Keys whose cached values the client has to drop: no later write would invalidate them.
+    public fileprivate(set) var uncachedKeys: [[UInt8]] = []
+    /// For MONITOR: the commands that the request's scripts have called.
+    public fileprivate(set) var scriptCalls: [[[UInt8]]] = []
+    /// More commands of the request have not run yet. Call `Origin.resume` once the client has read enough.
+    public fileprivate(set) var isPartial = false
     fileprivate var watch: (keyspace: KeyspaceID, token: WatchToken)?
     fileprivate var gathered: [[UInt8]]?
 
@@ -43,6 +47,8 @@ public final class Origin {
         var user: (user: User, rules: [UInt8])?
         /// For the restitution of a blocked pop.
         var database = 0
+        /// The commands of `task`, for the case that only the first ones run.
+        var unfinished: (request: StrongRequest, mode: ReadMode, scripts: [Script], scriptMilliseconds: Int64?)?
 
         init(_ address: ClientAddress?, lane: Int) { (self.address, self.lane) = (address, lane) }
     }
@@ -53,6 +59,9 @@ public final class Origin {
         case commands(ReplyPlan, protocolVersion: UInt8, unblocked: CommandError? = nil)
         /// One command, for one keyspace after the other.
         case gathering(StrongRequest, ReadMode, rest: ArraySlice<KeyspaceID>, replies: [[UInt8]], watch: KeyspaceID?)
+        /// The reply of CLIENT TRACKING waits until the owners send their writes to this node.
+        case subscribing(
+            rest: ArraySlice<KeyspaceID>, watch: (keyspace: KeyspaceID, token: WatchToken)?, reply: [UInt8])
         /// No client waits for it.
         case cleanup
     }
@@ -62,6 +71,7 @@ public final class Origin {
     private let statistics: LoopStatistics
     private let tracker: RequestTracker
     private let builder = RequestBuilder()
+    private var subscriptions = CacheSubscriptions()
     /// By client id, and by lane.
     private var clients: [UInt64: Client] = [:]
     private var lanes: [Client?] = []
@@ -103,8 +113,12 @@ public final class Origin {
         return builder.isComplete
     }
 
-    /// Sends the session's open request. The client runs nothing more until it has completed.
-    public func send(session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, now: Int64) {
+    /// Sends the session's open request. The client runs nothing more until it has completed, which with `maySplit` can
+    /// take several partial completions.
+    public func send(
+        session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, maySplit: Bool = false,
+        now: Int64
+    ) {
         session.pointee.strong.openKeyspace = nil
         session.pointee.refreshNeedsSlowPath()
         guard var request = builder.finish(reply) else { preconditionFailure("no request is open") }
@@ -121,7 +135,59 @@ public final class Origin {
             let error = Array("ERR the request is too large for a strong keyspace".utf8)
             return complete(client, request.keyspace, .refused(error))
         }
-        tracker.start(request, mode, scripts: builder.scripts, now: now)
+        request.maySplit = maySplit && builder.plan.items.count > 1
+        client.unfinished = (request, mode, builder.scripts, builder.scriptMilliseconds)
+        startUnfinished(client, now: now)
+    }
+
+    /// Sends the commands that remain after a partial completion.
+    public func resume(_ id: UInt64, now: Int64) { if let client = clients[id] { startUnfinished(client, now: now) } }
+
+    private func startUnfinished(_ client: Client, now: Int64) {
+        guard let (unfinished, mode, scripts, scriptMilliseconds) = client.unfinished else { return }
+        var request = unfinished
+        request.minimumIndex = client.seenIndexes[request.keyspace] ?? 0
+        tracker.start(request, mode, scripts: scripts, now: now)
+        if let scriptMilliseconds {
+            tracker.watchScript(lane: client.lane, unixMilliseconds: scriptMilliseconds, now: now)
+        }
+    }
+
+    /// Shortens `plan` to the items that have a reply, and makes the others the client's task.
+    private func keepRest(of plan: inout ReplyPlan, after replies: [UInt8], _ watch: WatchToken?, _ client: Client)
+        -> Bool
+    {
+        guard let request = client.unfinished?.request, request.maySplit else { return false }
+        let count = replies.withView { bytes in
+            var (reader, count) = (ByteReader(bytes), 0)
+            while !reader.isAtEnd { (_, count) = (reader.lengthPrefixed(), count + 1) }
+            return count
+        }
+        guard count > 0, count < plan.items.count else { return false }
+        client.unfinished?.request.body = Array(request.body[plan.items[count - 1].bodyEnd...])
+        client.unfinished?.request.watch = watch
+        client.task = .commands(plan.split(after: count), protocolVersion: request.protocolVersion)
+        return true
+    }
+
+    /// For a client that has turned on BCAST. Its completion has `reply`, whether or not the owners answer.
+    public func subscribe(session: UnsafeMutablePointer<Session>, reply: [UInt8], now: Int64) {
+        let client = client(of: session)
+        client.task = .subscribing(
+            rest: subscriptions.reachable[...], watch: session.pointee.strong.watch, reply: reply)
+        continueSubscribing(client, now: now)
+    }
+
+    private func continueSubscribing(_ client: Client, now: Int64) {
+        guard case .subscribing(var rest, let watch, let reply) = exchange(&client.task, with: .none),
+            let address = client.address
+        else { return }
+        guard let id = rest.popFirst() else { return events.append(.completed(address, Completion(output: reply))) }
+        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        (request.intent, request.trackingGeneration) = (.subscribe, node.listeners.tracking.generation)
+        if id == watch?.keyspace { request.watch = watch?.token }
+        client.task = .subscribing(rest: rest, watch: watch, reply: reply)
+        tracker.start(request, now: now)
     }
 
     /// Runs a command in each keyspace. The completion leaves their replies in the session, for the command's own run.
@@ -136,6 +202,7 @@ public final class Origin {
         body.append(ItemFlags().rawValue)
         body.append(command: arguments)
         (request.body, request.user) = (body.array, rules(of: session.pointee.user, client))
+        request.migration = session.pointee.migration.take()
         (request.mayWrite, request.intent) = (command.pointee.flags.mayWrite, reach == .drop ? .close : .run)
         // A digest compares copies, so each node asks for its own.
         let mode = reach == .digest ? .nearest : session.pointee.strong.readMode
@@ -155,6 +222,7 @@ public final class Origin {
         (request.database, request.protocolVersion) = (session.pointee.database, reply.pointee.protocolVersion)
         (request.isNoTouch, request.events) = (session.pointee.isNoTouch, node.listeners.audience.events)
         (request.minimumIndex, request.isOriginFull) = (client.seenIndexes[id] ?? 0, node.memory.isFullForStrongKeys)
+        request.trackingGeneration = node.listeners.tracking.generation
         if let watch = session.pointee.strong.watch, watch.keyspace == id { request.watch = watch.token }
         return request
     }
@@ -218,7 +286,9 @@ public final class Origin {
 
     public func handle(_ event: ConsensusEvent, now: Int64) {
         switch event {
-        case .route(let id, let route): tracker.setRoute(route, of: id, now: now)
+        case .route(let id, let route):
+            tracker.parcels += subscriptions.setRoute(route, of: id, isInCharge: loop == 0, node)
+            tracker.setRoute(route, of: id, now: now)
         case .received(let bytes, let sender):
             bytes.withView { receive($0, from: sender.node, now: now) }
         default: return
@@ -230,17 +300,22 @@ public final class Origin {
         switch bytes.raw.first.flatMap(ParcelKind.init(rawValue:)) {
         case .reply: if let reply = StrongReply(decoding: bytes) { tracker.receive(reply, from: sender, now: now) }
         case .publications: HeldPublications.publish(bytes, on: node)
+        case .invalidations: CacheInvalidations.deliver(bytes, on: node)
         case .kill:
-            guard let request = StrongRequest(decoding: bytes), let kind = request.intent.killedKind else { return }
-            let reply = Array((node.scripts.killStrong(kind) ? "+OK\r\n" : ":0\r\n").utf8)
+            guard let request = StrongRequest(decoding: bytes) else { return }
             let id = RequestID(node: sender, lane: request.lane, number: request.number)
-            let outcome = Outcome.done(replies: [UInt8(reply.count)] + reply)
+            var outcome = Outcome.busy(node.scripts.strong.withLock { $0?.kind })
+            if let kind = request.intent.killedKind {
+                let reply = Array((node.scripts.killStrong(kind) ? "+OK\r\n" : ":0\r\n").utf8)
+                outcome = .done(replies: [UInt8(reply.count)] + reply)
+            }
             tracker.parcels.append(StrongReply.parcel(id, index: 0, keyCount: 0, outcome: outcome.encoded))
         case .request, nil: break
         }
     }
 
     public func tick(now: Int64) {
+        if loop == 0 { tracker.parcels += subscriptions.tick(node) }
         tracker.tick(now: now)
         followProgress(now: now)
     }
@@ -253,7 +328,7 @@ public final class Origin {
             case .answered(let reply):
                 client.seenIndexes[id] = max(client.seenIndexes[id] ?? 0, reply.index)
                 if reply.index > 0 { node.cluster.keyspaces.noteKeyCount(reply.keyCount, of: id, atIndex: reply.index) }
-                follow(reply.outcome, of: client, id, now: now)
+                follow(reply.outcome, reply.details, of: client, id, now: now)
             case .unanswered(let sent): giveUp(client, id, sent: sent, now: now)
             }
             if client.address == nil, lanes[client.lane] === client, !tracker.isPending(lane: client.lane) {
@@ -262,10 +337,11 @@ public final class Origin {
         }
     }
 
-    private func follow(_ outcome: Outcome, of client: Client, _ id: KeyspaceID, now: Int64) {
+    private func follow(_ outcome: Outcome, _ details: RunDetails, of client: Client, _ id: KeyspaceID, now: Int64) {
+        if case .subscribing = client.task { return continueSubscribing(client, now: now) }
         if case .gathering = client.task { return continueGathering(client, after: outcome, now: now) }
         guard client.address == nil, case .done(_, _, let restitution) = outcome, !restitution.isEmpty else {
-            return complete(client, id, outcome)
+            return complete(client, id, outcome, details)
         }
         var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
         var body = ByteBuffer()
@@ -277,6 +353,10 @@ public final class Origin {
 
     private func giveUp(_ client: Client, _ id: KeyspaceID, sent: StrongRequest?, now: Int64) {
         if case .cleanup = client.task { return client.task = .none }
+        if case .subscribing = client.task {
+            tracker.parcels += subscriptions.resubscriptions(to: [id], node)
+            return continueSubscribing(client, now: now)
+        }
         let isUncertain = sent?.mayWrite == true
         if isUncertain {
             node.cluster.keyspaces.uncertainErrors.add(1, ordering: .relaxed)
@@ -296,12 +376,19 @@ public final class Origin {
     }
 
     /// `readError` replaces the error of a refusal for the items that only read.
-    private func complete(_ client: Client, _ id: KeyspaceID, _ outcome: Outcome, readError: [UInt8]? = nil) {
-        guard case .commands(let plan, let version, let unblocked) = exchange(&client.task, with: .none),
+    private func complete(
+        _ client: Client, _ id: KeyspaceID, _ outcome: Outcome, _ details: RunDetails = RunDetails(),
+        readError: [UInt8]? = nil
+    ) {
+        guard case .commands(var plan, let version, let unblocked) = exchange(&client.task, with: .none),
             let address = client.address
         else { return }
         var completion = Completion()
         var token = WatchToken.unknown
+        if case .done(let replies, let watch, _) = outcome {
+            completion.isPartial = keepRest(of: &plan, after: replies, watch, client)
+        }
+        if !completion.isPartial { client.unfinished = nil }
         // The optimizer of Swift 6.3 crashes on a closure that captures two constant views.
         @_optimize(none)
         func repeating(_ write: [UInt8], _ read: [UInt8]) -> [UInt8] {
@@ -311,7 +398,8 @@ public final class Origin {
         }
         switch outcome {
         case .done(let replies, let watch, _):
-            (token, completion.trackedKeys) = (watch ?? .unknown, plan.trackedKeys)
+            (token, completion.scriptCalls) = (watch ?? .unknown, details.calls)
+            completion.uncachedKeys = plan.uncachedKeys + details.readKeys
             completion.output = replies.withView { bytes in
                 var reader = ByteReader(bytes)
                 let output = plan.output { _ in reader.lengthPrefixed() }

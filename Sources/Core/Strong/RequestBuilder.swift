@@ -10,7 +10,9 @@ import RESP
 struct ReplyPlan {
     struct Item {
         /// The end of the local replies that precede it, such as those of MULTI and of queued commands.
-        let localEnd: Int
+        var localEnd: Int
+        /// Where it ends in the request's body.
+        var bodyEnd: Int
         let mayWrite: Bool
         /// False under CLIENT REPLY OFF and SKIP.
         let isAnswered: Bool
@@ -21,8 +23,24 @@ struct ReplyPlan {
     var endsWithWatch = false
     /// Kept for a command that may block, whose permissions are checked again while it waits.
     var blockingCommand: Transaction?
-    /// The keys that a tracking client has read.
-    var trackedKeys: [[UInt8]] = []
+    /// Keys that a tracking client reads, and for which it may get no invalidation from the owner.
+    var uncachedKeys: [[UInt8]] = []
+
+    /// Keeps the first items, and returns the plan for the others.
+    mutating func split(after count: Int) -> ReplyPlan {
+        let last = items[count - 1]
+        var rest = self
+        rest.items = items[count...].map { item in
+            var item = item
+            (item.localEnd, item.bodyEnd) = (item.localEnd - last.localEnd, item.bodyEnd - last.bodyEnd)
+            return item
+        }
+        rest.localReplies.removeFirst(last.localEnd)
+        items.removeSubrange(count...)
+        localReplies.removeSubrange(last.localEnd...)
+        (endsWithWatch, uncachedKeys) = (false, [])
+        return rest
+    }
 
     /// Merges the replies of the items, which `next` yields in order, with the local ones.
     func output(_ next: (Item) -> ByteView) -> [UInt8] {
@@ -45,6 +63,8 @@ final class RequestBuilder {
     /// Whether some command needs the owner, or the user's permissions, although it only reads.
     private(set) var needsOwner = false
     private(set) var needsUser = false
+    /// The Unix time at which a script joined the request; nil if it has none.
+    private(set) var scriptMilliseconds: Int64?
     private var body = ByteBuffer(capacity: 4096)
     /// The place in the client's output where the request began.
     private var start: (mark: ReplyWriter.Mark, outputBytes: Int)?
@@ -56,6 +76,7 @@ final class RequestBuilder {
     func begin(_ request: StrongRequest, at reply: UnsafeMutablePointer<ReplyWriter>) {
         precondition(self.request == nil, "two requests are open")
         (self.request, scripts, plan, needsOwner, needsUser) = (request, [], ReplyPlan(), false, false)
+        scriptMilliseconds = nil
         start = (reply.pointee.mark, reply.pointee.outputBytes)
     }
 
@@ -78,9 +99,13 @@ final class RequestBuilder {
             transaction.forEach { appendCommand($0, $1, session, &executor) }
             // The owner checks the permissions again, which may have changed since the commands were queued.
             (mayWrite, needsUser) = (transaction.hasWrites, true)
-            if session.pointee.strong.watch.take() != nil { needsOwner = true }
+            if session.pointee.strong.watch.take() != nil { (needsOwner, session.pointee.watchedBytes) = (true, 0) }
         } else {
             plan.endsWithWatch = CommandReach(command) == .watch
+            // The owner holds the keys, but only this node can evict the client.
+            if plan.endsWithWatch {
+                session.pointee.watchedBytes += arguments.totalBytes + (arguments.count - 1) * Session.registrationBytes
+            }
             if CommandReach.mayBlock(command, arguments) {
                 plan.blockingCommand = Transaction(keeping: command, arguments)
             }
@@ -92,7 +117,8 @@ final class RequestBuilder {
         // CLIENT CACHING applies to one command or transaction.
         session.pointee.tracking?.hasException = false
         let localEnd = reply.pointee.outputBytes - (start?.outputBytes ?? 0)
-        plan.items.append(ReplyPlan.Item(localEnd: localEnd, mayWrite: mayWrite, isAnswered: isAnswered))
+        plan.items.append(
+            ReplyPlan.Item(localEnd: localEnd, bodyEnd: body.count, mayWrite: mayWrite, isAnswered: isAnswered))
     }
 
     private func appendCommand(
@@ -101,9 +127,10 @@ final class RequestBuilder {
     ) {
         let flags = command.pointee.flags
         if !command.pointee.hasKeys || flags.contains(.runsScript) { needsUser = true }
-        let caches = session.pointee.tracking.map { $0.remembersReads || $0.mode == .broadcast } == true
-        if caches, flags.contains(.readOnly) || flags.contains(.runsScript) {
-            command.pointee.forEachKey(arguments) { index, _ in plan.trackedKeys.append(arguments[index].array) }
+        if session.pointee.tracking != nil { trackReads(command, arguments, session, executor.node) }
+        if flags.contains(.runsScript) {
+            scriptMilliseconds = executor.context.pointee.nowMilliseconds
+            request?.reportsCalls = executor.monitoredCalls != nil
         }
         guard flags.contains(.runsScript), let call = try? ScriptCall(command, arguments) else {
             return body.append(command: arguments)
@@ -122,6 +149,26 @@ final class RequestBuilder {
             return body.append(words: words)
         }
         body.append(command: arguments)
+    }
+
+    /// A reader is registered before its read, so the next write finds it. An earlier write may end the registration,
+    /// and its invalidation then follows the reply. That is not so for a blocked client, and a stale read can be older
+    /// than an invalidation that has been delivered. Only the owner knows the keys that a script reads.
+    private func trackReads(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, _ node: Node
+    ) {
+        guard let tracking = session.pointee.tracking else { return }
+        if tracking.skipsOwnWrites { request?.quietClient = session.pointee.id }
+        let isUnordered = session.pointee.strong.readMode != .consistent || plan.blockingCommand != nil
+        guard tracking.remembersReads || tracking.mode == .broadcast && isUnordered else { return }
+        if command.pointee.flags.contains(.runsScript) {
+            request?.reportsReads = true
+        } else if command.pointee.flags.contains(.readOnly) {
+            command.pointee.forEachKey(arguments) { index, _ in
+                if isUnordered { return plan.uncachedKeys.append(arguments[index].array) }
+                node.listeners.tracking.remember(strongKey: arguments[index], readBy: session.pointee.tracker, node)
+            }
+        }
     }
 
     /// Takes the local replies out of the client's output, where they would overtake the request's.

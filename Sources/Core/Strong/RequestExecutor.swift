@@ -28,6 +28,8 @@ final class RequestExecutor {
     private var watchCount = 0
 
     private static let usersMax = 256
+    /// A few kilobytes of commands can ask for gigabytes, from a client that reads none of them.
+    private static let splitBytes = 4 << 20
 
     init(node: Node, locking: KeyspaceLocking, statistics: LoopStatistics, random: SeededRandom) {
         self.node = node
@@ -79,7 +81,9 @@ final class RequestExecutor {
         let (session, reply) = (client.session, client.reply)
         session.pointee = Session(id: id.laneKey, isAuthenticated: true)
         session.pointee.database = request.database
-        session.pointee.strong.isHosted = true
+        (session.pointee.strong.isHosted, session.pointee.migration) = (true, request.migration)
+        if request.reportsReads { session.pointee.tracking = Tracking() }
+        executor.monitoredCalls = request.reportsCalls ? [] : nil
         session.pointee.strong.isShortOfMemory = request.isOriginFull || node.memory.isFullForStrongKeys
         if !request.user.isEmpty {
             guard let user = user(request.user) else {
@@ -102,12 +106,22 @@ final class RequestExecutor {
                     body.withNextCommand { runCommand($0, $1, item.flags, &run, &watch) }
                 }
                 collectReply()
+                if request.maySplit, replies.count >= Self.splitBytes { break }
             }
         }
         if let waiter = run.waiter { return .blocked(waiter) }
         defer { replies.removeAll() }
         if reply.pointee.hasOverflowed { return .finished(.overflowed) }
         return .finished(.done(replies: replies.array, watch: run.token))
+    }
+
+    /// Those of the last run.
+    func takeDetails() -> RunDetails {
+        var details = RunDetails(calls: executor.monitoredCalls.take()?.map(\.words) ?? [])
+        if let scope = executor.keyspaces.scope, !scope.readKeys.isEmpty {
+            details.readKeys = exchange(&scope.readKeys, with: []).sorted { $0.lexicographicallyPrecedes($1) }
+        }
+        return details
     }
 
     /// Frees the buffers that a large request has grown.
@@ -179,6 +193,7 @@ final class RequestExecutor {
             while !executor.stepWalk(walk, bucketsMax: .max) {}
             executor.finishWalk(walk, command, arguments, reply: reply, session: session)
         case .block(let waiter): run.waiter = waiter
+        case .host(.migrate(let request)): reply.pointee.bulk(bytes: request.encodedRound)
         default: break
         }
         // A2.SCAN names no key, so the executor has not closed the collections that it has read.

@@ -20,13 +20,26 @@ struct RequestRows {
 
     private var rows: [UInt64: Row] = [:]
     private var agedMilliseconds: Int64 = 0
+    private var outcomeBytes = 0
 
     /// Longer than an origin retries.
     static let keptMilliseconds: Int64 = 60_000
+    /// A slot of the dictionary and the header of an array.
+    private static let bytesPerRow = 96
+
+    var footprintBytes: Int { outcomeBytes + rows.count * Self.bytesPerRow }
+
+    /// Whether the outcomes take so much memory that the log's time should advance for `age`.
+    func awaitsAging(wallMilliseconds now: Int64) -> Bool {
+        outcomeBytes > 1 << 16 && now - agedMilliseconds >= Self.keptMilliseconds / 4
+    }
 
     subscript(laneKey: UInt64) -> Row? {
         get { rows[laneKey] }
-        set { rows[laneKey] = newValue }
+        set {
+            outcomeBytes +=
+                (newValue?.outcome.count ?? 0) - (exchange(&rows[laneKey], with: newValue)?.outcome.count ?? 0)
+        }
     }
 
     /// Reads rows up to the end.
@@ -34,7 +47,7 @@ struct RequestRows {
         var reader = ByteReader(bytes)
         while !reader.isAtEnd {
             let (laneKey, number) = (reader.littleEndian(UInt64.self), reader.littleEndian(UInt64.self))
-            rows[laneKey] = Row(
+            self[laneKey] = Row(
                 number: number, outcome: reader.lengthPrefixed().array, timeMilliseconds: timeMilliseconds)
         }
         return reader.isValid
@@ -51,7 +64,7 @@ struct RequestRows {
         guard now - agedMilliseconds >= Self.keptMilliseconds / 4 else { return }
         agedMilliseconds = now
         for index in rows.values.indices where now - rows.values[index].timeMilliseconds > Self.keptMilliseconds {
-            rows.values[index].outcome = []
+            outcomeBytes -= exchange(&rows.values[index].outcome, with: []).count
         }
     }
 }

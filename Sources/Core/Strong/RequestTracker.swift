@@ -24,6 +24,10 @@ final class RequestTracker {
         var giveUpMilliseconds: Int64?
         /// The end of a blocking command's own timeout, or the next repetition of a stale read.
         var timerMilliseconds = Int64.max
+        /// When to ask the owner whether the request's script is still running, and its last answer.
+        var probeMilliseconds = Int64.max
+        var overdueScript: ScriptKind?
+        var startUnixMilliseconds: Int64 = 0
 
         init(_ request: StrongRequest, _ readMode: ReadMode, _ scripts: [Script], startMilliseconds: Int64) {
             (self.request, self.readMode, self.scripts) = (request, readMode, scripts)
@@ -47,6 +51,7 @@ final class RequestTracker {
     private static let staleReadRepeatMilliseconds: Int64 = 500
     /// Bounds the work of `tick`, which visits all requests.
     private static let tickMillisecondsMin: Int64 = 5
+    private static let probeMillisecondsMin: Int64 = 25
 
     init(_ node: Node, firstNumber: UInt64) { (self.node, nextNumber) = (node, firstNumber) }
 
@@ -65,6 +70,31 @@ final class RequestTracker {
         pendingCount += 1
         awaitOutcome(of: started, now: now)
         send(started, now: now)
+    }
+
+    /// Call after `start`. While the script runs for longer than `busy-reply-threshold`, PING on this node says BUSY.
+    func watchScript(lane: Int, unixMilliseconds: Int64, now: Int64) {
+        pending[lane]?.startUnixMilliseconds = unixMilliseconds
+        let due = now + max(node.scripts.busyMilliseconds, Self.probeMillisecondsMin)
+        pending[lane]?.probeMilliseconds = due
+        nextTickMilliseconds = min(nextTickMilliseconds, due)
+    }
+
+    private func probeScript(of pending: Pending, now: Int64) {
+        pending.probeMilliseconds = now + Self.probeMillisecondsMin
+        guard let destination = destination(of: pending, routes[pending.request.keyspace]) else { return }
+        var probe = StrongRequest(keyspace: pending.request.keyspace, lane: pending.request.lane)
+        (probe.number, probe.intent) = (pending.request.number, .probeScript)
+        parcels.append(Parcel(node: destination, bytes: probe.encoded))
+    }
+
+    private func noteOverdue(_ kind: ScriptKind?, of pending: Pending) {
+        guard kind != pending.overdueScript else { return }
+        pending.overdueScript = kind
+        let script = kind.flatMap {
+            pending.request.firstScript(of: $0, startMilliseconds: pending.startUnixMilliseconds)
+        }
+        node.scripts.setOverdueStrong(script, lane: pending.request.lane.key(onNode: 0))
     }
 
     private func takeNumber() -> UInt64 {
@@ -144,12 +174,14 @@ final class RequestTracker {
             }
             pending.request.number = takeNumber()
             send(pending, now: now)
+        case .busy(let kind): noteOverdue(kind, of: pending)
         case .forgotten: finish(pending, .unanswered(sent: pending.request))
         case .done, .cancelled, .refused, .overflowed: finish(pending, .answered(reply))
         }
     }
 
     private func finish(_ finished: Pending, _ result: Progress) {
+        noteOverdue(nil, of: finished)
         pending[finished.request.lane.index] = nil
         pendingCount -= 1
         progress.append((finished.request.lane.index, finished.request.keyspace, result))
@@ -178,7 +210,8 @@ final class RequestTracker {
                 continue
             }
             if now >= pending.timerMilliseconds { fireTimer(of: pending, now: now) }
-            next = min(next, pending.giveUpMilliseconds ?? .max, pending.timerMilliseconds)
+            if now >= pending.probeMilliseconds { probeScript(of: pending, now: now) }
+            next = min(next, pending.giveUpMilliseconds ?? .max, pending.timerMilliseconds, pending.probeMilliseconds)
         }
         nextTickMilliseconds = max(next, now + Self.tickMillisecondsMin)
     }

@@ -1,6 +1,6 @@
 /// The replies that a keyspace's voter sends to origins, and the messages that it publishes.
 ///
-///     reply        = 2 lane number(8) index keyCount outcome
+///     reply        = 2 lane number(8) index keyCount readKeys calls outcome
 ///     publications = 3 (isSharded(1) channel payload) …
 import Base
 import Consensus
@@ -10,6 +10,7 @@ import Replication
 enum ParcelKind: UInt8 {
     case request = 1
     case reply, publications, kill
+    case invalidations = 16
 }
 
 /// The thread that handles a parcel.
@@ -21,7 +22,7 @@ public enum ParcelReceiver: Equatable {
     public init?(_ bytes: [UInt8]) {
         switch bytes.first.flatMap(ParcelKind.init) {
         case .request: self = .runner
-        case .publications, .kill: self = .loop(0)
+        case .publications, .kill, .invalidations: self = .loop(0)
         case .reply:
             self = bytes.withView {
                 var reader = ByteReader($0.dropFirst(1))
@@ -48,6 +49,8 @@ enum Outcome {
     case outdated(UInt64)
     /// It has run, so long ago that its row has no reply any more.
     case forgotten
+    /// Not final: the runner is busy with a long script of this kind, or with none.
+    case busy(ScriptKind?)
 
     var encoded: [UInt8] {
         var bytes = ByteBuffer(capacity: 64)
@@ -69,6 +72,7 @@ enum Outcome {
             bytes.append(UInt8(6))
             bytes.append(littleEndian: number)
         case .forgotten: bytes.append(UInt8(7))
+        case .busy(let kind): bytes.append([8, kind == nil ? 0 : kind == .script ? 1 : 2])
         }
         return bytes.array
     }
@@ -85,6 +89,7 @@ enum Outcome {
         case 5: self = .needsScripts
         case 6: self = .outdated(reader.littleEndian(UInt64.self))
         case 7: self = .forgotten
+        case 8: self = .busy([1: .script, 2: .function][reader.byte()])
         default: return nil
         }
     }
@@ -99,6 +104,13 @@ struct RequestID {
     var laneKey: UInt64 { lane.key(onNode: node) }
 }
 
+/// The details of a run that its origin has asked for. Rows do not store them.
+struct RunDetails {
+    var readKeys: [[UInt8]] = []
+    /// The commands that scripts have called.
+    var calls: [[[UInt8]]] = []
+}
+
 struct StrongReply {
     let lane: Lane
     let number: UInt64
@@ -106,14 +118,20 @@ struct StrongReply {
     let index: Int
     let keyCount: Int
     let outcome: Outcome
+    var details = RunDetails()
 
-    static func parcel(_ id: RequestID, index: Int, keyCount: Int, outcome: [UInt8]) -> Parcel {
+    static func parcel(_ id: RequestID, index: Int, keyCount: Int, outcome: [UInt8], details: RunDetails = RunDetails())
+        -> Parcel
+    {
         var bytes = ByteBuffer(capacity: 48 + outcome.count)
         bytes.append(ParcelKind.reply.rawValue)
         id.lane.write(to: &bytes)
         bytes.append(littleEndian: id.number)
         bytes.append(varint: index)
         bytes.append(varint: keyCount)
+        bytes.append(words: details.readKeys)
+        bytes.append(varint: details.calls.count)
+        for call in details.calls { bytes.append(words: call) }
         bytes.append(outcome)
         return Parcel(node: id.node, bytes: bytes.array)
     }
@@ -126,6 +144,8 @@ extension StrongReply {
         lane = Lane(reading: &reader)
         number = reader.littleEndian(UInt64.self)
         (index, keyCount) = (reader.figure(), reader.figure())
+        details.readKeys = reader.words()
+        details.calls = (0..<reader.count()).map { _ in reader.words() }
         guard let outcome = Outcome(reading: &reader), reader.isValid else { return nil }
         self.outcome = outcome
     }

@@ -1,7 +1,7 @@
 /// The request from an origin to a keyspace's voter.
 ///
 ///     request = 1 keyspace(8) lane number(8) intent(1) flags(1) database(1) protocol(1) events(2) minimumIndex
-///               watch user hashes texts codeVersions body
+///               trackingGeneration quietClient watch user hashes texts codeVersions migration body
 ///     body    = item …                item = flags(1) [count] command …          command = count (length bytes) …
 import Base
 import Commands
@@ -43,6 +43,12 @@ struct StrongRequest {
         case close
         /// For a loop of the owner's node, since its runner is busy with the script.
         case killScript, killFunction
+        /// For that loop too: answer `busy` if a long script is running.
+        case probeScript
+        /// Do nothing but note `trackingGeneration`.
+        case subscribe
+        /// The same without a lane or a reply, from a node that may have missed invalidations.
+        case resubscribe
 
         var killedKind: ScriptKind? { self == .killScript ? .script : self == .killFunction ? .function : nil }
     }
@@ -58,6 +64,16 @@ struct StrongRequest {
     var isNoTouch = false
     /// The origin is at its maxmemory, which applies to the commands that a script calls as to any other.
     var isOriginFull = false
+    /// The voter may stop after any item once the replies are large. The origin then sends the rest as a new request.
+    var maySplit = false
+    /// The reply has to list the commands that scripts call, for MONITOR.
+    var reportsCalls = false
+    /// It has to list the keys that are read, for a tracking client.
+    var reportsReads = false
+    /// See `TrackingTable.generation`.
+    var trackingGeneration: UInt64 = 0
+    /// The id of the client if it tracks with NOLOOP; otherwise 0.
+    var quietClient: UInt64 = 0
     var minimumIndex = 0
     var database = 0
     var protocolVersion: UInt8 = 2
@@ -71,29 +87,54 @@ struct StrongRequest {
     var scriptTexts: [[UInt8]] = []
     /// For FCALL: the writes to the stored libraries that the voter must have applied.
     var codeVersions = VersionVector()
+    /// For MIGRATE after its first round: the keys that the target has accepted.
+    var migration: MigrationOutcome?
     var body: [UInt8] = []
 
     init(keyspace: KeyspaceID, lane: Lane) { (self.keyspace, self.lane) = (keyspace, lane) }
 
+    func firstScript(of kind: ScriptKind, startMilliseconds: Int64) -> LongScript? {
+        body.withView { bytes in
+            var reader = BodyReader()
+            var found: LongScript?
+            reader.begin(bytes)
+            while found == nil, let item = reader.nextItem() {
+                for _ in 0..<item.commandCount {
+                    reader.withNextCommand { command, arguments in
+                        guard found == nil, let command, command.pointee.flags.contains(.runsScript),
+                            (try? ScriptCall(command, arguments))?.kind == kind
+                        else { return }
+                        found = LongScript(kind, arguments, by: nil, startMilliseconds: startMilliseconds)
+                    }
+                }
+            }
+            return found
+        }
+    }
+
     var encoded: [UInt8] {
         var bytes = ByteBuffer(capacity: 64 + body.count)
-        bytes.append((intent.killedKind == nil ? ParcelKind.request : .kill).rawValue)
+        bytes.append((intent.killedKind == nil && intent != .probeScript ? ParcelKind.request : .kill).rawValue)
         bytes.append(littleEndian: keyspace.rawValue)
         lane.write(to: &bytes)
         bytes.append(littleEndian: number)
         bytes.append(intent.rawValue)
         let flags: UInt8 = (mayWrite ? 1 : 0) | (allowsStaleState ? 2 : 0)
-        bytes.append(flags | (isNoTouch ? 4 : 0) | (isOriginFull ? 8 : 0))
+        let reports: UInt8 = (reportsCalls ? 16 : 0) | (reportsReads ? 32 : 0) | (maySplit ? 64 : 0)
+        bytes.append(flags | reports | (isNoTouch ? 4 : 0) | (isOriginFull ? 8 : 0))
         bytes.append(UInt8(database))
         bytes.append(protocolVersion)
         bytes.append(littleEndian: events.rawValue)
         bytes.append(varint: minimumIndex)
+        bytes.append(varint: trackingGeneration)
+        bytes.append(varint: quietClient)
         bytes.append(watch: watch)
         bytes.appendCounted(user)
         bytes.append(words: scriptHashes)
         bytes.append(words: scriptTexts)
         bytes.append(varint: codeVersions.stamps.count)
         for stamp in codeVersions.stamps { bytes.append(littleEndian: stamp.rawValue) }
+        bytes.append(words: migration.map { [$0.encoded] } ?? [])
         bytes.append(body)
         return bytes.array
     }
@@ -109,14 +150,17 @@ struct StrongRequest {
         self.intent = intent
         let flags = reader.byte()
         (mayWrite, allowsStaleState, isNoTouch) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
-        isOriginFull = flags & 8 != 0
+        (isOriginFull, reportsCalls, reportsReads) = (flags & 8 != 0, flags & 16 != 0, flags & 32 != 0)
+        maySplit = flags & 64 != 0
         (database, protocolVersion) = (Int(reader.byte()), reader.byte())
         events = KeyEvents(rawValue: reader.littleEndian(UInt16.self))
         minimumIndex = reader.figure()
+        (trackingGeneration, quietClient) = (reader.varint(), reader.varint())
         watch = reader.watch()
         user = reader.lengthPrefixed().array
         (scriptHashes, scriptTexts) = (reader.words(), reader.words())
         for _ in 0..<min(reader.count(), Replica.countMax) { codeVersions.advance(to: reader.stamp()) }
+        migration = reader.words().first?.withView { MigrationOutcome(decoding: $0) }
         body = reader.view(reader.remaining).array
         guard reader.isValid, database < Limits.databasesMax, 2...3 ~= protocolVersion,
             !allowsStaleState || !mayWrite && intent == .run

@@ -90,6 +90,30 @@ extension Guide {
             After A2.READ LOCAL or A2.READ NEAREST, a connection reads from a voter in its region, or from the nearest
             one. Such reads work without a quorum. They may be stale, but never older than what the connection has seen.
 
+            A voter that lags behind the connection cannot answer it, and an owner that has just lost its quorum answers
+            once it has stepped down, after five times --strong-election-timeout.
+
+            A node needs a direct link to the owner: while only that link is down, its clients get NOQUORUM. A node whose
+            clock is ahead of its peers' votes, but owns no keyspace.
+
+            If the node that runs CREATE fails meanwhile, the keys get TRYAGAIN until it returns or is expelled.
+
+            # Differences from one Redis
+
+            A change of owner fails the EXEC of every WATCH that began before it, as a write to a watched key does. The
+            client's usual retry succeeds. Blocked clients keep their order within each node, but not across nodes.
+
+            Commands run on the owner. Its INFO has their command statistics, error counts and hits, its SLOWLOG lists
+            them, and its settings apply, such as --script-time-limit and --stream-node-max-entries. Give all nodes the
+            same settings. MONITOR shows a command, and the calls of a script, on the client's node.
+
+            CLIENT TRACKING works through any node. When the owner changes or becomes unreachable, tracking clients are
+            told to drop their whole cache. A key that was read by a script, by a blocking command, or under A2.READ
+            LOCAL or NEAREST is invalidated right after the reply, so it is not cached.
+
+            Keyspace notifications and the messages of a script are published after the commit, and are lost if the
+            owner fails at that moment. Strong keys count toward maxmemory and are never evicted.
+
             # Voters and owner
 
             a2 chooses the voters by --region: three in each region if three regions have that many nodes, otherwise
@@ -116,9 +140,9 @@ extension Guide {
             again. Writes that this node had not received are lost, so choose the node with the highest commit in
             A2.KEYSPACE INFO, and make sure that the lost nodes stay stopped.
 
-            a2 snapshot save includes strong keys. After a restore into a new data directory the old voters are gone,
+            a2 snapshot save includes strong keys, and undo restores them from the directory of a voter. After a restore into a new data directory the old voters are gone,
             so run RECOVER on the restored node. A damaged keyspace folder needs no action while a quorum is intact:
             the node moves it aside and returns as a new voter.
             """#,
-        seeAlso: ["a2-commands(7)", "a2-bench(1)", "a2-console(1)", "a2-guide-backup(7)"])
+        seeAlso: ["a2-commands(7)", "a2-bench(1)", "a2-console(1)", "a2-guide-backup(7)", "a2-undo(7)"])
 }

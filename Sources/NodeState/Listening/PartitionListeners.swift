@@ -28,8 +28,7 @@ public final class PartitionListeners: @unchecked Sendable {
     /// The queues that this node has announced to its peers as consuming.
     private var handedOut: [Topic: (key: WaitedKey, usedMilliseconds: Int64)] = [:]
     private var reviewedMilliseconds: Int64 = 0
-    /// Keyed by name regardless of database, as in Redis.
-    var trackers: [[UInt8]: Set<Tracker>] = [:]
+    var trackers = KeyReaders()
 
     /// How long a node keeps its turns after its last blocking pop, since its workers may only be busy.
     private static let lingerMilliseconds: Int64 = 10_000

@@ -38,7 +38,7 @@ extension Session {
     public var tracker: Tracker { Tracker(address: place, skipsOwnWrites: tracking?.skipsOwnWrites ?? false) }
 }
 
-/// Node-wide tracking state. The readers of individual keys are in `PartitionListeners`.
+/// Node-wide tracking state. The readers of individual CRDT keys are in `PartitionListeners`.
 public final class TrackingTable: Sendable {
     private struct State {
         var clients: Set<UInt64> = []
@@ -47,6 +47,8 @@ public final class TrackingTable: Sendable {
 
     private let state = Guarded(State())
     private let audience: Audience
+    private let switches = Atomic<UInt64>(0)
+    private let strongReaders = Guarded(KeyReaders())
     /// Every connection, for REDIRECT.
     public let addresses = Guarded<[UInt64: ClientAddress]>([:])
     public let keyCount = Atomic<Int>(0)
@@ -57,6 +59,9 @@ public final class TrackingTable: Sendable {
 
     public var clientCount: Int { state.withLock { $0.clients.count } }
     public var prefixCount: Int { state.withLock { $0.prefixes.count } }
+
+    /// Odd while any client tracks. It only rises, so the owner of a strong keyspace can tell which request is newer.
+    public var generation: UInt64 { switches.load(ordering: .relaxed) }
 
     var isOverLimit: Bool {
         let limit = keysMax.load(ordering: .relaxed)
@@ -81,6 +86,7 @@ public final class TrackingTable: Sendable {
             for prefix in prefixes ?? [] { state.prefixes[prefix, default: []].append(tracker) }
             if prefixes == nil { state.clients.remove(client) } else { state.clients.insert(client) }
             audience[.tracking] = !state.prefixes.isEmpty
+            if state.clients.isEmpty == (generation & 1 == 1) { switches.add(1, ordering: .relaxed) }
         }
     }
 
@@ -95,9 +101,58 @@ public final class TrackingTable: Sendable {
     }
 }
 
+extension TrackingTable {
+    /// Call before the read is sent to the key's owner.
+    public func remember(strongKey key: ByteView, readBy tracker: Tracker, _ node: Node) {
+        strongReaders.withLock { $0.remember(key, readBy: tracker, node) }
+    }
+
+    public func invalidate(strongKey key: [UInt8], writtenBy client: UInt64?, _ node: Node) {
+        strongReaders.withLock { $0.invalidate(key, writtenBy: client, node) }
+        if audience[.tracking] { broadcast(key, writtenBy: client, node.clientEvents) }
+    }
+
+    /// After a flush of strong keys, or when writes to them may have been missed.
+    public func invalidateStrongKeys(_ node: Node) {
+        strongReaders.withLock { $0.removeAll(node) }
+        if generation & 1 == 0 { return }
+        for loop in node.clientEvents.loops { node.clientEvents.post(.invalidateAll, to: loop) }
+    }
+
+    public func trimStrongKeys(_ node: Node) { if isOverLimit { strongReaders.withLock { $0.trim(node) } } }
+}
+
 extension PartitionListeners {
     /// Must run under the same lock acquisition as the read, or a write in between would not invalidate the key.
     public func remember(_ key: ByteView, readBy tracker: Tracker, _ node: Node) {
+        trackers.remember(key, readBy: tracker, node)
+        partition.pointee.hasTrackers = true
+    }
+
+    public func invalidate(_ key: [UInt8], writtenBy client: UInt64?, _ node: Node) {
+        trackers.invalidate(key, writtenBy: client, node)
+        partition.pointee.hasTrackers = !trackers.isEmpty
+    }
+
+    func trimTrackers(_ node: Node) {
+        trackers.trim(node)
+        partition.pointee.hasTrackers = !trackers.isEmpty
+    }
+
+    /// The caller notifies all tracking clients.
+    public func forgetTrackers(_ node: Node) {
+        trackers.removeAll(node)
+        partition.pointee.hasTrackers = false
+    }
+}
+
+/// The clients that may have cached each key. Keyed by name regardless of database, as in Redis.
+struct KeyReaders {
+    private var trackers: [[UInt8]: Set<Tracker>] = [:]
+
+    var isEmpty: Bool { trackers.isEmpty }
+
+    mutating func remember(_ key: ByteView, readBy tracker: Tracker, _ node: Node) {
         let name = key.array
         var readers = trackers.removeValue(forKey: name) ?? []
         let before = readers.count
@@ -107,14 +162,13 @@ extension PartitionListeners {
         }
         readers.insert(tracker)
         trackers[name] = readers
-        partition.pointee.hasTrackers = true
         node.listeners.tracking.itemCount.add(readers.count - before, ordering: .relaxed)
         if before == 0 { node.listeners.tracking.keyCount.add(1, ordering: .relaxed) }
-        trimTrackers(node, sparing: name)
+        trim(node, sparing: name)
     }
 
     /// Notifies and removes the key's readers. A NOLOOP writer stays, because it may have read after its write.
-    public func invalidate(_ key: [UInt8], writtenBy client: UInt64?, _ node: Node) {
+    mutating func invalidate(_ key: [UInt8], writtenBy client: UInt64?, _ node: Node) {
         guard let readers = trackers.removeValue(forKey: key) else { return }
         for reader in readers {
             guard reader.hears(writeOf: client) else {
@@ -125,11 +179,10 @@ extension PartitionListeners {
             node.listeners.tracking.itemCount.subtract(1, ordering: .relaxed)
         }
         if trackers[key] == nil { node.listeners.tracking.keyCount.subtract(1, ordering: .relaxed) }
-        partition.pointee.hasTrackers = !trackers.isEmpty
     }
 
     /// Invalidates keys while the table exceeds `tracking-table-max-keys`.
-    public func trimTrackers(_ node: Node, sparing spared: [UInt8]? = nil) {
+    mutating func trim(_ node: Node, sparing spared: [UInt8]? = nil) {
         for _ in 0..<64 {
             guard node.listeners.tracking.isOverLimit, let key = trackers.keys.first(where: { $0 != spared }) else {
                 return
@@ -138,11 +191,9 @@ extension PartitionListeners {
         }
     }
 
-    /// The caller notifies all tracking clients.
-    public func forgetTrackers(_ node: Node) {
+    mutating func removeAll(_ node: Node) {
         node.listeners.tracking.keyCount.subtract(trackers.count, ordering: .relaxed)
         node.listeners.tracking.itemCount.subtract(trackers.values.reduce(0) { $0 + $1.count }, ordering: .relaxed)
         trackers = [:]
-        partition.pointee.hasTrackers = false
     }
 }

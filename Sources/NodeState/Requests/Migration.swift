@@ -1,4 +1,9 @@
 /// What MIGRATE sends to its target, and what comes back. The command runs once to make the request, and again with the outcome.
+///
+/// For strong keys both runs are at the owner, so a round travels between the nodes:
+///
+///     round = number failure count key …        key = name hasVersion(1) version(16) count word …
+import Base
 
 public struct MigrationRequest: Sendable {
     public struct Key: Sendable {
@@ -37,4 +42,44 @@ public struct MigrationOutcome: Sendable {
     public var failure: String?
 
     public init(of request: MigrationRequest) { (round, failure) = (request.round, request.failure) }
+}
+
+extension MigrationOutcome {
+    public var encoded: [UInt8] {
+        var bytes = ByteBuffer()
+        bytes.append(varint: round)
+        bytes.appendCounted(Array((failure ?? "").utf8))
+        bytes.append(varint: keys.count)
+        for key in keys {
+            bytes.appendCounted(key.name)
+            bytes.append(UInt8(key.version == nil ? 0 : 1))
+            bytes.append(littleEndian: key.version ?? 0)
+            bytes.append(varint: key.command.count)
+            for word in key.command { bytes.appendCounted(word) }
+        }
+        return bytes.array
+    }
+
+    public init?(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        round = reader.figure()
+        let text = reader.lengthPrefixed()
+        failure = text.isEmpty ? nil : text.string
+        for _ in 0..<reader.count() {
+            let (name, hasVersion) = (reader.lengthPrefixed().array, reader.byte() != 0)
+            let version = reader.littleEndian(UInt128.self)
+            let command = (0..<reader.count()).map { _ in reader.lengthPrefixed().array }
+            keys.append(MigrationRequest.Key(name: name, version: hasVersion ? version : nil, command: command))
+        }
+        guard reader.isValid else { return nil }
+    }
+}
+
+extension MigrationRequest {
+    /// The part that the owner of a strong keyspace contributes.
+    public var encodedRound: [UInt8] {
+        var whole = MigrationOutcome(of: self)
+        whole.keys = keys
+        return whole.encoded
+    }
 }

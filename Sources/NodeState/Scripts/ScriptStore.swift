@@ -36,8 +36,8 @@ public struct LongScript: Sendable {
     fileprivate let user: [UInt8]
     public let startMilliseconds: Int64
 
-    public init(_ kind: ScriptKind, _ arguments: Arguments, by user: User, startMilliseconds: Int64) {
-        self.user = user.name
+    public init(_ kind: ScriptKind, _ arguments: Arguments, by user: User?, startMilliseconds: Int64) {
+        self.user = user?.name ?? []
         self.kind = kind
         words = arguments.words
         self.startMilliseconds = startMilliseconds
@@ -61,6 +61,9 @@ public final class ScriptStore: Sendable {
     public let isKilled = Atomic<Bool>(false)
     /// The script on a strong keyspace, once it has run for as long as a loop would allow.
     public let strong = Guarded<(kind: ScriptKind, isKilled: Bool)?>(nil)
+    /// The overdue scripts that this node's clients have sent to strong keyspaces, by lane.
+    private let overdue = Guarded<[UInt64: LongScript]>([:])
+    private let busyThreshold = Atomic<Int64>(0)
     /// The process is shutting down, and no script may delay it.
     public let isClosed = Atomic<Bool>(false)
     /// The keys that the script thread copies in parts. A loop reads them when that thread reserves partitions.
@@ -75,6 +78,7 @@ public final class ScriptStore: Sendable {
 
     func adopt(_ settings: Settings, _ rate: TickRate) {
         let (onLoop, inTotal) = (settings.integer(.busyReplyThreshold), settings.integer(.scriptTimeLimit))
+        busyThreshold.store(Int64(min(onLoop, 1 << 40)), ordering: .relaxed)
         loopTicksMax.store(rate.ticks(microseconds: min(max(onLoop, 1), 50) * 1000), ordering: .relaxed)
         ticksMax.store(inTotal == 0 ? .max : rate.ticks(microseconds: inTotal * 1000), ordering: .relaxed)
         luaBytesMax.store(settings.flag(.scripts) ? settings.integer(.scriptMemoryMax) : 0, ordering: .relaxed)
@@ -120,6 +124,15 @@ public final class ScriptStore: Sendable {
 
     public var isAnyLong: Bool { long.withLock { $0 != nil } || strong.withLock { $0 != nil } }
 
+    /// `busy-reply-threshold`.
+    public var busyMilliseconds: Int64 { busyThreshold.load(ordering: .relaxed) }
+
+    public var overdueStrong: LongScript? {
+        overdue.withLock { $0.values.min { $0.startMilliseconds < $1.startMilliseconds } }
+    }
+
+    public func setOverdueStrong(_ script: LongScript?, lane: UInt64) { overdue.withLock { $0[lane] = script } }
+
     /// Returns whether a script of this kind was running on a strong keyspace.
     public func killStrong(_ kind: ScriptKind) -> Bool {
         strong.withLock { script in
@@ -131,8 +144,11 @@ public final class ScriptStore: Sendable {
     /// SCRIPT KILL and FUNCTION KILL.
     public func kill(_ kind: ScriptKind) throws(CommandError) {
         if killStrong(kind) { return }
+        let overdue = overdueStrong.flatMap { $0.kind == kind ? nil : $0.kind }
         try long.withLock { (long) throws(CommandError) in
-            guard let running = long?.kind else { throw .fixed("NOTBUSY No scripts in execution right now.") }
+            guard let running = long?.kind else {
+                throw overdue?.busy ?? .fixed("NOTBUSY No scripts in execution right now.")
+            }
             guard running == kind else { throw running.busy }
             isKilled.store(true, ordering: .relaxed)
         }

@@ -6,6 +6,7 @@
 ///     id(8) open                the first voters                           the creator
 ///     id(8) heard node(1)       nothing                                    that node
 ///     id(8) dropped             nothing                                    any node
+///     id(8) orphaned node(1)    nothing                                    that node
 ///
 /// No field but `dropped` has two writers, so the merge of the hash decides nothing. `dropped` wins over the others
 /// and is never removed, so that a node which was away deletes its folder too.
@@ -52,7 +53,7 @@ public enum KeyspaceVote: Equatable, Sendable {
 
 public struct KeyspaceCatalog: Equatable, Sendable {
     public enum Field: UInt8 {
-        case wish, vote, open, heard, dropped
+        case wish, vote, open, heard, dropped, orphaned
 
         public func name(of id: KeyspaceID, node: UInt8 = 0) -> [UInt8] {
             var bytes = ByteBuffer(capacity: 16)
@@ -70,6 +71,8 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         public var votes: [UInt8: KeyspaceVote] = [:]
         public var firstVoters: Configuration?
         public var heardBy: Set<UInt8> = []
+        /// The nodes that had not seen it open when its creator was no member any more.
+        public var orphanedBy: Set<UInt8> = []
         public var isDropped = false
         /// All its fields but `dropped`.
         public var fieldNames: [[UInt8]] = []
@@ -105,6 +108,7 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         case .vote: entries[index].votes[field[9]] = KeyspaceVote(decoding: value)
         case .open: entries[index].firstVoters = Configuration(decoding: value)
         case .heard: entries[index].heardBy.insert(field[9])
+        case .orphaned: entries[index].orphanedBy.insert(field[9])
         case .dropped: return entries[index].isDropped = true
         }
         entries[index].fieldNames.append(field.array)

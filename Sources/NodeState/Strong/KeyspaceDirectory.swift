@@ -16,6 +16,7 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     @usableFromInline let changes = Atomic<UInt64>(0)
     private let current = Guarded(Contents())
     private let timeout = Atomic<Int64>(0)
+    private let electionTimeout = Atomic<Int64>(0)
     /// The number of keys in the latest reply from each keyspace, which is newer than the owner's periodic summary.
     private let heardCounts = Guarded<[KeyspaceID: (index: Int, keys: Int)]>([:])
     public let noQuorumErrors = Atomic<Int>(0)
@@ -31,9 +32,11 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     /// Whether a keyspace exists, is being created, or is declared.
     public var isInUse: Bool { generation != 0 && !map.keyspaces.isEmpty }
     public var timeoutMilliseconds: Int64 { timeout.load(ordering: .relaxed) }
+    public var electionMilliseconds: Int64 { electionTimeout.load(ordering: .relaxed) }
 
     func adopt(_ settings: Settings) {
         timeout.store(Int64(settings.integer(.strongTimeout)), ordering: .relaxed)
+        electionTimeout.store(Int64(settings.integer(.strongElectionTimeout)), ordering: .relaxed)
         let declared = settings.list(.strong).compactMap { try? KeyspaceDefinition(StrongDeclaration($0)) }
         update { $0.declared = declared }
     }

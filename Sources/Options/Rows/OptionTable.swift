@@ -22,7 +22,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
-    case quotaWait, quotaIsolation, strong, strongTimeout
+    case quotaWait, quotaIsolation, strong, strongTimeout, strongElectionTimeout
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
@@ -55,7 +55,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
-        "quota-wait", "quota-isolation", "strong", "strong-timeout",
+        "quota-wait", "quota-isolation", "strong", "strong-timeout", "strong-election-timeout",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
         "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
@@ -415,6 +415,10 @@ public enum OptionTable {
             .strongTimeout, section: "server", .integer(10...3_600_000), "5000", changeable: true,
             "Milliseconds that a command on strong keys waits for an owner with a quorum, before it fails with "
                 + "NOQUORUM or UNCERTAIN."),
+        OptionRow(
+            .strongElectionTimeout, section: "server", .integer(500...600_000), "1000", changeable: true,
+            "Milliseconds for which the owner of a strong keyspace may be silent before this node tries to take over. "
+                + "Raise it on all nodes, with strong-timeout, if stalls of the machines cause elections."),
         OptionRow(
             .popTurnMilliseconds, section: "server", .integer(0...3_600_000), "1000", changeable: true,
             "Length of each node's turn to deliver an element when clients on several nodes wait on one "

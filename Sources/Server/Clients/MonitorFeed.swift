@@ -45,6 +45,13 @@ struct MonitorFeed {
         feed(command, arguments, connection, &calls)
     }
 
+    /// For a script that has run at the owner of a strong keyspace. Its own line was sent when it left this node.
+    func publish(scriptCalls: [[[UInt8]]], database: Int) {
+        if scriptCalls.isEmpty { return }
+        let lines = scriptCalls.flatMap { monitorLine($0, database, "lua") }
+        for mailbox in shared.mailboxes { mailbox.post(.monitorLine(lines)) }
+    }
+
     private func feed(
         _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>,
         _ calls: inout ScriptCalls?

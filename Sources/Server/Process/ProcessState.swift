@@ -75,7 +75,10 @@ final class ProcessState: Sendable {
     ) throws(SystemError) {
         voting = try VotingControl(
             VotingControl.Host(
-                identity: { (node.replica.node, node.settings.text(.region)) }, directory: directory, peers: peers,
+                identity: { (node.replica.node, node.settings.text(.region)) },
+                conditions: { (node.cluster.keyspaces.electionMilliseconds, node[gate: .clock] != nil) },
+                directory: directory,
+                peers: peers,
                 logger: logger))
         scripts = try ScriptQueue()
         runner = try RunnerControl()

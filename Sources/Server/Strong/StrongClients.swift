@@ -16,6 +16,9 @@ final class StrongClients {
     private var tickets: [UInt64: PendingReply] = [:]
     private var lastTicket: UInt64 = 0
     private var adoptedGeneration: UInt64 = 0
+    /// Clients that have to read their replies before the rest of their request runs.
+    private(set) var resting: [ClientAddress] = []
+    private var restingCheckMilliseconds = Int64.max
     /// No further command may join the open request.
     private(set) var isRequestComplete = false
 
@@ -32,7 +35,8 @@ final class StrongClients {
     var isIdle: Bool { origin.isIdle }
 
     var nextDeadlineMilliseconds: Int64 {
-        origin.hasOutputs ? 0 : min(origin.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max)
+        origin.hasOutputs
+            ? 0 : min(origin.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max, restingCheckMilliseconds)
     }
 
     // MARK: Commands
@@ -64,8 +68,14 @@ final class StrongClients {
         let (session, reply) = (connection.session, connection.reply)
         let isAnswered = session.pointee.replyMode == .on
         if command.pointee.flags.contains(.runsScript) { session.pointee.strong.redirect = .allowed }
+        let (mark, wasBroadcast) = (reply.pointee.mark, session.pointee.tracking?.mode == .broadcast)
         let effect = loop.executor.follow(route, command, arguments, reply: reply, session: session)
         session.pointee.strong.gathered = nil
+        if !wasBroadcast, session.pointee.tracking?.mode == .broadcast, !reply.pointee.hasOverflowed {
+            let output = reply.pointee.take(from: mark)
+            origin.subscribe(session: session, reply: isAnswered ? output : [], now: loop.steadyMilliseconds)
+            loop.hold(session.pointee.place.slot, connection, .strong(isBlocked: false))
+        }
         switch (route, exchange(&session.pointee.strong.redirect, with: .refused)) {
         case (.propose(let keyspace), _), (_, .to(let keyspace)):
             let isFull = origin.append(
@@ -82,13 +92,14 @@ final class StrongClients {
         _ route: Route, _ command: Command.Reference, _ connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
         if case .propose = route { return true }
-        return command.pointee.flags.contains(.runsScript) || connection.session.pointee.strong.gathered != nil
+        return !command.pointee.flags.isDisjoint(with: [.runsScript, .managesClients, .runsTransaction])
+            || connection.session.pointee.strong.gathered != nil
     }
 
     /// Sends the client's open request, and holds the client until it has completed.
     func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         isRequestComplete = false
-        origin.send(session: connection.session, reply: connection.reply, now: loop.steadyMilliseconds)
+        origin.send(session: connection.session, reply: connection.reply, maySplit: true, now: loop.steadyMilliseconds)
         loop.hold(slot, connection, .strong(isBlocked: false))
     }
 
@@ -151,6 +162,7 @@ final class StrongClients {
         if generation != adoptedGeneration { adoptMap(generation, loop) }
         origin.tick(now: now)
         deliverEvents(loop)
+        if !resting.isEmpty { resumeRested(loop) }
         var (local, inputs) = ([ConsensusEvent](), [ConsensusInput]())
         let own = loop.node.replica.node
         for parcel in origin.takeParcels() {
@@ -163,6 +175,16 @@ final class StrongClients {
         if !local.isEmpty { shared.runner.post(local, shared) }
         if let keeper, keeper.isDue(now: now) { inputs += step(keeper, loop) }
         if !inputs.isEmpty { shared.voting.post(inputs) }
+    }
+
+    private func resumeRested(_ loop: EventLoop) {
+        resting.removeAll { client in
+            guard let connection = loop.connections[client] else { return true }
+            if loop.mustSendFirst(connection) || connection.pointee.closesAfterReply { return false }
+            origin.resume(client.client, now: loop.steadyMilliseconds)
+            return true
+        }
+        restingCheckMilliseconds = resting.isEmpty ? .max : loop.steadyMilliseconds + 2
     }
 
     private func step(_ keeper: CatalogKeeper, _ loop: EventLoop) -> [ConsensusInput] {
@@ -214,11 +236,19 @@ final class StrongClients {
                 guard let connection = loop.connections[client] else { continue }
                 completion.update(&connection.session.pointee)
                 loop.deliver(reply: completion.output, to: connection)
+                loop.monitors.publish(
+                    scriptCalls: completion.scriptCalls, database: connection.session.pointee.database)
                 let prefix: [UInt8]? = connection.session.pointee.tracking?.mode == .broadcast ? [] : nil
-                for key in completion.trackedKeys {
+                for key in completion.uncachedKeys {
                     loop.node.clientEvents.post(.invalidate(client, key: key, prefix: prefix), to: client.loop)
                 }
-                loop.letGo(client.slot, connection)
+                guard completion.isPartial, !connection.pointee.closesAfterReply else {
+                    loop.letGo(client.slot, connection)
+                    continue
+                }
+                resting.append(client)
+                if connection.pointee.mayHaveInput { loop.unread.append(client.slot) }
+                loop.schedule(client.slot, connection)
             }
         }
     }

@@ -25,6 +25,7 @@ final class VotingControl: Sendable {
     struct Host: Sendable {
         /// This node's id and region. They are read when the threads start, after the node has joined its cluster.
         let identity: @Sendable () -> (node: UInt8, region: String)
+        let conditions: @Sendable () -> (electionMilliseconds: Int64, isClockAhead: Bool)
         /// Nil on a node without a disk.
         let directory: String?
         let peers: PeerControl
@@ -100,7 +101,7 @@ final class VotingControl: Sendable {
     private func runDisk() {
         do throws(StorageError) {
             if let directory = host.directory {
-                try serve(StrongStore(in: directory, on: SystemDisk()))
+                try serve(StrongStore(in: directory, on: SystemDisk(), keepsHistory: true))
             } else {
                 try serve(StrongStore(in: "/", on: MemoryDisk(), segmentBytes: 1 << 20))
             }

@@ -47,6 +47,9 @@ final class VotingThread {
             let count = poller.wait(timeoutMilliseconds: Int(timeout))
             now = SystemClock.monotonicMilliseconds
             consensus.begin(nowMilliseconds: now)
+            let conditions = control.host.conditions()
+            consensus.setElectionTimeout(milliseconds: conditions.electionMilliseconds)
+            consensus.setClockAhead(conditions.isClockAhead)
             for position in 0..<count { take(poller[position]) }
             for socket in sockets { receive(socket) }
             let (output, deadline) = consensus.finish()

@@ -1,0 +1,115 @@
+/// CLIENT TRACKING for strong keys: the owner sends the names of written keys to the nodes that have tracking clients.
+///
+///     invalidations = 16 isEverything(1) (writer key) …       the writer is a client of the receiver, or 0
+///
+/// Each node keeps its own clients' readers and prefixes. Every request says whether its node has such clients, so the
+/// owner knows it before it runs a read that they may cache. The names leave with the batch's replies, after the commit.
+/// They can be lost only with a change of route, at which the node invalidates everything.
+import Base
+import Consensus
+import NodeState
+
+final class CacheInvalidations {
+    private struct Subscriber {
+        let sender: LinkEnd
+        /// See `TrackingTable.generation`.
+        var generation: UInt64
+        var hasMissedWrites = false
+
+        var isTracking: Bool { generation & 1 == 1 }
+    }
+
+    private var subscribers: [Subscriber] = []
+    private var written: [(key: [UInt8], writer: (node: UInt8, client: UInt64)?)] = []
+    private var hasFlushed = false
+    /// The NOLOOP client whose request is running.
+    var writer: (node: UInt8, client: UInt64)?
+
+    var isWanted: Bool { subscribers.contains(where: \.isTracking) }
+
+    func note(_ request: StrongRequest, from sender: LinkEnd) {
+        if request.trackingGeneration == 0 { return }
+        let index = subscribers.firstIndex { $0.sender == sender } ?? subscribers.count
+        if index == subscribers.count { subscribers.append(Subscriber(sender: sender, generation: 0)) }
+        subscribers[index].generation = max(subscribers[index].generation, request.trackingGeneration)
+        if request.intent == .resubscribe { subscribers[index].hasMissedWrites = true }
+    }
+
+    /// Nil stands for all links.
+    func forget(_ sender: LinkEnd?) { subscribers.removeAll { sender == nil || $0.sender == sender } }
+
+    func noteWritten(_ key: [UInt8]) { if isWanted { written.append((key, writer)) } }
+
+    func noteFlush() { hasFlushed = isWanted }
+
+    func takeParcels() -> [Parcel] {
+        if subscribers.isEmpty, written.isEmpty { return [] }
+        defer {
+            (written, hasFlushed) = ([], false)
+            for index in subscribers.indices { subscribers[index].hasMissedWrites = false }
+        }
+        return subscribers.filter(\.isTracking).compactMap { subscriber in
+            let (node, isEverything) = (subscriber.sender.node, hasFlushed || subscriber.hasMissedWrites)
+            guard isEverything || !written.isEmpty else { return nil }
+            var bytes = ByteBuffer()
+            bytes.append([ParcelKind.invalidations.rawValue, isEverything ? 1 : 0])
+            for (key, writer) in written {
+                bytes.append(varint: writer.flatMap { $0.node == node ? $0.client : nil } ?? 0)
+                bytes.appendCounted(key)
+            }
+            return Parcel(node: node, bytes: bytes.array)
+        }
+    }
+
+    /// Notifies the receiver's clients.
+    static func deliver(_ bytes: ByteView, on node: Node) {
+        var reader = ByteReader(bytes.dropFirst(1))
+        if reader.byte() == 1 { node.listeners.tracking.invalidateStrongKeys(node) }
+        while !reader.isAtEnd {
+            let (writer, key) = (reader.varint(), reader.lengthPrefixed().array)
+            guard reader.isValid else { return }
+            node.listeners.tracking.invalidate(strongKey: key, writtenBy: writer == 0 ? nil : writer, node)
+        }
+    }
+}
+
+/// A node's side: it repeats its subscription to each new owner, and ends it after its last tracking client.
+struct CacheSubscriptions {
+    private var announcedGeneration: UInt64 = 0
+    private var routes: [KeyspaceID: KeyspaceRoute] = [:]
+    private var served: Set<KeyspaceID> = []
+
+    /// The keyspaces that have an owner, ascending.
+    var reachable: [KeyspaceID] { routes.filter { $0.value.owner != nil }.keys.sorted() }
+
+    /// `isInCharge` is true on one loop of the node.
+    mutating func setRoute(_ route: KeyspaceRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [Parcel] {
+        let former = routes.updateValue(route, forKey: id)
+        // Before the first owner no client has read a key here, and the first read subscribes.
+        let isFirst = route.owner != nil && served.insert(id).inserted
+        if isFirst, node.listeners.tracking.prefixCount == 0 { return [] }
+        guard isInCharge, route.epoch != former?.epoch, node.listeners.tracking.generation & 1 == 1 else { return [] }
+        // With an owner, the invalidation comes from there, so that no write falls between it and the subscription.
+        if route.owner == nil, former?.owner != nil { node.listeners.tracking.invalidateStrongKeys(node) }
+        return resubscriptions(to: [id], node)
+    }
+
+    /// For the loop that is in charge.
+    mutating func tick(_ node: Node) -> [Parcel] {
+        let generation = node.listeners.tracking.generation
+        if generation == 0 { return [] }
+        node.listeners.tracking.trimStrongKeys(node)
+        guard exchange(&announcedGeneration, with: generation) != generation, generation & 1 == 0 else { return [] }
+        // No write would remove the readers of former clients any more.
+        node.listeners.tracking.invalidateStrongKeys(node)
+        return resubscriptions(to: reachable, node)
+    }
+
+    func resubscriptions(to ids: [KeyspaceID], _ node: Node) -> [Parcel] {
+        ids.compactMap { id in
+            var request = StrongRequest(keyspace: id, lane: Lane(loop: 0, index: 0))
+            (request.intent, request.trackingGeneration) = (.resubscribe, node.listeners.tracking.generation)
+            return routes[id]?.owner.map { Parcel(node: $0, bytes: request.encoded) }
+        }
+    }
+}
