@@ -48,5 +48,42 @@ extension EndToEnd {
             for name in ["s", "t"] { #expect(try next.run("A2.KEYSPACE DROP \(name)") == .ok) }
             #expect(try next.run("KEYS *") == .array([.text("plain")]))
         }
+
+        @Test("Undo restores strong keys after a flush and after one write, and lists their history")
+        func undo() throws {
+            let scratch = try TemporaryDirectory()
+            let directory = scratch.file("data")
+            let server = try start(in: directory)
+            let client = try server.connect()
+            try #require(try client.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok)
+            for line in ["SET plain 1", "RPUSH s:list a b", "SET s:again old", "SET s:gone old"] {
+                try client.run(line)
+            }
+            // One entry has the last write before the mistake, and the mistake.
+            _ = try client.pipeline([["SET", "s:last", "1"], ["SET", "s:last", "2"]].map { $0.map(bytes) })
+            for line in ["FLUSHALL", "SET s:again new", "SET s:gone new", "DEL s:gone"] { try client.run(line) }
+            func waitForHistory(of key: String, versions: Int) throws -> [Substring] {
+                var lines: [Substring] = []
+                let isLogged = poll(forSeconds: 40) {
+                    lines = (try? tool("inspect history \(key) --data-dir \(directory)"))?.split(separator: "\n") ?? []
+                    return lines.count == versions
+                }
+                try #require(isLogged, "\(lines)")
+                return lines
+            }
+            _ = try waitForHistory(of: "s:gone", versions: 4)
+
+            #expect(
+                try tool("snapshot restore \(directory) --until flush --into :\(server.port)").contains(
+                    "3 keys written"))
+            let values = try client.run("MGET s:again s:gone s:last").elements?.map(\.string)
+            #expect(values == ["new", nil, "2"])
+            #expect(try client.run("LRANGE s:list 0 -1") == .array([.text("a"), .text("b")]))
+            #expect(try client.run("GET plain") == .text("1"))
+
+            let stamp = try waitForHistory(of: "s:last", versions: 4)[1].components(separatedBy: "  ")[2]
+            try tool("snapshot restore \(directory) --until \(stamp) --key s:last --overwrite --into :\(server.port)")
+            #expect(try client.run("GET s:last") == .text("1"))
+        }
     }
 }

@@ -80,6 +80,11 @@ struct StrongKeys {
         return withExtendedLifetime(state) { StateExport.whole(state.partition) }
     }
 
+    /// A state with only the strong keys of a hash partition. Nil if it has none.
+    func state(of partition: Int) -> [UInt8]? {
+        cells[partition] == nil ? nil : added(to: StateExport.ofOneMoment(.empty, .zero, partition: 0), of: partition)
+    }
+
     /// The state of a string, as `KeyStates` gives it for a CRDT key.
     func keyState(database: Int, key: [UInt8]) -> KeyState? {
         let empty = StateExport.ofOneMoment(.empty, .zero, partition: 0)

@@ -8,6 +8,7 @@ import Base
 import CRDT
 import Core
 import Engine
+import NodeState
 import OS
 import Options
 import Replication
@@ -21,26 +22,68 @@ enum HistoryVerb {
         let from =
             try tool.value("from").map { try TimeText.past($0, flag: "from", now: SystemClock.wallMilliseconds) }
             ?? .min
-        let archive = try LogArchive(tool.dataDirectory, on: SystemDisk())
-        let partition = key.key.withView { Slots.partition(of: $0) }
-        let earlier = archive.starts.prefix { $0.unixMilliseconds < from }
-        let starts = Array(earlier.reversed()) + Array(archive.starts.dropFirst(earlier.count))
-        guard let (start, snapshot) = try LogArchive.firstWhole(of: starts, in: partition..<partition + 1, tool) else {
-            throw ToolFailure.corrupt(archive.reachText)
-        }
         var count = 0
-        let history = try KeyHistory(key, partition, try ScratchNode(archive.identity, snapshot), tool) { version in
+        func show(_ version: KeyVersion) {
             if version.unixMilliseconds < from { return }
             count += 1
             if tool.isJSON { tool.printJSON { version.write(to: &$0) } } else { tool.print(version.line) }
         }
-        try history.replay(archive, from: start)
+        let archive = try LogArchive(tool.dataDirectory, on: SystemDisk())
+        let keyspace = try KeyspaceHistory.all(in: tool.dataDirectory) {
+            $0.database == key.database && key.key.withView($0.contains)
+        }.first
+        if let keyspace {
+            try replay(keyspace, key, show)
+        } else {
+            try replay(archive, key, from: from, tool, show)
+        }
         guard count > 0 else {
             let since = from == .min ? "" : " since \(TimeText.utc(from))"
             throw ToolFailure.refused(
                 "no version of \(DiffVerb.quoted(key.key)) in database \(key.database)\(since); \(archive.reachText)")
         }
         return ExitStatus.success
+    }
+
+    private static func replay(
+        _ archive: LogArchive, _ key: DatabaseKey, from: Int64, _ tool: Tool, _ show: @escaping (KeyVersion) -> Void
+    ) throws {
+        let partition = key.key.withView { Slots.partition(of: $0) }
+        let earlier = archive.starts.prefix { $0.unixMilliseconds < from }
+        let starts = Array(earlier.reversed()) + Array(archive.starts.dropFirst(earlier.count))
+        guard let (start, snapshot) = try LogArchive.firstWhole(of: starts, in: partition..<partition + 1, tool) else {
+            throw ToolFailure.corrupt(archive.reachText)
+        }
+        let node = try ScratchNode(archive.identity, snapshot)
+        let progress = Progress(tool, "reading")
+        var replayer = try node.load(partition..<partition + 1, nowMilliseconds: 0, progress)
+        progress.end()
+        let history = KeyHistory(key, node.partitions[partition], show: show)
+        try archive.forEachBatch(from: start.walk.lowerBound) { batch in
+            if batch.end <= start.walk.upperBound { return try batch.forEachRecord { try replayer.replay($0) } }
+            history.showSnapshotOnce(at: start.unixMilliseconds)
+            try batch.forEachRecord { try history.replay($0, loggedAt: batch.unixMilliseconds, &replayer) }
+        }
+        withExtendedLifetime(node) { history.showSnapshotOnce(at: start.unixMilliseconds) }
+    }
+
+    private static func replay(_ keyspace: KeyspaceHistory, _ key: DatabaseKey, _ show: @escaping (KeyVersion) -> Void)
+        throws
+    {
+        let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
+        context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
+        defer { context.deinitialize(count: 1).deallocate() }
+        let state = try keyspace.loadSnapshot(context)
+        let history = KeyHistory(key, state.partition, show: show)
+        try keyspace.forEachFrame { (frame) throws(ReplayFailure) in
+            func apply() throws(ReplayFailure) {
+                try state.replay(frame.header, frame.records, timeMilliseconds: frame.unixMilliseconds, context)
+            }
+            if frame.isInSnapshot { return try apply() }
+            history.showSnapshotOnce(at: state.timeMilliseconds)
+            try history.observe(frame.header, frame.records, at: frame.unixMilliseconds, apply)
+        }
+        withExtendedLifetime(state) { history.showSnapshotOnce(at: state.timeMilliseconds) }
     }
 }
 
@@ -111,44 +154,34 @@ private struct KeyVersion {
 
 private final class KeyHistory {
     private let key: DatabaseKey
-    private let partition: Int
-    private let node: ScratchNode
+    private let partition: UnsafeMutablePointer<Partition>
     private let show: (KeyVersion) -> Void
-    private var replayer: LogReplayer<Undisturbed>
+    private var hasShownSnapshot = false
     /// Its clock is before every deadline, so that reading the key reclaims nothing that later frames need.
     private var context = ExecutionContext(random: SeededRandom(seed: 1))
 
-    init(_ key: DatabaseKey, _ partition: Int, _ node: ScratchNode, _ tool: Tool, show: @escaping (KeyVersion) -> Void)
-        throws
+    init(_ key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, show: @escaping (KeyVersion) -> Void) {
+        (self.key, self.partition, self.show) = (key, partition, show)
+    }
+
+    func showSnapshotOnce(at time: Int64) {
+        guard !exchange(&hasShownSnapshot, with: true), let look = look(at: time) else { return }
+        show(KeyVersion(unixMilliseconds: time, events: ["snapshot"], look: look))
+    }
+
+    func replay(_ record: LogRecord, loggedAt time: Int64, _ replayer: inout LogReplayer<Undisturbed>)
+        throws(ReplayFailure)
     {
-        (self.key, self.partition, self.node, self.show) = (key, partition, node, show)
-        let progress = Progress(tool, "reading")
-        defer { progress.end() }
-        replayer = try node.load(partition..<partition + 1, nowMilliseconds: 0, progress)
-    }
-
-    func replay(_ archive: LogArchive, from start: LogArchive.Start) throws {
-        var isInWalk = true
-        func endWalk() {
-            guard exchange(&isInWalk, with: false), let look = look(at: start.unixMilliseconds) else { return }
-            show(KeyVersion(unixMilliseconds: start.unixMilliseconds, events: ["snapshot"], look: look))
-        }
-        try archive.forEachBatch(from: start.walk.lowerBound) { batch in
-            if batch.end <= start.walk.upperBound { return try batch.forEachRecord { try replayer.replay($0) } }
-            endWalk()
-            try batch.forEachRecord { try replay($0, loggedAt: batch.unixMilliseconds) }
-        }
-        endWalk()
-    }
-
-    private func replay(_ record: LogRecord, loggedAt time: Int64) throws(ReplayFailure) {
+        let index = partition.pointee.index
         switch record {
         case .frames:
             var frames = LoggedFrames(record)
-            while let (header, records) = try frames.next(where: { $0 == partition }) {
-                try replay(header, records, at: PastEnd.unixMilliseconds(of: header.stamp, loggedAt: time))
+            while let (header, records) = try frames.next(where: { $0 == index }) {
+                try observe(header, records, at: PastEnd.unixMilliseconds(of: header.stamp, loggedAt: time)) {
+                    () throws(ReplayFailure) in try replayer.replay(header, records)
+                }
             }
-        case .state(partition, _, _), .keyStates(partition, _):
+        case .state(index, _, _), .keyStates(index, _):
             let before = fingerprint
             try replayer.replay(record)
             if fingerprint != before {
@@ -158,7 +191,10 @@ private final class KeyHistory {
         }
     }
 
-    private func replay(_ header: FrameHeader, _ records: ByteView, at time: Int64) throws(ReplayFailure) {
+    /// Shows the version that a frame leaves, which `apply` replays.
+    func observe(
+        _ header: FrameHeader, _ records: ByteView, at time: Int64, _ apply: () throws(ReplayFailure) -> Void
+    ) throws(ReplayFailure) {
         var (isNamed, isFlushed) = (false, false)
         KeyTouch.forEach(in: records) { touch in
             switch touch {
@@ -167,9 +203,9 @@ private final class KeyHistory {
                 if place.database == key.database, key.key.withView({ $0 == place.key }) { isNamed = true }
             }
         }
-        guard isNamed || isFlushed else { return try replayer.replay(header, records) }
+        guard isNamed || isFlushed else { return try apply() }
         let before = self.look(at: time)
-        try replayer.replay(header, records)
+        try apply()
         let look = look(at: time)
         if before == nil, look == nil { return }
         var events = isFlushed ? ["flush"] : look == nil ? ["del"] : []
@@ -216,7 +252,7 @@ private final class KeyHistory {
     }
 
     private func withHandle<Result>(_ body: (KeyHandle) -> Result) -> Result {
-        let partition = node.partitions[partition]
+        let partition = partition
         return withUnsafeMutablePointer(to: &context) { context in
             key.key.withView {
                 body(

@@ -51,6 +51,7 @@ extension PastSnapshot {
                 }
             }
         }
+        if let state = strong.keys.state(of: index) { try keys.forEach(in: state, partition: index, at: time, body) }
         guard !special.isEmpty else { return }
         // A quota needs its ledger, and a hash the deadlines of its fields, which the state has.
         try keys.forEach(in: node.state(index), partition: index, at: time) { (key) throws(ToolFailure) in

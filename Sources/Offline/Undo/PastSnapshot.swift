@@ -41,6 +41,7 @@ final class PastSnapshot: SnapshotSource {
     let archive: LogArchive
     let moment: UndoMoment
     let keys: KeySelection
+    let strong: PastStrongKeys
     /// Of the partitions read so far: see `MomentReplayer.doubted`.
     private(set) var doubted: Set<Replica> = []
     private let start: LogArchive.Start
@@ -67,7 +68,9 @@ final class PastSnapshot: SnapshotSource {
     /// The amount of snapshot and log replayed at a time.
     private static let shareBytes = 512 << 20
 
-    init(_ archive: LogArchive, _ moment: UndoMoment, _ keys: KeySelection, _ tool: Tool)
+    init(
+        _ archive: LogArchive, _ histories: [KeyspaceHistory], _ moment: UndoMoment, _ keys: KeySelection, _ tool: Tool
+    )
         throws
     {
         (self.archive, self.moment, self.keys, self.tool) = (archive, moment, keys, tool)
@@ -78,6 +81,7 @@ final class PastSnapshot: SnapshotSource {
             )
         }
         (start, snapshot) = found
+        strong = try PastStrongKeys(histories, moment, keys)
         let end =
             archive.starts.dropFirst(earlier.count).first?.walk.upperBound ?? archive.segments.last?.header.position
             ?? 0
@@ -85,7 +89,9 @@ final class PastSnapshot: SnapshotSource {
         partitionsPerShare = (Slots.partitionCount - 1) / (bytes / Self.shareBytes + 1) + 1
     }
 
-    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] { try share(of: partition).node.state(partition) }
+    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
+        strong.keys.added(to: try share(of: partition).node.state(partition), of: partition)
+    }
 
     func node(holding partition: Int) throws(ToolFailure) -> ScratchNode { try share(of: partition).node }
 
@@ -145,7 +151,7 @@ struct LaterWrites {
         databases[key.database].renewals.isEmpty ? nil : databases[key.database].renewals[keyHash(key.name, seed: seed)]
     }
 
-    fileprivate mutating func note(_ stamp: Stamp, _ records: ByteView, of keys: KeySelection) {
+    mutating func note(_ stamp: Stamp, _ records: ByteView, of keys: KeySelection) {
         KeyTouch.forEach(in: records) { touch in
             switch touch {
             case .flush(let database): databases[database] = Database(flush: stamp)

@@ -1,7 +1,9 @@
 /// The point that `--until` names: a time, a flush in the log, or one write of one key.
 
 import Base
+import Consensus
 import Core
+import NodeState
 import OS
 import Options
 import Replication
@@ -13,6 +15,8 @@ struct UndoMoment {
     private(set) var event: String?
     /// The flushed databases. Keys missing from others were removed for other reasons.
     private(set) var databases: Set<Int>?
+    /// By strong keyspace, the first excluded frame, which overrides the time.
+    private(set) var strongFrames: [KeyspaceID: Stamp] = [:]
 
     enum Request {
         case time(unixMilliseconds: Int64)
@@ -40,12 +44,26 @@ struct UndoMoment {
         }
     }
 
-    static func find(_ request: Request, in archive: LogArchive, _ tool: Tool) throws -> UndoMoment {
+    static func find(_ request: Request, in archive: LogArchive, _ histories: [KeyspaceHistory], _ tool: Tool) throws
+        -> UndoMoment
+    {
         switch request {
         case .time(let time): UndoMoment(end: PastEnd(unixMilliseconds: time))
-        case .flush(let number): try findFlush(number, in: archive, tool)
-        case .write(let stamp, let partition): try findWrite(stamp, partition, in: archive)
+        case .flush(let number): try findFlush(number, in: archive, histories, tool)
+        case .write(let stamp, let partition):
+            try findWrite(stamp, in: histories) ?? findWrite(stamp, partition, in: archive)
         }
+    }
+
+    private static func findWrite(_ stamp: Stamp, in histories: [KeyspaceHistory]) throws -> UndoMoment? {
+        for history in histories {
+            var found: Int64?
+            try history.forEachFrame { if $0.header.stamp == stamp { found = $0.unixMilliseconds } }
+            guard let found else { continue }
+            return UndoMoment(
+                end: PastEnd(unixMilliseconds: found), event: "the write \(stamp)", strongFrames: [history.id: stamp])
+        }
+        return nil
     }
 
     private static func findWrite(_ stamp: Stamp, _ partition: Int, in archive: LogArchive) throws -> UndoMoment {
@@ -64,9 +82,12 @@ struct UndoMoment {
     /// A flush this shortly before another is probably part of the same mistake.
     private static let nearMilliseconds: Int64 = 60_000
 
-    private static func findFlush(_ number: Int, in archive: LogArchive, _ tool: Tool) throws -> UndoMoment {
+    private static func findFlush(_ number: Int, in archive: LogArchive, _ histories: [KeyspaceHistory], _ tool: Tool)
+        throws -> UndoMoment
+    {
         var (parts, flushes) = ([Flush.Part](), [Flush]())
         let progress = Progress(tool, "looking for the flush")
+        let strongParts = try Flush.strongParts(in: histories)
         for index in archive.segments.indices.reversed() {
             var found: [Flush.Part] = []
             try archive.forEachFrame(inSegmentAt: index, where: { _ in true }) { header, records, time in
@@ -79,7 +100,7 @@ struct UndoMoment {
                 }
             }
             parts = found + parts
-            flushes = Flush.lastFirst(of: parts)
+            flushes = Flush.lastFirst(of: parts, strongParts)
             var batches = archive.segments[index].batches(upTo: .max)
             guard let reached = batches.next()?.unixMilliseconds else { continue }
             if flushes.count >= number, reached < flushes[number - 1].unixMilliseconds - nearMilliseconds { break }
@@ -101,7 +122,8 @@ struct UndoMoment {
         }
         return UndoMoment(
             end: PastEnd(unixMilliseconds: flush.unixMilliseconds, frames: flush.frames),
-            event: "a flush on node \(flush.last.header.origin.node)", databases: flush.databases)
+            event: flush.last.map { "a flush on node \($0.header.origin.node)" } ?? "a flush of strong keys",
+            databases: flush.databases, strongFrames: flush.strongFrames)
     }
 }
 
@@ -113,16 +135,60 @@ private struct Flush {
         let databases: Set<Int>
     }
 
-    var last: Part
+    /// The flush of one strong keyspace, which precedes those of the partitions.
+    struct StrongPart {
+        let keyspace: KeyspaceID
+        let database: Int
+        let stamp: Stamp
+        let unixMilliseconds: Int64
+    }
+
+    /// Nil if it has removed only strong keys.
+    var last: Part?
+    var strongFrames: [KeyspaceID: Stamp] = [:]
     var unixMilliseconds = Int64.max
     var frames: [Int: Stamp] = [:]
     var databases: Set<Int> = []
 
+    /// In order of time.
+    static func strongParts(in histories: [KeyspaceHistory]) throws -> [StrongPart] {
+        var parts: [StrongPart] = []
+        for history in histories {
+            try history.forEachFrame { frame in
+                KeyTouch.forEach(in: frame.records) { touch in
+                    guard case .flush(history.definition.database) = touch else { return }
+                    parts.append(
+                        StrongPart(
+                            keyspace: history.id, database: history.definition.database, stamp: frame.header.stamp,
+                            unixMilliseconds: frame.unixMilliseconds))
+                }
+            }
+        }
+        return parts.sorted { $0.unixMilliseconds < $1.unixMilliseconds }
+    }
+
+    /// The logs do not say which strong flushes belong to one command, so each joins the nearest flush in time.
+    static func lastFirst(of parts: [Part], _ strongParts: [StrongPart]) -> [Flush] {
+        var flushes = lastFirst(of: parts)
+        for part in strongParts.reversed() {
+            func distance(_ index: Int) -> Int64 { abs(flushes[index].unixMilliseconds - part.unixMilliseconds) }
+            let nearest = flushes.indices.min { distance($0) < distance($1) }.flatMap {
+                distance($0) < PastEnd.flushPauseMillisecondsMax && flushes[$0].strongFrames[part.keyspace] == nil
+                    ? $0 : nil
+            }
+            let index = nearest ?? flushes.firstIndex { $0.unixMilliseconds < part.unixMilliseconds } ?? flushes.count
+            if nearest == nil { flushes.insert(Flush(unixMilliseconds: part.unixMilliseconds), at: index) }
+            flushes[index].strongFrames[part.keyspace] = part.stamp
+            flushes[index].databases.insert(part.database)
+        }
+        return flushes
+    }
+
     /// `parts` are in log order.
-    static func lastFirst(of parts: [Part]) -> [Flush] {
+    private static func lastFirst(of parts: [Part]) -> [Flush] {
         var flushes: [Flush] = []
         for part in parts {
-            let latest = flushes.lastIndex { $0.last.header.origin == part.header.origin }
+            let latest = flushes.lastIndex { $0.last?.header.origin == part.header.origin }
             let index = latest.flatMap { flushes[$0].goesOn(with: part) ? $0 : nil } ?? flushes.count
             if index == flushes.count { flushes.append(Flush(last: part)) }
             flushes[index].add(part)
@@ -131,7 +197,7 @@ private struct Flush {
     }
 
     private func goesOn(with part: Part) -> Bool {
-        guard frames[part.header.partition] == nil,
+        guard let last, frames[part.header.partition] == nil,
             part.unixMilliseconds - last.unixMilliseconds < PastEnd.flushPauseMillisecondsMax
         else { return false }
         // A peer's frame may have been delayed until after those of later partitions.
@@ -139,7 +205,7 @@ private struct Flush {
     }
 
     private mutating func add(_ part: Part) {
-        if part.header.partition > last.header.partition { last = part }
+        if part.header.partition > last?.header.partition ?? -1 { last = part }
         unixMilliseconds = min(unixMilliseconds, part.unixMilliseconds)
         frames[part.header.partition] = part.header.stamp
         databases.formUnion(part.databases)

@@ -45,6 +45,7 @@ struct UndoPlan {
     private var writes: [[UInt64: Bool]] = Array(repeating: [:], count: Slots.partitionCount)
     private let seed = Entropy.seed
     private let examplesMax: Int
+    private let needsStrongKeys: Bool
     private let payloadBytesMax: Int
 
     private static let bytesPerPart = 48
@@ -59,6 +60,9 @@ struct UndoPlan {
     init(_ past: PastSnapshot, _ target: UndoTarget, _ tool: Tool) throws {
         self.past = past
         overwrites = tool.has("overwrite")
+        needsStrongKeys = try target.present.keyspaces().contains {
+            past.keys.overlaps($0.definition) && past.strong.covers($0.definition)
+        }
         examplesMax = try tool.arguments.integer("limit", in: 0...Int.max) ?? 5
         payloadBytesMax = try target.connection.setting("proto-max-bulk-len").flatMap { Int($0) } ?? Limits.bulkBytesMax
         let progress = Progress(tool, "comparing")
@@ -91,14 +95,16 @@ struct UndoPlan {
             let isRemovedAnew = later.renewal(of: key).map {
                 target.cluster == past.archive.identity.clusterName && fetched?.versions.covers($0) == true
             }
-            decide(isRemovedAnew == true ? .writtenSince : .gone, key, partition, present: nil)
+            let isStrongRemovedAnew = past.strong.wasRenewed(key) && target.cluster == past.archive.identity.clusterName
+            decide(isRemovedAnew == true || isStrongRemovedAnew ? .writtenSince : .gone, key, partition, present: nil)
         }
     }
 
     private func fetch(_ partition: Int, _ target: UndoTarget, at now: Int64) throws(ToolFailure) -> (
         [UInt64: PresentKey], VersionVector
     ) {
-        let state = try target.present.crdtState(partition)
+        // Exporting a keyspace needs its quorum, which an undo of CRDT keys must not depend on.
+        let state = try needsStrongKeys ? target.present.state(partition) : target.present.crdtState(partition)
         var keys: [UInt64: PresentKey] = [:]
         try past.keys.forEach(in: state, partition: partition, at: now) {
             keys[hash($0)] = PresentKey(value: $0.value, deadline: $0.deadline, fieldDeadlines: $0.fieldDeadlines)

@@ -22,19 +22,21 @@ enum UndoVerb {
         }
         try target?.waitForLog()
         let archive = try LogArchive(path, on: SystemDisk())
-        let moment = try UndoMoment.find(request, in: archive, tool)
+        let histories = try KeyspaceHistory.all(in: path, keys.overlaps)
+        let moment = try UndoMoment.find(request, in: archive, histories, tool)
         if let flushed = moment.databases {
             keys.databases.formIntersection(flushed)
             if keys.databases.isEmpty {
                 throw refusal("that flush removed keys only from the databases \(flushed.sorted())")
             }
         }
-        let past = try PastSnapshot(archive, moment, keys, tool)
+        let past = try PastSnapshot(archive, histories, moment, keys, tool)
         for keyspace in try target?.present.keyspaces()
             ?? OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition))
-        {
+        where keys.overlaps(keyspace.definition) && !past.strong.covers(keyspace.definition) {
             tool.warn(
-                "the strong keyspace \(keyspace.definition.name) has no history, and is skipped: restore it from a backup"
+                "the strong keyspace \(keyspace.definition.name) is skipped, because \(path) has no history of it at that time: "
+                    + "use the directory of one of its voters, or a backup"
             )
         }
         guard let target else { return try makeDirectory(tool.dataDirectory, of: past, tool) }

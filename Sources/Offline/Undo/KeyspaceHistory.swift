@@ -1,0 +1,146 @@
+/// The history of a strong keyspace in a data directory: its oldest snapshot, and the committed frames after that.
+
+import Base
+import CRDT
+import Commands
+import Consensus
+import Core
+import Engine
+import NodeState
+import OS
+import Replication
+import Storage
+
+struct KeyspaceHistory {
+    let id: KeyspaceID
+    let definition: KeyspaceDefinition
+    private let folder: StrongFolder<SystemDisk>
+
+    /// A running node records a commit within a tenth of a second, and replaces files while they are opened.
+    private static let attemptsMax = 20
+    private static let pauseMilliseconds: UInt32 = 100
+
+    /// The keyspaces of which the directory has a copy, and that may have selected keys.
+    static func all(in directory: String, _ isSelected: (KeyspaceDefinition) -> Bool) throws -> [KeyspaceHistory] {
+        try StrongFolder.list(in: directory, on: SystemDisk()).compactMap { id in
+            guard
+                let definition = try StrongFolder.label(of: id, in: directory, on: SystemDisk()).withView({
+                    KeyspaceDefinition(decoding: $0)
+                }),
+                isSelected(definition)
+            else { return nil }
+            let folder = try open(id, in: directory)
+            guard folder.isConsistent, folder.commit > 0 else { return nil }
+            return KeyspaceHistory(id: id, definition: definition, folder: folder)
+        }
+    }
+
+    /// The mistake may be milliseconds old, so this waits a moment for the commit of the entries that are there.
+    private static func open(_ id: KeyspaceID, in directory: String) throws -> StrongFolder<SystemDisk> {
+        func read() throws -> StrongFolder<SystemDisk> {
+            try (try? StrongFolder(id, in: directory, fromEarlier: true, on: SystemDisk()))
+                ?? StrongFolder(id, in: directory, on: SystemDisk())
+        }
+        var wanted: Int?
+        for _ in 1..<attemptsMax {
+            if let folder = try? read() {
+                wanted = wanted ?? folder.lastIndex
+                if folder.commit >= wanted ?? 0 { return folder }
+            }
+            MachineFacts.pause(milliseconds: pauseMilliseconds)
+        }
+        return try read()
+    }
+
+    struct Frame {
+        let header: FrameHeader
+        let records: ByteView
+        let unixMilliseconds: Int64
+        /// It was written while the snapshot was taken, which may contain its effects.
+        let isInSnapshot: Bool
+    }
+
+    func forEachFrame(_ body: (Frame) throws(ReplayFailure) -> Void) throws(ToolFailure) {
+        var failure: ReplayFailure?
+        let snapshotEnd = folder.snapshot?.lastIndex ?? 0
+        folder.forEachEntry { payload, index in
+            guard failure == nil else { return }
+            do throws(ReplayFailure) {
+                try payload.withView { (payload) throws(ReplayFailure) in
+                    var entry = try KeyspaceEntry(payload)
+                    while let (header, records) = try entry.frames.next() {
+                        try body(
+                            Frame(
+                                header: header, records: records, unixMilliseconds: entry.timeMilliseconds,
+                                isInSnapshot: index <= snapshotEnd))
+                    }
+                }
+            } catch { failure = error }
+        }
+        if let failure { throw corruption(failure) }
+    }
+
+    private func corruption(_ failure: ReplayFailure) -> ToolFailure {
+        .corrupt("keyspace \(definition.name) contains \(failure)")
+    }
+
+    /// The snapshot's state, which is consistent once the frames that are `isInSnapshot` have been replayed.
+    func loadSnapshot(_ context: UnsafeMutablePointer<ExecutionContext>) throws -> KeyspaceState {
+        let state = KeyspaceState(definition)
+        var failure: ReplayFailure?
+        try folder.loadSnapshot { order in
+            guard failure == nil else { return }
+            do throws(ReplayFailure) { try state.follow(order, context) } catch { failure = error }
+        }
+        if let failure { throw corruption(failure) }
+        return state
+    }
+
+    /// The exported state at the moment; nil if the history begins later. `leftOut` receives the later frames.
+    func state(at moment: UndoMoment, leftOut: (Frame) -> Void) throws -> [UInt8]? {
+        let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
+        context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
+        defer { context.deinitialize(count: 1).deallocate() }
+        let state = try loadSnapshot(context)
+        let (stamp, time) = (moment.strongFrames[id], moment.end.unixMilliseconds)
+        var isReachable = stamp != nil || state.timeMilliseconds < time
+        try forEachFrame { (frame) throws(ReplayFailure) in
+            guard stamp.map({ frame.header.stamp < $0 }) ?? (frame.unixMilliseconds < time) else {
+                if frame.isInSnapshot { isReachable = false }
+                return leftOut(frame)
+            }
+            try state.replay(frame.header, frame.records, timeMilliseconds: frame.unixMilliseconds, context)
+        }
+        return isReachable ? withExtendedLifetime(state) { StateExport.whole(state.partition) } : nil
+    }
+}
+
+extension KeySelection {
+    func overlaps(_ keyspace: KeyspaceDefinition) -> Bool {
+        let literal = pattern.withView { $0.literalPrefix.array }
+        return databases.contains(keyspace.database)
+            && (literal.starts(with: keyspace.prefix) || literal != pattern && keyspace.prefix.starts(with: literal))
+    }
+}
+
+/// The strong keys at a moment, and the writes to them since.
+struct PastStrongKeys {
+    private(set) var keys = StrongKeys()
+    /// The keyspaces whose history reaches back to the moment.
+    private var keyspaces: [(definition: KeyspaceDefinition, later: LaterWrites)] = []
+
+    init(_ histories: [KeyspaceHistory], _ moment: UndoMoment, _ selection: KeySelection) throws {
+        for history in histories where selection.overlaps(history.definition) {
+            var later = LaterWrites()
+            let state = try history.state(at: moment) { later.note($0.header.stamp, $0.records, of: selection) }
+            guard let state else { continue }
+            try keys.add(keyspace: state)
+            keyspaces.append((history.definition, later))
+        }
+    }
+
+    func covers(_ definition: KeyspaceDefinition) -> Bool { keyspaces.contains { $0.definition.covers(definition) } }
+
+    /// Whether a client wrote the key again after it was lost.
+    func wasRenewed(_ key: VisibleKey) -> Bool { keyspaces.contains { $0.later.renewal(of: key) != nil } }
+}
