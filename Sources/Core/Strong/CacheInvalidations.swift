@@ -32,7 +32,9 @@ final class CacheInvalidations {
         let index = subscribers.firstIndex { $0.sender == sender } ?? subscribers.count
         if index == subscribers.count { subscribers.append(Subscriber(sender: sender, generation: 0)) }
         subscribers[index].generation = max(subscribers[index].generation, request.trackingGeneration)
-        if request.intent == .resubscribe { subscribers[index].hasMissedWrites = true }
+        if request.intent == .resubscribe, request.trackingGeneration & 1 == 1 {
+            subscribers[index].hasMissedWrites = true
+        }
     }
 
     /// Nil stands for all links.
