@@ -73,6 +73,13 @@ public struct ByteBuffer: ~Copyable {
         tail += length
     }
 
+    /// Commits the bytes from `writable` to `end`.
+    @inline(__always)
+    public mutating func commit(upTo end: UnsafeMutablePointer<UInt8>) {
+        assert(end >= writable && end <= base + capacity, "committed past the end")
+        tail = end - base
+    }
+
     @inline(__always)
     public mutating func consume(_ length: Int) {
         assert(length >= 0 && head + length <= tail, "consumed past the tail")

@@ -98,8 +98,8 @@ extension ByteView {
     @inlinable
     public func equalsIgnoringCase(_ other: ByteView) -> Bool {
         guard count == other.count else { return false }
-        for index in 0..<count where asciiLowercased(start[index]) != asciiLowercased(other.start[index]) {
-            return false
+        for index in 0..<count where start[index] != other.start[index] {
+            if asciiLowercased(start[index]) != asciiLowercased(other.start[index]) { return false }
         }
         return true
     }

@@ -15,23 +15,22 @@ extension Double {
     /// The fast path, for so few digits that double arithmetic rounds correctly. Covers nearly every score.
     private init?(short text: ByteView) {
         guard text.count > 0, text.count <= 17 else { return nil }
-        let isNegative = text[0] == UInt8(ascii: "-")
-        var magnitude: UInt64 = 0
-        var (digits, fraction) = (0, -1)
-        for index in (isNegative ? 1 : 0)..<text.count {
-            let digit = text[index] &- 48
+        let isNegative = text.start[0] == UInt8(ascii: "-")
+        let first = isNegative ? 1 : 0
+        var (magnitude, point) = (0 as UInt64, -1)
+        for index in first..<text.count {
+            let digit = text.start[index] &- 48
             if digit < 10 {
-                magnitude = magnitude * 10 + UInt64(digit)
-                digits += 1
-                if fraction >= 0 { fraction += 1 }
-            } else if text[index] == UInt8(ascii: "."), fraction < 0 {
-                fraction = 0
+                magnitude = magnitude &* 10 &+ UInt64(digit)
+            } else if text.start[index] == UInt8(ascii: "."), point < 0 {
+                point = index
             } else {
                 return nil
             }
         }
-        guard digits > 0, magnitude <= 1 << 53 else { return nil }
-        let value = Double(magnitude) / Self.powersOfTen[Swift.max(fraction, 0)]
+        guard text.count - first > (point < 0 ? 0 : 1), magnitude <= 1 << 53 else { return nil }
+        var value = Double(Int64(truncatingIfNeeded: magnitude))
+        if point >= 0 { value /= Self.powersOfTen[text.count - 1 - point] }
         self = isNegative ? -value : value
     }
 

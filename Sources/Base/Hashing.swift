@@ -74,13 +74,13 @@ public func crc16(_ bytes: ByteView) -> UInt16 {
     var crc: UInt16 = 0
     var at = 0
     let count = bytes.count
-    while at + 4 <= count {
+    while at &+ 4 <= count {
         let first = Int(UInt8(truncatingIfNeeded: crc >> 8) ^ bytes.start[at])
-        let second = Int(UInt8(truncatingIfNeeded: crc) ^ bytes.start[at + 1])
+        let second = Int(UInt8(truncatingIfNeeded: crc) ^ bytes.start[at &+ 1])
         crc =
-            tables[768 + first] ^ tables[512 + second] ^ tables[256 + Int(bytes.start[at + 2])]
-            ^ tables[Int(bytes.start[at + 3])]
-        at += 4
+            tables[768 + first] ^ tables[512 + second] ^ tables[256 + Int(bytes.start[at &+ 2])]
+            ^ tables[Int(bytes.start[at &+ 3])]
+        at &+= 4
     }
     while at < count {
         crc = crc << 8 ^ tables[Int(UInt8(truncatingIfNeeded: crc >> 8) ^ bytes.start[at])]

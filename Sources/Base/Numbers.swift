@@ -1,4 +1,5 @@
 /// Decimal formatting and parsing of integers, as strict as in Redis.
+import CIntrinsics
 
 /// Two digits at a time: "00" to "99".
 private let digitPairs: StaticString =
@@ -14,40 +15,30 @@ public func writeDecimal(_ value: Int64, to place: UnsafeMutablePointer<UInt8>) 
 
 public func writeDecimal(_ value: UInt64, to place: UnsafeMutablePointer<UInt8>) -> Int {
     if value < 10 {
-        place[0] = 48 + UInt8(value)
+        place[0] = 48 &+ UInt8(truncatingIfNeeded: value)
         return 1
     }
     let length = decimalLength(value)
-    let pairs = digitPairs.utf8Start
-    var rest = value
-    var at = length
+    var (rest, at) = (value, place + length)
     while rest >= 100 {
-        let (quotient, pair) = rest.quotientAndRemainder(dividingBy: 100)
-        rest = quotient
         at -= 2
-        place[at] = pairs[Int(pair) * 2]
-        place[at + 1] = pairs[Int(pair) * 2 + 1]
+        writePair(rest % 100, to: at)
+        rest /= 100
     }
-    if rest >= 10 {
-        place[0] = pairs[Int(rest) * 2]
-        place[1] = pairs[Int(rest) * 2 + 1]
-    } else {
-        place[0] = 48 + UInt8(rest)
-    }
+    if rest >= 10 { writePair(rest, to: place) } else { place[0] = 48 &+ UInt8(truncatingIfNeeded: rest) }
     return length
+}
+
+@inline(always)
+private func writePair(_ pair: UInt64, to place: UnsafeMutablePointer<UInt8>) {
+    a2_memory_copy(place, digitPairs.utf8Start + Int(truncatingIfNeeded: pair &* 2), 2)
 }
 
 /// How many digits `value` has in decimal.
 public func decimalLength(_ value: UInt64) -> Int {
-    var length = 1
-    var bound: UInt64 = 10
-    while length < 20, value >= bound {
-        length += 1
-        let (next, overflow) = bound.multipliedReportingOverflow(by: 10)
-        if overflow { return value >= bound ? length : length - 1 }
-        bound = next
-    }
-    return length
+    var (length, rest) = (1, value)
+    while rest >= 10_000 { (length, rest) = (length &+ 4, rest / 10_000) }
+    return length &+ (rest < 100 ? rest < 10 ? 0 : 1 : rest < 1000 ? 2 : 3)
 }
 
 /// How many bytes `value` takes in decimal, sign included.

@@ -1,20 +1,53 @@
 /// Unsigned integers in as few bytes as they need: seven bits a byte, low bits first, the top bit set on all
 /// but the last.
+import CIntrinsics
+
+/// For an encoder that reserves room once and then writes several parts. Each function moves past what it has written.
+extension UnsafeMutablePointer<UInt8> {
+    @inline(always)
+    public mutating func write(_ byte: UInt8) {
+        pointee = byte
+        self += 1
+    }
+
+    @inline(always)
+    public mutating func write(_ bytes: ByteView) {
+        a2_memory_copy(self, bytes.start, bytes.count)
+        self += bytes.count
+    }
+
+    @inline(always)
+    public mutating func write(littleEndian word: UInt64) {
+        UnsafeMutableRawPointer(self).storeBytes(of: word.littleEndian, as: UInt64.self)
+        self += 8
+    }
+
+    /// At most ten bytes.
+    @inline(always)
+    public mutating func write(varint value: UInt64) {
+        var rest = value
+        while rest >= 0x80 {
+            write(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        write(UInt8(truncatingIfNeeded: rest))
+    }
+
+    /// The counterpart of `ByteReader.lengthPrefixed`.
+    @inline(always)
+    public mutating func write(lengthPrefixed bytes: ByteView) {
+        write(varint: UInt64(truncatingIfNeeded: bytes.count))
+        write(bytes)
+    }
+}
 
 extension ByteBuffer {
     @inline(__always)
     public mutating func append(varint value: UInt64) {
         reserve(10)
-        var rest = value
-        var written = 0
-        let place = writable
-        while rest >= 0x80 {
-            place[written] = UInt8(truncatingIfNeeded: rest) | 0x80
-            rest >>= 7
-            written += 1
-        }
-        place[written] = UInt8(truncatingIfNeeded: rest)
-        commit(written + 1)
+        var out = writable
+        out.write(varint: value)
+        commit(upTo: out)
     }
 
     @inline(__always)

@@ -112,15 +112,21 @@ public struct ReplyWriter: ~Copyable {
     @inline(__always)
     public mutating func bulk(_ bytes: ByteView) {
         // "$", at most 20 digits, two line ends.
-        guard reserve(bytes.count + 25) else { return }
-        let place = buffer.writable
-        place[0] = UInt8(ascii: "$")
-        let digits = writeDecimal(UInt64(bytes.count), to: place + 1)
-        let payload = place + (1 + digits)
-        writeLineEnd(payload)
-        (payload + 2).initialize(from: bytes.start, count: bytes.count)
-        writeLineEnd(payload + 2 + bytes.count)
-        buffer.commit(1 + digits + 2 + bytes.count + 2)
+        guard reserve(bytes.count &+ 25) else { return }
+        var out = buffer.writable
+        out.write(UInt8(ascii: "$"))
+        if bytes.count < 100 {
+            let length = UInt8(truncatingIfNeeded: bytes.count)
+            if length >= 10 { out.write(48 &+ length / 10) }
+            out.write(48 &+ length % 10)
+        } else {
+            out += writeDecimal(UInt64(bytes.count), to: out)
+        }
+        writeLineEnd(out)
+        out += 2
+        out.write(bytes)
+        writeLineEnd(out)
+        buffer.commit(upTo: out + 2)
     }
 
     @inline(__always)

@@ -104,13 +104,13 @@ public struct RequestParser: ~Copyable {
         list.reserve(min(left, 64))
         while left > 0 {
             if bulkLength == Self.headerExpected, list.capacity > list.count,
-                let header = shortHeader(start + at, end - at, limits)
+                let header = shortHeader(start + at, end &- at, limits)
             {
-                let payload = at + header.size
+                let payload = at &+ header.size
                 list.base[list.count] = ArgumentRange(offset: Int32(truncatingIfNeeded: payload), count: header.length)
-                list.count += 1
-                at = payload + header.length + 2
-                left -= 1
+                list.count &+= 1
+                at = payload &+ header.length &+ 2
+                left &-= 1
                 continue
             }
             position = at
@@ -317,6 +317,9 @@ private func shortHeader(
         return (4, first)
     }
     guard word & 0xFF == 0x24, first > 0, first < 10 else { return nil }
+    if case let second = Int(word >> 16 & 0xFF) &- 48, second >= 0, second < 10, word >> 24 == 0x0D {
+        return place[4] == 0x0A && first &* 10 &+ second &+ 7 <= available ? (5, first &* 10 &+ second) : nil
+    }
     var length = first
     var at = 2
     while at < 8, at + 1 < available {

@@ -44,6 +44,9 @@ public struct CellPlace {
     @inline(__always)
     public var isInCollection: Bool { type != .string }
 
+    @inline(always)
+    var encodedBytesMax: Int { key.count &+ element.count &+ 22 }
+
     /// Whether the cell can expire by itself. Readers of frames and states refuse a deadline on any other.
     @inline(__always)
     public var admitsDeadline: Bool { type == .string || part == .element && type.rules.admitsElementDeadlines }
@@ -71,37 +74,35 @@ extension ValueType {
 }
 
 extension ByteBuffer {
-    @inline(__always)
     public mutating func append(_ place: CellPlace) {
-        if place.isInCollection { return append(inCollection: place) }
-        appendKey(place)
+        reserve(place.encodedBytesMax)
+        commit(upTo: write(place, at: writable))
     }
 
     /// The next place will have the long form, so that a reader can begin there.
     public mutating func forgetLastPlace() { bookmark = -1 }
 
-    @inline(__always)
-    private mutating func appendKey(_ place: CellPlace) {
-        append(UInt8(truncatingIfNeeded: place.database) | place.type.headBits)
-        append(varint: place.key.count)
-        append(place.key)
-    }
-
-    private mutating func append(inCollection place: CellPlace) {
-        if bookmark >= 0, view.key(at: bookmark) == (place.database, place.key) {
-            append(sameKey | place.type.headBits)
+    /// Writes into reserved room, and returns the end.
+    @inline(always)
+    mutating func write(_ place: CellPlace, at start: UnsafeMutablePointer<UInt8>) -> UnsafeMutablePointer<UInt8> {
+        var out = start
+        if place.isInCollection, bookmark >= 0, view.key(at: bookmark) == (place.database, place.key) {
+            out.write(sameKey | place.type.headBits)
         } else {
-            bookmark = count
-            appendKey(place)
+            if place.isInCollection { bookmark = count &+ (start - writable) }
+            out.write(UInt8(truncatingIfNeeded: place.database) | place.type.headBits)
+            out.write(lengthPrefixed: place.key)
+            if !place.isInCollection { return out }
         }
-        if place.type.rawValue >= wideTagMin { append(place.type.rawValue) }
+        if place.type.rawValue >= wideTagMin { out.write(place.type.rawValue) }
         switch place.part {
-        case .whole: append(varint: 0)
-        case .deadline: append(varint: 1)
+        case .whole: out.write(varint: 0)
+        case .deadline: out.write(varint: 1)
         case .element:
-            append(varint: place.element.count + 2)
-            append(place.element)
+            out.write(varint: UInt64(truncatingIfNeeded: place.element.count &+ 2))
+            out.write(place.element)
         }
+        return out
     }
 }
 

@@ -171,13 +171,19 @@ extension PlainRecord {
         if lifetime != nil { flags.insert(.lifetime) }
         if hasPatches { flags.insert(.patches) }
         if resetCount > 0 { flags.insert(.extra) }
-        RecordCodec.appendHeader(flags, place, to: &out)
-        if resetCount > 0 { appendResets(to: &out) }
-        if setsBase {
-            out.append(varint: value.count)
-            out.append(value)
-            if let deadline { RecordCodec.append(deadline: deadline, to: &out) }
+        // Most records end with the value, and need no second test for room.
+        out.reserve(place.encodedBytesMax &+ value.count &+ 11)
+        out.writable.pointee = flags.rawValue
+        var end = out.write(place, at: out.writable + 1)
+        if resetCount > 0 {
+            out.commit(upTo: end)
+            appendResets(to: &out)
+            out.reserve(value.count &+ 10)
+            end = out.writable
         }
+        if setsBase { end.write(lengthPrefixed: value) }
+        out.commit(upTo: end)
+        if let deadline { RecordCodec.append(deadline: deadline, to: &out) }
         if increments { appendIncrement(to: &out) }
         if let lifetime {
             RecordCodec.append(lifetime, removalCount: replacedExpire.isZero ? 0 : 1, hasHorizon: false, to: &out)

@@ -14,9 +14,15 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     case stream = 5
     case quota = 6
 
-    /// Inlined, so that reading one rule compiles to a test of the tag.
-    @inline(__always)
-    public var rules: TypeRules {
+    /// From a table, so that reading one rule is one load.
+    @inline(always)
+    public var rules: TypeRules { Self.rows[Int(rawValue)] }
+
+    /// By tag.
+    @usableFromInline
+    static let rows = (0...allCases.reduce(0) { max($0, $1.rawValue) }).map { (ValueType(rawValue: $0) ?? .string).row }
+
+    private var row: TypeRules {
         switch self {
         case .string:
             TypeRules(

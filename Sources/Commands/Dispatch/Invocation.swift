@@ -28,7 +28,7 @@ public struct Invocation: ~Copyable {
     @usableFromInline let firstKeyHash: UInt64
     @usableFromInline let firstKeyPartition: Int
 
-    @inline(__always)
+    @inline(always)
     public init(
         arguments: Arguments, command: Command.Reference, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>, context: UnsafeMutablePointer<ExecutionContext>,

@@ -73,7 +73,13 @@ extension Invocation {
         replyValue(value)
     }
 
+    @inline(always)
     func replyValue(_ value: StringValue) {
+        if case .bytes(let view) = value { reply.bulk(view) } else { replyInAnyForm(value) }
+    }
+
+    @inline(never)
+    private func replyInAnyForm(_ value: StringValue) {
         switch value {
         case .missing, .wrongType: reply.null()
         case .bytes(let view): reply.bulk(view)

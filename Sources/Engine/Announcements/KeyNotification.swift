@@ -34,7 +34,11 @@ extension CollectionHandle {
     /// Call after the change. Also emits `del` if the last element was removed.
     @inline(__always)
     public func notify(_ event: StaticString) {
-        if key.context.pointee.audience.events.isEmpty { return }
+        if !key.context.pointee.audience.events.isEmpty { notifyNow(event) }
+    }
+
+    @inline(never)
+    private func notifyNow(_ event: StaticString) {
         key.notify(type.rules.eventClass, event)
         if count == 0 { key.notify(.generic, "del") }
     }

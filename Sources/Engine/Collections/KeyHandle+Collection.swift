@@ -17,6 +17,16 @@ extension KeyHandle {
     private func findShownCollection() -> Entry? {
         let values = KeyValues(table: table, key: name, hash: hash)
         guard let any = values.anyCollection?.entry else { return nil }
+        if !any.isClosed, !any.hasDeadline, partition.pointee.collections.expiringHashes == 0,
+            case let collection = any.collection, !collection.pointee.isContested
+        {
+            return collection.count > 0 ? any : nil
+        }
+        return shownCollection(among: values, any)
+    }
+
+    @inline(never)
+    private func shownCollection(among values: KeyValues, _ any: Entry) -> Entry? {
         let collection = any.openCollection(database: database, &partition.pointee)
         if partition.pointee.collections.expiringHashes > 0 {
             values.hideExpiredFields(at: nowMilliseconds, &partition.pointee.ownedBytes)
@@ -108,7 +118,7 @@ extension KeyHandle {
 
     /// For a command that reads: counted as a hit or a miss, and as a use of the key.
     public func readCollection(_ type: ValueType) -> CollectionAccess {
-        let found = peekCollection(type)
+        let found = access(type)
         switch found {
         case .missing: context.pointee.keyspaceMisses &+= 1
         case .wrongType: context.pointee.keyspaceHits &+= 1
@@ -124,7 +134,10 @@ extension KeyHandle {
         shownCollection().map { CollectionHandle(key: self, collection: $0.collection) }
     }
 
-    public func peekCollection(_ type: ValueType) -> CollectionAccess {
+    public func peekCollection(_ type: ValueType) -> CollectionAccess { access(type) }
+
+    @inline(always)
+    private func access(_ type: ValueType) -> CollectionAccess {
         if let collection = shownCollection()?.collection {
             return collection.pointee.type == type
                 ? .found(CollectionHandle(key: self, collection: collection)) : .wrongType
@@ -134,7 +147,7 @@ extension KeyHandle {
 
     /// For a command that modifies an existing collection.
     public func changeCollection(_ type: ValueType) -> CollectionAccess {
-        let found = peekCollection(type)
+        let found = access(type)
         if case .found(let handle) = found {
             noteAccess(handle.collection.pointee.owner)
             partition.pointee.touch(handle.collection)

@@ -87,7 +87,7 @@ extension KeyHandle {
     }
 
     /// SET and DEL: replaces the previous state entirely.
-    @inline(__always)
+    @inline(always)
     private func replaceAll(
         _ position: SlotPosition?, _ record: PlainRecord, _ stamp: Stamp, _ block: CountedBlock?
     ) {

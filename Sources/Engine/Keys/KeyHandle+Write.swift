@@ -94,7 +94,7 @@ extension KeyHandle {
     }
 
     /// Whether a local clear fits a plain record. Adds the required resets to `record`.
-    @inline(__always)
+    @inline(always)
     func clearsPlainly(_ entry: Entry, _ record: inout PlainRecord) -> Bool {
         guard entry.isUnsettled, entry.kind != .marked else { return true }
         guard entry.kind == .counter, !isStandalone, !isOvertaken(entry) else { return false }

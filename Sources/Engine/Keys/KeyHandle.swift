@@ -168,7 +168,7 @@ extension KeyHandle {
         return value(of: position.entry)
     }
 
-    @inline(__always)
+    @inline(always)
     func value(of entry: Entry) -> StringValue {
         switch entry.kind {
         case .bytes: return .bytes(entry.inlineBytes)

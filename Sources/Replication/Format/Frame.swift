@@ -74,8 +74,8 @@ public enum FrameCodec {
         isLarge: Bool = false, isGrouped: Bool, records: ByteView, into buffer: inout ByteBuffer
     ) {
         buffer.removeAll()
-        buffer.reserve(64)
-        buffer.append(littleEndian: UInt64(0))
+        buffer.reserve(64 &+ 10 &* dependencies.count)
+        let start = buffer.writable + prefixBytes
         var flags: UInt8 = prev.isZero ? flagFirst : 0
         let isFence = cut.isZero || cut.rawValue & fenceMask == 1023 && cut < stamp
         if cut == prev { flags |= flagCutIsPrev } else if isFence { flags |= flagCutIsFence }
@@ -83,31 +83,34 @@ public enum FrameCodec {
         if isLarge { flags |= flagLarge }
         if isGrouped { flags |= flagGrouped }
         flags |= UInt8(truncatingIfNeeded: min(dependencies.count, 3)) << 6
-        buffer.append(flags)
-        buffer.append(partition: partition)
-        buffer.append(littleEndian: stamp.rawValue)
-        if !prev.isZero { buffer.append(varint: (stamp.rawValue - prev.rawValue) >> Stamp.replicaBits) }
+        var out = start
+        // The stamp overwrites the high bytes.
+        out.write(littleEndian: UInt64(flags) | UInt64(UInt16(truncatingIfNeeded: partition)) << 8)
+        out = start + (stampOffset - prefixBytes)
+        out.write(littleEndian: stamp.rawValue)
+        if !prev.isZero { out.write(varint: (stamp.rawValue - prev.rawValue) >> Stamp.replicaBits) }
         if cut != prev {
             if isFence {
                 let milliseconds = stamp.rawValue >> millisecondShift &- cut.rawValue >> millisecondShift
-                buffer.append(varint: cut.isZero ? 0 : 1 + milliseconds)
+                out.write(varint: cut.isZero ? 0 : 1 + milliseconds)
             } else {
-                buffer.append(varint: stamp.rawValue - cut.rawValue)
+                out.write(varint: stamp.rawValue - cut.rawValue)
             }
         }
-        if dependencies.count > 2 { buffer.append(varint: dependencies.count) }
+        if dependencies.count > 2 { out.write(varint: UInt64(dependencies.count)) }
         for index in 0..<dependencies.count {
             assert(dependencies[index] < stamp, "a frame \(stamp) that depends on \(dependencies[index])")
-            buffer.append(varint: stamp.rawValue &- dependencies[index].rawValue)
+            out.write(varint: stamp.rawValue &- dependencies[index].rawValue)
         }
-        if isLarge { buffer.append(littleEndian: UInt64(records.count)) }
+        if isLarge { out.write(littleEndian: UInt64(records.count)) }
         let records = isLarge ? ByteView.empty : records
-        let headerBytes = buffer.view.dropFirst(prefixBytes)
-        let crc = crc32c(records, continuing: crc32c(headerBytes))
-        let length = headerBytes.count + records.count
+        let crc = crc32c(records, continuing: crc32c(ByteView(start: start, count: out - start)))
+        let length = out - start &+ records.count
         assert(length <= contentBytesMax, "a frame of \(length) bytes")
-        let front = UInt32(truncatingIfNeeded: length) | UInt32(version) << 24
-        buffer.patch(littleEndian: UInt64(front) | UInt64(crc) << 32, at: 0)
+        var prefix = buffer.writable
+        prefix.write(
+            littleEndian: UInt64(UInt32(truncatingIfNeeded: length) | UInt32(version) << 24) | UInt64(crc) << 32)
+        buffer.commit(upTo: out)
     }
 
     /// Where the checksummed part of the frame at the front of `bytes` ends, and where the frame does.
