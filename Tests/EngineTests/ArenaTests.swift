@@ -34,6 +34,7 @@ import Testing
                 #expect(block.isIntact, "seed \(seed), step \(step): \(block.bytes) bytes")
                 arena.free(block.address, block.bytes)
             }
+            if step % 16 == 0 { arena.releaseUnusedSpans() }
         }
         #expect(blocks.allSatisfy { $0.isIntact }, "seed \(seed)")
         #expect(arena.liveBytes == blocks.reduce(0) { $0 + Arena.roundedUp($1.bytes) })
@@ -42,6 +43,21 @@ import Testing
         #expect(arena.liveBytes == 0)
         arena.removeAll()
         #expect(arena.spanBytes == 0)
+    }
+
+    @Test("A size class gives its spans back once none of its blocks is in use")
+    func unusedSpans() {
+        var arena = Arena(pages: .heap)
+        let kept = Block(address: arena.allocate(56), bytes: 56, mark: 7)
+        kept.fill()
+        let burst = (0..<1000).map { _ in arena.allocate(112) }
+        for address in burst.dropFirst() { arena.free(address, 112) }
+        arena.releaseUnusedSpans()
+        #expect(arena.spanBytes > 112_000)
+        arena.free(burst[0], 112)
+        arena.releaseUnusedSpans()
+        #expect(arena.spanBytes == 4096 && kept.isIntact)
+        arena.free(arena.allocate(112), 112)
     }
 
     @Test("A size class is never smaller than asked for, and wastes at most a quarter")

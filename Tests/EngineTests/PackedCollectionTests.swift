@@ -24,6 +24,18 @@ extension PartitionBench {
         }
     }
 
+    /// The whole entry, if it is closed.
+    fileprivate var closedBytes: [UInt8] {
+        guard let owner, owner.isClosed else { return [] }
+        return Array(UnsafeRawBufferPointer(start: owner.address, count: owner.allocatedBytes))
+    }
+
+    fileprivate func settleAll() {
+        let cut = partition.pointee.latestOwnStamp
+        partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
+        partition.pointee.settleWhatIsStable(&context.pointee)
+    }
+
     fileprivate var owner: Entry? {
         [107].withView { partition.pointee.values(0, $0, partition.pointee.hash(of: $0)).anyCollection?.entry }
     }
@@ -40,10 +52,47 @@ extension PartitionBench {
         _ = bench.commit()
         let bytes = bench.partition.pointee.footprintBytes
         #expect(bench.with([107]) { $0.peekCollection()?.count } == 20)
-        #expect(bench.partition.pointee.arena.liveBytes < 100, "a read has unpacked cells")
+        #expect(
+            bench.partition.pointee.arena.liveBytes < Arena.roundedUp(Collection.bytes) + 100,
+            "a read has unpacked cells")
         _ = bench.commit()
         #expect(bench.owner?.isClosed == true && bench.owner?.footprintBytes ?? .max < 260)
         #expect(bench.partition.pointee.footprintBytes == bytes && bench.partition.wrongMemory == nil)
+    }
+
+    @Test("A write inside the entry leaves the same records and bytes as one that opens the hash", arguments: 0..<8)
+    func closedHash(seed: Int) throws {
+        let benches = [PartitionBench(), PartitionBench()]
+        var (random, directCount) = (SeededRandom(seed: UInt64(seed)), 0)
+        for bench in benches {
+            if seed & 1 == 1 { bench.partition.pointee.startCounting() }
+            if seed & 2 == 2 { bench.partition.pointee.setPacking(.tiny) }
+        }
+        for step in 0..<300 {
+            let name = Array("f\(random.below(seed & 2 == 2 ? 3 : 24))".utf8)
+            let text = random.below(3) == 0 ? Array("\(step)".utf8) : [UInt8](repeating: 120, count: random.below(16))
+            let (action, pause) = (random.below(30), [0, 0, 1, 5, 200_000][random.below(5)] as Int64)
+            let results = benches.map { bench -> [[UInt8]] in
+                bench.now += pause
+                bench.with([107]) { key in
+                    if action == 0 { return _ = key.delete() }
+                    if action == 1, key.exists { return key.setDeadline(milliseconds: bench.now + 900_000) }
+                    name.withView { name in
+                        text.withView { text in
+                            if bench === benches[0], ClosedHash.set(name, to: text, in: key) != nil {
+                                return directCount += 1
+                            }
+                            key.makeCollection(.hash)?.set(name, to: .bytes(text))
+                        }
+                    }
+                }
+                let records = bench.commit()?.records ?? []
+                if step % 8 == 0 { bench.settleAll() }
+                return [records, bench.closedBytes]
+            }
+            try #require(results[0] == results[1], "seed \(seed), step \(step)")
+        }
+        #expect(directCount > 50 && benches[0].partition.wrongMemory == nil, "seed \(seed)")
     }
 
     @Test("A field keeps its place while it is a counter, and moves to the end once it was removed")

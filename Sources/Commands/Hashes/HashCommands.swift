@@ -82,6 +82,10 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
     guard call.arguments.count % 2 == 0 else { throw .wrongArity(call.commandName) }
     let pairs = 1..<call.arguments.count / 2
     try call.requireShortName(at: 1, writes: pairs.count)
+    if pairs.count == 1, let isNew = ClosedHash.set(call.arguments[2], to: call.arguments[3], in: call.key(1)) {
+        call.notify(.hash, "hset")
+        return isNew ? 1 : 0
+    }
     let hash = try call.collectionToFill(1, .hash)
     var created = 0
     for pair in hash.batch(pairs) where hash.set(call.arguments[2 * pair], to: call.arguments.value(2 * pair + 1)) {
@@ -102,6 +106,7 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func get(_ call: inout Invocation) throws(CommandError) {
+    if let hash = ClosedHash(reading: call.key(1)) { return call.replyValue(hash.value(of: call.arguments[2])) }
     guard let field = try call.collection(1, .hash)?.element(call.arguments[2]) else { return call.reply.null() }
     try call.replyValue(field, field.peek())
 }

@@ -47,6 +47,13 @@ private struct Parts: OptionSet {
 
 private func reply(_ call: inout Invocation, _ parts: Parts) throws(CommandError) {
     let kind: ReplyWriter.Aggregate = parts == [.names, .values] ? .map : .array
+    if let hash = ClosedHash(reading: call.key(1)) {
+        if kind == .map { call.reply.map(hash.count) } else { call.reply.array(hash.count) }
+        return hash.forEach { name, value in
+            if parts.contains(.names) { call.reply.bulk(name) }
+            if parts.contains(.values) { call.replyValue(value) }
+        }
+    }
     let hash = try call.collection(1, .hash)
     let length = call.reply.beginDeferred(kind)
     var count = 0

@@ -69,8 +69,9 @@ extension Partition {
         _ = item.free(bucketsMax: .max, &self)
     }
 
-    /// Frees one slice. Returns whether more remains.
+    /// Frees one slice, and the spans that the arena no longer uses. Returns whether more remains.
     public mutating func freeAbandoned(bucketsMax: Int) -> Bool {
+        arena.releaseUnusedSpans()
         guard var item = collections.abandoned.items.popLast() else { return false }
         let before = footprintBytes
         let isDone = item.free(bucketsMax: bucketsMax, &self)
@@ -85,19 +86,20 @@ extension UnsafeMutablePointer<Collection> {
     func release(_ partition: inout Partition) {
         partition.collections.remove(self)
         if pointee.type == .quota { partition.quotas.counts.keys -= 1 }
-        partition.ownedBytes -= Collection.bytes
         releaseOrder(&partition)
-        partition.abandon(destroy())
+        let cells = destroy()
+        partition.arena.free(self, Collection.bytes)
+        partition.abandon(cells)
     }
 
-    /// Frees the collection and its indexes, and returns its cells.
+    /// Frees the indexes, and returns the cells. The collection itself is a block of the arena.
     fileprivate func destroy() -> UnsafeMutablePointer<CollectionStorage> {
         var uncountedBytes = 0
         let cells = detachCells(&uncountedBytes)
         pointee.order?.deinitialize(count: 1)
         pointee.order?.deallocate()
         forgetLatestWrites()
-        BlockMemory.free(deinitialize(count: 1), Collection.bytes)
+        deinitialize(count: 1)
         return cells
     }
 }

@@ -74,7 +74,7 @@ struct Collection: ~Copyable {
 extension Entry {
     /// For the entry of an open collection.
     var collection: UnsafeMutablePointer<Collection> {
-        get {
+        @inline(always) get {
             precondition(!isClosed, "a closed collection is used without being opened")
             return valueAddress.loadUnaligned(as: UnsafeMutableRawPointer.self).assumingMemoryBound(to: Collection.self)
         }
@@ -97,13 +97,12 @@ extension UnsafeMutablePointer<Collection> {
     static func allocate(_ type: ValueType, _ database: Int, _ owner: Entry, _ partition: inout Partition) -> Self {
         // Readers of the system databases expect an entry for every cell.
         let packing = database < Limits.databasesMax ? partition.collections.packing : .off
-        // `allocate(capacity:)` would take the slower path of aligned allocations.
-        let collection = BlockMemory.allocate(Collection.bytes).bindMemory(to: Collection.self, capacity: 1)
+        // In the heap, those that are open only until they settle would leave holes between the closed ones.
+        let collection = partition.arena.allocate(Collection.bytes).bindMemory(to: Collection.self, capacity: 1)
         collection.initialize(
             to: Collection(
                 storage: CollectionStorage(type, packing, hashSeed: partition.hashSeed), type: type, database: database,
                 owner: owner))
-        partition.ownedBytes += Collection.bytes
         return collection
     }
 

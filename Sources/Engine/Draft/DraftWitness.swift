@@ -89,6 +89,7 @@
                         guard slot.entry.kind == .collection else { return }
                         ownedBytes += slot.entry.structureBytes
                         if slot.entry.isClosed { return }
+                        entryBytes += Arena.roundedUp(Collection.bytes)
                         entryBytes += slot.entry.collection.pointee.storage.overflowBytes
                         slot.entry.collection.forEachLooseCell { _, cell in
                             if cell.hasDeadline { slotsWithDeadline += 1 }
@@ -115,7 +116,7 @@
         var structureBytes: Int {
             let own = BlockMemory.footprint(ownerBytes)
             if isClosed { return own }
-            return own + Collection.bytes + collection.pointee.storage.bucketBytes
+            return own + collection.pointee.storage.bucketBytes
                 + collection.pointee.storage.packed.footprintBytes
                 + (collection.pointee.order?.pointee.footprintBytes ?? 0)
         }

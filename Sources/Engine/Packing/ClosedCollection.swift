@@ -4,7 +4,7 @@
 ///     marks = length(7 bits) and whether a stamp follows, [stamp(8)], the value of the `MarkedValue`
 ///
 /// A closed collection has elements, all of them packed; it is the only value of its key; and it expires whole, at its
-/// entry's deadline, like a plain string. Walks read it as it is. Commands and frames *open* it, which copies the block and
+/// entry's deadline, like a plain string. Walks read it as it is, and so does `ClosedHash`. Other commands and frames *open* it, which copies the block and
 /// unpacks no cell, and the partition closes it again when they end.
 ///
 /// The entry of every collection comes from `BlockMemory`, and moves only when a frame ends.
@@ -24,8 +24,8 @@ struct ClosedCollection {
     @inline(__always) private var flags: UInt8 { owner.valueAddress.load(as: UInt8.self) }
     @inline(__always) var type: ValueType { ValueType(rawValue: flags & 7) ?? .string }
 
-    @inline(__always)
-    private var parts: (marks: (stamp: Stamp, value: ByteView)?, cells: ByteView) {
+    @inline(always)
+    var parts: (marks: (stamp: Stamp, value: ByteView)?, cells: ByteView) {
         let rest = owner.inlineBytes.dropFirst(1)
         guard flags & Self.flagMarks != 0 else { return (nil, rest) }
         let (start, length) = (rest[0] < 128 ? 1 : 9, Int(rest[0] & 127))
@@ -92,18 +92,37 @@ struct ClosedCollection {
         if collection.pointee.awaitsSharing { out[0] |= flagAwaitsSharing }
         out += 1
         guard let marks else { return }
-        let hasStamp = marks.stamp != collection.pointee.owner.stamp
-        out[0] = UInt8(marks.storedValueLength) | (hasStamp ? 128 : 0)
-        UnsafeMutableRawPointer(out + 1).storeBytes(of: marks.stamp.rawValue, as: UInt64.self)
-        out += hasStamp ? 9 : 1
-        a2_memory_copy(out, marks.valueAddress, marks.storedValueLength)
-        out += marks.storedValueLength
+        encodeMarks(marks.stamp, marks.inlineBytes, entryStamp: collection.pointee.owner.stamp, to: &out)
+    }
+
+    /// The same after a write of this node, which gives the entry a new stamp.
+    @inline(always)
+    func encodeHead(writtenAt entryStamp: Stamp, to out: inout UnsafeMutablePointer<UInt8>) {
+        out.write(flags | Self.flagWrittenHere)
+        if let marks = parts.marks { Self.encodeMarks(marks.stamp, marks.value, entryStamp: entryStamp, to: &out) }
+    }
+
+    private static func encodeMarks(
+        _ stamp: Stamp, _ value: ByteView, entryStamp: Stamp, to out: inout UnsafeMutablePointer<UInt8>
+    ) {
+        out.write(UInt8(value.count) | (stamp == entryStamp ? 0 : 128))
+        UnsafeMutableRawPointer(out).storeBytes(of: stamp.rawValue, as: UInt64.self)
+        if stamp != entryStamp { out += 8 }
+        out.write(value)
     }
 }
 
 extension Entry {
     /// For the entry of a collection. It always has room for the pointer to the open one.
     var ownerBytes: Int { allocatedBytes + max(8 - storedValueLength, 0) }
+
+    /// Whether an entry with a value of this length would take the same memory.
+    @inline(always)
+    func ownerSuits(valueLength: Int) -> Bool {
+        let headBytes = allocatedBytes &- storedValueLength
+        return BlockMemory.footprint(headBytes &+ max(valueLength, 8))
+            == BlockMemory.footprint(headBytes &+ max(storedValueLength, 8))
+    }
 
     static func allocateOwner(
         key: ByteView, valueLength: Int, deadline: Int64?, stamp: Stamp, access: UInt32, _ partition: inout Partition
@@ -186,8 +205,7 @@ extension UnsafeMutablePointer<Collection> {
     /// Returns the key's entry, whose value the caller writes.
     private func resizeOwner(valueLength: Int, _ partition: inout Partition) -> Entry {
         let old = pointee.owner
-        let needed = old.allocatedBytes - old.storedValueLength + Swift.max(valueLength, 8)
-        guard BlockMemory.footprint(needed) != BlockMemory.footprint(old.ownerBytes) else {
+        if old.ownerSuits(valueLength: valueLength) {
             old.reshape(kind: .collection, valueLength: valueLength)
             return old
         }
@@ -205,10 +223,9 @@ extension UnsafeMutablePointer<Collection> {
     private func freeShell(marks: Entry?, _ partition: inout Partition) {
         if let marks { partition.free(marks) }
         releaseOrder(&partition)
-        partition.ownedBytes -= Collection.bytes
         pointee.storage.freeBlocksAndBuckets(&partition)
         forgetLatestWrites()
         forgetClearIndex()
-        BlockMemory.free(deinitialize(count: 1), Collection.bytes)
+        partition.arena.free(deinitialize(count: 1), Collection.bytes)
     }
 }

@@ -45,7 +45,7 @@ struct ElementRanks {
     // MARK: from positions to cells
 
     @inline(__always)
-    private func loose(_ index: Int) -> OrderedItem {
+    func loose(_ index: Int) -> OrderedItem {
         guard let order = collection.pointee.order else { preconditionFailure("loose cells without an order") }
         return order.pointee.tree[index]
     }
@@ -86,8 +86,8 @@ struct ElementRanks {
         }
         precondition(place >= 0 && place < count, "cell \(place) of \(count)")
         var offset = block.firstOffset
-        for _ in 0..<place - before { offset = block.end(ofCellAt: offset) }
-        return packed(block.cell(at: offset, scratch))
+        for _ in 0..<place - before { offset = block.cells.end(ofCellAt: offset) }
+        return packed(block.cells.cell(at: offset, scratch))
     }
 
     func name(at place: Int, _ scratch: UnsafeMutablePointer<UInt8>) -> ByteView {

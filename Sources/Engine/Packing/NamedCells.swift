@@ -78,17 +78,18 @@ struct NamedCells {
     @inline(__always)
     func locate(_ name: ByteView, _ hash: @autoclosure () -> UInt64) -> Spot {
         let bucket = isSmall ? 0 : Self.bucket(of: hash(), among: bucketCount)
-        guard let block = self[bucket], let offset = block.find(name) else {
+        guard let block = self[bucket], let offset = block.cells.find(name) else {
             return Spot(bucket: bucket, offset: nil, stamp: nil)
         }
         return Spot(
-            bucket: bucket, offset: offset, stamp: block.isPlaceholder(at: offset) ? nil : block.stamp(at: offset))
+            bucket: bucket, offset: offset,
+            stamp: block.cells.isPlaceholder(at: offset) ? nil : block.cells.stamp(at: offset))
     }
 
     @inline(__always)
     func cell(at spot: Spot, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell? {
         guard spot.stamp != nil, let offset = spot.offset else { return nil }
-        return self[spot.bucket]?.cell(at: offset, scratch)
+        return self[spot.bucket]?.cells.cell(at: offset, scratch)
     }
 
     /// Whether a small collection may have this many cells.
@@ -127,7 +128,7 @@ struct NamedCells {
     mutating func remove(at spot: Spot) {
         guard let offset = spot.offset else { return }
         change(spot.bucket) { block in
-            guard let end = block?.end(ofCellAt: offset) else { return }
+            guard let end = block?.cells.end(ofCellAt: offset) else { return }
             block?.replace(offset, end, with: .empty, cellsAdded: -1)
         }
         if spot.stamp != nil { count -= 1 }
@@ -150,8 +151,8 @@ struct NamedCells {
             let cell = spot.stamp == nil ? nil : spot.offset
             PackedCell.withScratch { out in
                 block.replace(
-                    cell ?? block.length, cell.map { block.end(ofCellAt: $0) } ?? block.length,
-                    with: ByteView(start: out, count: block.encodePlaceholder(name, to: out)),
+                    cell ?? block.length, cell.map { block.cells.end(ofCellAt: $0) } ?? block.length,
+                    with: ByteView(start: out, count: block.cells.encodePlaceholder(name, to: out)),
                     cellsAdded: cell == nil ? 1 : 0)
             }
             stored = block
@@ -162,7 +163,9 @@ struct NamedCells {
     mutating func removePlaceholders(where isUnused: (ByteView) -> Bool) {
         guard placeholderCount > 0, let block = small else { return }
         PackedCell.withScratch { scratch in
-            change(0) { $0?.extract { block.isPlaceholder(at: $0) && isUnused(block.name(at: $0, scratch)) }?.free() }
+            change(0) {
+                $0?.extract { block.cells.isPlaceholder(at: $0) && isUnused(block.cells.name(at: $0, scratch)) }?.free()
+            }
         }
     }
 
@@ -215,7 +218,7 @@ struct NamedCells {
         PackedCell.withScratch { scratch in
             change(Self.parent(of: added)) {
                 moved = $0?.extract {
-                    Self.bucket(of: keyHash(block.name(at: $0, scratch), seed: seed), among: added + 1) == added
+                    Self.bucket(of: keyHash(block.cells.name(at: $0, scratch), seed: seed), among: added + 1) == added
                 }
             }
         }
@@ -228,7 +231,9 @@ struct NamedCells {
             guard let last = buckets[bucketCount] else { continue }
             change(Self.parent(of: bucketCount)) { stored in
                 var block = stored ?? NamedBlock(stamps: last[stamp: 0], hasValues: last.hasValues)
-                PackedCell.withScratch { scratch in last.forEachOffset { block.append(last.cell(at: $0, scratch)) } }
+                PackedCell.withScratch { scratch in
+                    last.cells.forEachOffset { block.append(last.cells.cell(at: $0, scratch)) }
+                }
                 stored = block
             }
             change(bucketCount) { $0.take()?.free() }
@@ -244,11 +249,11 @@ struct NamedCells {
         countVisit()
         guard let block = self[isSmall ? 0 : Self.bucket(of: position, among: bucketCount)] else { return }
         PackedCell.withScratch { scratch in
-            block.forEachOffset {
-                if block.isPlaceholder(at: $0) {
-                    placeholder(block.name(at: $0, scratch))
+            block.cells.forEachOffset {
+                if block.cells.isPlaceholder(at: $0) {
+                    placeholder(block.cells.name(at: $0, scratch))
                 } else {
-                    body(block.cell(at: $0, scratch))
+                    body(block.cells.cell(at: $0, scratch))
                 }
             }
         }
@@ -260,7 +265,9 @@ struct NamedCells {
         for bucket in 0..<bucketCount {
             countVisit()
             guard let block = self[bucket] else { continue }
-            block.forEachOffset { if goesOn, !block.isPlaceholder(at: $0) { goesOn = body(block.stamp(at: $0)) } }
+            block.cells.forEachOffset {
+                if goesOn, !block.cells.isPlaceholder(at: $0) { goesOn = body(block.cells.stamp(at: $0)) }
+            }
             if !goesOn { return }
         }
     }
@@ -269,10 +276,13 @@ struct NamedCells {
         for bucket in 0..<bucketCount {
             guard let block = self[bucket] else { continue }
             var taken: NamedBlock?
-            change(bucket) { taken = $0?.extract { !block.isPlaceholder(at: $0) && isRemoved(block.stamp(at: $0)) } }
+            change(bucket) {
+                taken = $0?.extract { !block.cells.isPlaceholder(at: $0) && isRemoved(block.cells.stamp(at: $0)) }
+            }
             guard let taken else { continue }
             count -= taken.count
-            PackedCell.withScratch { scratch in taken.forEachOffset { removed(taken.cell(at: $0, scratch)) } }
+            PackedCell.withScratch { scratch in taken.cells.forEachOffset { removed(taken.cells.cell(at: $0, scratch)) }
+            }
             taken.free()
         }
         shrinkIfSparse()
@@ -291,8 +301,8 @@ struct NamedCells {
             let index = random.below(max(block.count, isSmall ? 0 : 2 * count / bucketCount))
             guard index < block.count else { continue }
             var offset = block.firstOffset
-            for _ in 0..<index { offset = block.end(ofCellAt: offset) }
-            if !block.isPlaceholder(at: offset) { return block.cell(at: offset, scratch) }
+            for _ in 0..<index { offset = block.cells.end(ofCellAt: offset) }
+            if !block.cells.isPlaceholder(at: offset) { return block.cells.cell(at: offset, scratch) }
         }
     }
 
@@ -300,20 +310,20 @@ struct NamedCells {
     mutating func shareStamps(upTo cut: Stamp) {
         guard type == .set, let block = small else { return }
         var (latest, spentBytes) = (VersionVector(), 0)
-        block.forEachOffset { offset in
-            guard block.stamp(at: offset) <= cut else { return }
-            latest.advance(to: block.stamp(at: offset))
-            spentBytes += block.stampBytes(at: offset)
+        block.cells.forEachOffset { offset in
+            guard block.cells.stamp(at: offset) <= cut else { return }
+            latest.advance(to: block.cells.stamp(at: offset))
+            spentBytes += block.cells.stampBytes(at: offset)
         }
         guard spentBytes * 16 > block.length else { return }
         let stamps = latest.stamps.sorted(by: >).prefix(NamedBlock.stampsMax)
         var shared = NamedBlock(stamps: stamps[0], Array(stamps.dropFirst()), hasValues: false)
         var cells = ByteBuffer(capacity: block.length + 8 * block.count + 16)
         PackedCell.withScratch { scratch in
-            block.forEachOffset { offset in
-                var cell = block.cell(at: offset, scratch)
+            block.cells.forEachOffset { offset in
+                var cell = block.cells.cell(at: offset, scratch)
                 if cell.stamp <= cut { cell.stamp = latest[cell.stamp.replica] }
-                cells.commit(shared.encode(cell, to: cells.writable))
+                cells.commit(shared.cells.encode(cell, to: cells.writable))
             }
         }
         shared.replace(shared.length, shared.length, with: cells.view, cellsAdded: block.count)
@@ -334,7 +344,7 @@ extension NamedBlock {
         return PackedCell.withScratch { scratch in
             let offsets = UnsafeMutableRawPointer(scratch).assumingMemoryBound(to: UInt32.self)
             var index = 0
-            forEachOffset {
+            cells.forEachOffset {
                 offsets[index] = UInt32(truncatingIfNeeded: $0)
                 index &+= 1
             }
@@ -351,7 +361,7 @@ extension NamedBlock {
             while low < high {
                 let middle = (low + high) / 2
                 // Only the names of a set need scratch memory.
-                if isBefore(cell(at: Int(offsets[middle]), bytes)) { low = middle + 1 } else { high = middle }
+                if isBefore(cells.cell(at: Int(offsets[middle]), bytes)) { low = middle + 1 } else { high = middle }
             }
             return (low, Int(offsets[low]))
         }
@@ -362,16 +372,16 @@ extension NamedBlock {
         withOffsets { offsets in
             for step in 0..<places.count {
                 let index = reversed ? places.upperBound - 1 - step : places.lowerBound + step
-                if !body(cell(at: Int(offsets[index]), bytes)) { return }
+                if !body(cells.cell(at: Int(offsets[index]), bytes)) { return }
             }
         }
     }
 
     fileprivate mutating func put(_ cell: PackedCell, over former: Int?, byScore: Bool) {
         PackedCell.withScratch { out in
-            let new = ByteView(start: out, count: encode(cell, to: out))
+            let new = ByteView(start: out, count: cells.encode(cell, to: out))
             if let former {
-                replace(former, end(ofCellAt: former), with: byScore ? .empty : new, cellsAdded: byScore ? -1 : 0)
+                replace(former, cells.end(ofCellAt: former), with: byScore ? .empty : new, cellsAdded: byScore ? -1 : 0)
                 if !byScore { return }
             }
             var offset = length

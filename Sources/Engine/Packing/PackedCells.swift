@@ -221,10 +221,8 @@ struct PackedCells: ~Copyable {
 
     // MARK: inside a key's entry
     //
-    //     cells    = named | sequence
-    //     named    = count · 8 + (4: the first stamp is the entry's, and left out) + stamps − 1, then the block's bytes
+    //     cells    = named | sequence       for `named` see `NamedBytes`
     //     sequence = count, link from the entry's stamp to the first cell, link from that to the last, then the block's bytes
-    //     count    = one byte below 128; otherwise two
 
     /// Whether the cells are one block that fits a key's entry.
     @inline(__always)
@@ -235,18 +233,12 @@ struct PackedCells: ~Copyable {
 
     /// Writes the beginning of the encoding to `out`, and returns the rest.
     func encodeClosed(entryStamp: Stamp, to out: inout UnsafeMutablePointer<UInt8>) -> ByteView {
-        func write(count: Int) {
-            out[0] = UInt8(truncatingIfNeeded: count < 128 ? count : count | 128)
-            out[1] = UInt8(count >> 7)
-            out += count < 128 ? 1 : 2
-        }
-        if let block = named.small {
-            let omitted = block[stamp: 0] == entryStamp ? 8 : 0
-            write(count: block.count << 3 | omitted / 2 | (block.stampCount - 1))
-            return ByteView(start: block.bytes + omitted, count: block.length - omitted)
+        if let cells = named.small?.cells {
+            cells.writeClosedHead(count: cells.count, entryStamp: entryStamp, to: &out)
+            return cells.closedRest
         }
         guard let block = sequence.onlyBlock else { preconditionFailure("closing cells that are not one block") }
-        write(count: block.count)
+        out.write(closedCount: block.count)
         Self.origin(entryStamp).writeLink(to: block.first.head, &out)
         block.first.head.writeLink(to: block.last.head, &out)
         return block.content
@@ -254,18 +246,17 @@ struct PackedCells: ~Copyable {
 
     /// There must be no cells yet.
     mutating func decodeClosed(_ bytes: ByteView, entryStamp: Stamp, hasValues: Bool) {
-        var at = UnsafeMutablePointer(mutating: bytes.start)
-        let end = at + bytes.count
-        let count = at[0] < 128 ? Int(at[0]) : Int(at[0] & 127) | Int(at[1]) << 7
-        at += at[0] < 128 ? 1 : 2
         guard layout == .sequence else {
-            let omitted = (count & 4) * 2
+            let cells = NamedBytes(closed: bytes, entryStamp: entryStamp, hasValues: hasValues)
             let block = NamedBlock(
-                length: omitted + (end - at), count: count >> 3, stampCount: count & 3 + 1, hasValues: hasValues)
-            block[stamp: 0] = entryStamp
-            a2_memory_copy(block.bytes + omitted, at, end - at)
+                length: cells.length, count: cells.count, stampCount: cells.stampCount, hasValues: hasValues)
+            block[stamp: 0] = cells.firstStamp
+            a2_memory_copy(block.bytes + 8, cells.closedRest.start, cells.closedRest.count)
             return named.adopt(block)
         }
+        var at = UnsafeMutablePointer(mutating: bytes.start)
+        let end = at + bytes.count
+        let count = at.readClosedCount()
         var first = Self.origin(entryStamp)
         first.follow(&at, backwards: false)
         var last = first

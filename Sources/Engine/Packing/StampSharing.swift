@@ -30,7 +30,7 @@ struct StampSharing {
             let block = set.pointee.storage.packed.named.small
         else { return }
         var hasOwnStamps = false
-        block.forEachOffset { hasOwnStamps = hasOwnStamps || block.stampBytes(at: $0) > 0 }
+        block.cells.forEachOffset { hasOwnStamps = hasOwnStamps || block.cells.stampBytes(at: $0) > 0 }
         guard hasOwnStamps else { return }
         set.pointee.awaitsSharing = true
         let keyHash = set.pointee.storage.hash(of: set.pointee.owner.key)
