@@ -78,6 +78,22 @@ public final class HugePages: @unchecked Sendable {
         if isAboveBound, freed.pages * Self.pageBytes >= Self.purgeBytesMin { purge(freed) } else { keep(freed) }
     }
 
+    /// MEMORY PURGE: returns all free memory to the system, including the pages that were populated ahead.
+    public func purgeAll() {
+        lock.lock()
+        defer { lock.unlock() }
+        var spans: [Span] = []
+        while let span = chunks.remove(atLeast: 1, from: &cleanBins) { spans.append(span) }
+        for span in spans {
+            _ = a2_advise_unneeded(chunks.address(of: span), span.pages * Self.pageBytes)
+            chunks.insert(span, isClean: true, into: &cleanBins)
+        }
+        spans = []
+        while let span = chunks.remove(atLeast: 1, from: &usedBins) { spans.append(span) }
+        for span in spans { purge(span) }
+        frontier = Frontier()
+    }
+
     private func keep(_ span: Span) { chunks.insert(span, isClean: false, into: &usedBins) }
 
     private func purge(_ span: Span) {

@@ -98,6 +98,20 @@ import Testing
         #expect(pages.statistics == HugePages(keepingBytes: 0).statistics.adding(reserved: HugePages.chunkBytes))
     }
 
+    @Test("A purge returns freed spans and those populated ahead, and leaves the others alone")
+    func purgingAll() {
+        let pages = HugePages()
+        let (kept, freed) = (pages.allocate(8192), pages.allocate(8192))
+        for span in [kept, freed] { span.initializeMemory(as: UInt8.self, repeating: 1, count: 8192) }
+        while pages.populateAhead() {}
+        pages.release(freed, 8192)
+        pages.purgeAll()
+        // The kernel may assemble the huge page of the span in use again at any time.
+        #expect(residentBytes(at: freed + 2 << 20, 4 << 20) == 0 && pages.statistics.freeBytes == 0)
+        #expect(UnsafeRawBufferPointer(start: kept, count: 8192).allSatisfy { $0 == 1 })
+        #expect(UnsafeRawBufferPointer(start: pages.allocateZeroed(8192), count: 8192).allSatisfy { $0 == 0 })
+    }
+
     @Test("Populating ahead ends, touches nothing that is in use, and makes resident what comes next")
     func populating() {
         let pages = HugePages()

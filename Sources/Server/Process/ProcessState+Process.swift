@@ -33,7 +33,7 @@ final class SharedBox: Sendable {
 }
 
 extension ProcessInterface {
-    init(_ box: SharedBox, port: Int, peerPort: Int, loopCount: Int) {
+    init(_ box: SharedBox, _ pages: HugePages, port: Int, peerPort: Int, loopCount: Int) {
         self.init()
         readings = {
             var readings = ProcessReadings(box.counters, port: box.shared?.bound.withLock { $0?.port } ?? port)
@@ -81,7 +81,10 @@ extension ProcessInterface {
         let ticks: UInt64 = 1 << 30
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
         events = { box.logger?.events.all ?? [] }
-        releaseMemory = { ProcessFacts.trimHeap() }
+        releaseMemory = {
+            ProcessFacts.trimHeap()
+            pages.purgeAll()
+        }
         secretBytes = { Entropy.bytes($0) }
         readFile = { (path) throws(ValueError) in
             do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }

@@ -110,7 +110,7 @@ final class Runtime {
             }, settings: settings.options,
             identity: NodeIdentity(
                 settings.options, loopCount: settings.threads, configurationPath: settings.configurationPath),
-            process: ProcessInterface(box, port: port, peerPort: peerPort, loopCount: settings.threads))
+            process: ProcessInterface(box, pages, port: port, peerPort: peerPort, loopCount: settings.threads))
         var mailboxes: [Mailbox<LoopMessage>] = []
         for _ in 0..<settings.threads { mailboxes.append(Mailbox(try WakeUp())) }
         let shared = try ProcessState(
