@@ -149,6 +149,11 @@ private struct Fuzzer: ~Copyable {
     mutating func remove() {
         let place = isOrderly ? choose([0, model.count - 1]) : random.below(model.count)
         model.remove(at: place).name.withView { cells.remove(at: locate($0)) }
+        // These searches begin at the bookmark that the removal has left.
+        for neighbour in model[max(place - 1, 0)..<min(place + 1, model.count)] {
+            let stamp = neighbour.name.withView { locate($0).stamp }
+            #expect(stamp == neighbour.stamp)
+        }
     }
 
     mutating func removeByStamp() throws {
@@ -212,6 +217,11 @@ private struct Fuzzer: ~Copyable {
         }
         try #require(backwards.reversed() == Array(model[...start]))
         guard type != .sortedSet else { return }
+        if type == .list {
+            var texts: [[UInt8]] = []
+            cells.sequence.visitTexts(start..<model.count) { texts.append($0.array) }
+            try #require(texts == model[start...].map(\.text))
+        }
         let absent = newCell().name
         let places = [model[start].name, absent].map { $0.withView { cells.sequence.countBefore($0) } }
         try #require(places == [start, model.count { $0.name.lexicographicallyPrecedes(absent) }])

@@ -175,10 +175,7 @@ private func range(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collection(1, .list) else { return call.reply.array(0) }
     let places = Range(from: start, through: stop, of: list.count)
     call.reply.array(places.count)
-    list.visit(places) { element in
-        call.replyValue(element.value)
-        return true
-    }
+    list.visitValues(places) { call.replyValue($0) }
 }
 
 @Sendable

@@ -130,15 +130,15 @@ private func add(_ call: inout Invocation) throws(CommandError) {
             return call.reply.id(first)
         }
     }
-    let ledger = stream.ledger
-    let id = try options.wanted.id(above: ledger.top, in: stream)
-    var value = ByteBuffer(capacity: bytes + 16)
-    StreamEntry.begin(number: ledger.number(of: stream.ownLane) &+ 1, partCount: parts.count, in: &value)
-    for index in parts {
-        value.append(varint: call.arguments[index].count)
-        value.append(call.arguments[index])
+    let (tip, arguments) = (stream.tip, call.arguments)
+    let id = try options.wanted.id(above: tip.id, in: stream)
+    stream.add(id, writesMore: options.bound != nil || names != nil) { value in
+        value.reserve(bytes + 16)
+        StreamEntry.begin(number: tip.ownNumber &+ 1, partCount: parts.count, in: &value)
+        var out = value.writable
+        for index in parts { out.write(lengthPrefixed: arguments[index]) }
+        value.commit(upTo: out)
     }
-    stream.add(id, value.view, writesMore: options.bound != nil || names != nil)
     if let (producer, idempotentID) = names {
         call.idempotence(of: stream).record(IdempotentAdd(producer: producer, idempotentID: idempotentID, entry: id))
     }

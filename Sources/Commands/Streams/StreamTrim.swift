@@ -47,6 +47,7 @@ struct StreamTrim {
     private(set) var end = 2
 
     init(_ arguments: Arguments, isOfAdd: Bool) throws(CommandError) {
+        if isOfAdd, arguments[end].count == 1, arguments[end][0] == UInt8(ascii: "*") { return }
         while end < arguments.count {
             let hasValue = end + 1 < arguments.count
             if hasValue, arguments.isWord(end, "maxlen") || arguments.isWord(end, "minid") {

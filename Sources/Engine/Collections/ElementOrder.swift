@@ -68,7 +68,7 @@ extension UnsafeMutablePointer<Collection> {
         guard entry.isOrdered else { return }
         if order.pointee.isKnown {
             let before = order.pointee.tree.footprintBytes
-            let isFound = order.pointee.tree.remove(item(entry))
+            let isFound = order.pointee.tree.remove(order.pointee.tree.firstItem(ifOf: entry) ?? item(entry))
             ownedBytes += order.pointee.tree.footprintBytes - before
             precondition(isFound, "an element of a \(pointee.type) that is not where its order has it")
         }
@@ -90,7 +90,9 @@ extension UnsafeMutablePointer<Collection> {
         } else {
             orderAnew(order)
         }
-        order.pointee.changed.removeAll(keepingCapacity: order.pointee.changed.capacity <= 1024)
+        // `removeAll` takes five times as long for the usual single hash.
+        if order.pointee.changed.capacity > 1024 { order.pointee.changed = [] }
+        while order.pointee.changed.popLast() != nil {}
         ownedBytes += order.pointee.tree.footprintBytes - before
         assert(
             pointee.type.rules.hasExpiringFields || order.pointee.tree.count + pointee.storage.packed.count == count,

@@ -127,6 +127,17 @@ extension CollectionHandle {
         set(key.context.pointee.elementText.view, to: value)
     }
 
+    /// Visits the values at these positions. Unlike `visit`, it spells no name.
+    public func visitValues(_ places: Range<Int>, _ body: (StringValue) -> Void) {
+        guard type == .list, ranks.looseCount == 0 else {
+            return visit(places) {
+                body($0.value)
+                return true
+            }
+        }
+        collection.pointee.storage.packed.sequence.visitTexts(places) { body(.bytes($0)) }
+    }
+
     public func push(_ value: NewValue, _ end: ListEnd) {
         if case .bytes(let text) = value, PackedEnds(self)?.push(text, end) == true { return }
         insert(value, at: end == .left ? 0 : count, from: end)
@@ -135,8 +146,12 @@ extension CollectionHandle {
     /// LSET.
     public func replace(at place: Int, with value: NewValue) {
         withName(at: place) { name in
+            if key.isStandalone {
+                set(name, to: value)
+                return
+            }
             let element = elementToChange(name)
-            if key.isStandalone || isPushedByDraft(element) { return element.set(value) }
+            if isPushedByDraft(element) { return element.set(value) }
             element.draftSet(value, merging: .replacesPushed)
         }
     }

@@ -112,6 +112,12 @@ struct OrderedTree: ~Copyable {
         return sibling
     }
 
+    /// The entry's item, if that is the first. A pop then need not compute the rank.
+    func firstItem(ifOf entry: Entry) -> OrderedItem? {
+        guard let first = root?.first else { return nil }
+        return first.entry.address == entry.address ? first : nil
+    }
+
     /// Returns whether the item was there.
     mutating func remove(_ item: OrderedItem) -> Bool {
         guard let root, remove(item, below: root) else { return false }
@@ -202,11 +208,11 @@ struct OrderedTree: ~Copyable {
     /// Visits the items at these positions, optionally in reverse, until `body` returns false.
     func visit(_ places: Range<Int>, reversed: Bool = false, _ body: (OrderedItem) -> Bool) {
         precondition(places.lowerBound >= 0 && places.upperBound <= count, "places \(places) of \(count)")
-        if let root, !places.isEmpty { _ = Self.visit(root, places, reversed, body) }
+        if let root, !places.isEmpty { _ = Self.visit(root, count, places, reversed, body) }
     }
 
     private static func visit(
-        _ node: TreeNode, _ places: Range<Int>, _ reversed: Bool, _ body: (OrderedItem) -> Bool
+        _ node: TreeNode, _ total: Int, _ places: Range<Int>, _ reversed: Bool, _ body: (OrderedItem) -> Bool
     ) -> Bool {
         if node.isLeaf {
             for step in 0..<places.count {
@@ -215,16 +221,19 @@ struct OrderedTree: ~Copyable {
             }
             return true
         }
-        var start = reversed ? node.branches.total(node.count) : 0
-        for step in 0..<node.count {
-            let branch = node.branches[reversed ? node.count - 1 - step : step]
-            if reversed { start -= branch.total }
-            let below = places.clamped(to: start..<start + branch.total)
-            if !below.isEmpty {
-                let inside = below.lowerBound - start..<below.upperBound - start
-                if !visit(branch.node, inside, reversed, body) { return false }
+        // Counts from the end at which the visit begins.
+        var (skipped, left) = (reversed ? total - places.upperBound : places.lowerBound, places.count)
+        var branch = reversed ? node.branches + (node.count - 1) : node.branches
+        while left > 0 {
+            let below = branch.pointee.total
+            if skipped < below {
+                let taken = min(left, below - skipped)
+                let first = reversed ? below - skipped - taken : skipped
+                if !visit(branch.pointee.node, below, first..<first + taken, reversed, body) { return false }
+                left -= taken
             }
-            if !reversed { start += branch.total }
+            skipped = max(skipped &- below, 0)
+            branch += reversed ? -1 : 1
         }
         return true
     }

@@ -21,11 +21,42 @@ struct BlockDirectory {
     private(set) var cellCount = 0
     private var blockBytes = 0
 
+    /// A command on the middle of a sequence looks for its cell several times, and each search walks half a block. Nil while
+    /// there are few blocks. It is in the heap because readers set it too.
+    private var bookmark: UnsafeMutablePointer<Bookmark?>?
+
+    private struct Bookmark {
+        let slot: Int
+        let head: CellHead
+        /// From the block's first cell, so that it stays valid when the block moves.
+        let offset: Int
+        let index: Int
+    }
+
     @inline(__always) var isEmpty: Bool { low == high }
     var footprintBytes: Int { blockBytes &+ items.count &* MemoryLayout<Item>.stride }
 
     @inline(__always)
     subscript(slot: Int) -> SequenceBlock { items[slot].block }
+
+    /// The cell that was last passed to `mark`, unless a block has changed since.
+    @inline(__always)
+    var marked: (slot: Int, cursor: SequenceBlock.Cursor)? {
+        guard let mark = bookmark?.pointee else { return nil }
+        let body = self[mark.slot].first.body + mark.offset
+        return (mark.slot, SequenceBlock.Cursor(head: mark.head, body: body, index: mark.index))
+    }
+
+    /// `firstBody` is where the block began when the cursor was made. Ignores the ends of a block, which need no walk.
+    @inline(__always)
+    func mark(_ cursor: SequenceBlock.Cursor, in slot: Int, firstBody: UnsafeMutablePointer<UInt8>? = nil) {
+        guard let bookmark, cursor.index > 0, cursor.index < items[slot].count &- 1 else { return }
+        let offset = cursor.body - (firstBody ?? self[slot].first.body)
+        bookmark.pointee = Bookmark(slot: slot, head: cursor.head, offset: offset, index: cursor.index)
+    }
+
+    @inline(__always)
+    func forgetMark() { bookmark?.pointee = nil }
 
     /// Accounts for a change of the block.
     @inline(__always)
@@ -40,6 +71,7 @@ struct BlockDirectory {
 
     @inline(__always)
     private mutating func add(_ cells: Int, at slot: Int) {
+        forgetMark()
         cellCount &+= cells
         items[slot].count &+= cells
         var node = slot
@@ -111,6 +143,7 @@ struct BlockDirectory {
         }
         if isEmpty {
             items.deallocate()
+            bookmark?.deallocate()
             self = BlockDirectory()
         } else if (high - low) * 8 < items.count {
             reallocate()
@@ -133,6 +166,10 @@ struct BlockDirectory {
         let start = (capacity - used) / 2
         for index in 0..<used { items.initializeElement(at: start + index, to: former[low + index]) }
         former.deallocate()
+        if bookmark == nil, used >= 4 {
+            bookmark = .allocate(capacity: 1)
+            bookmark?.initialize(to: nil)
+        }
         (low, high) = (start, start + used)
         sumUp()
     }

@@ -100,7 +100,7 @@ struct CellHead {
 
     // MARK: following links
 
-    @inline(__always)
+    @inline(always)
     private static func read(_ at: inout UnsafeMutablePointer<UInt8>, backwards: Bool) -> UInt64 {
         let stride = backwards ? -1 : 1
         var byte = UInt64(at[backwards ? -1 : 0])
@@ -117,7 +117,7 @@ struct CellHead {
     }
 
     /// Becomes the neighbour's head. `at` moves over the link, which begins there, or ends there if `backwards`.
-    @inline(__always)
+    @inline(always)
     mutating func follow(_ at: inout UnsafeMutablePointer<UInt8>, backwards: Bool) {
         let (link, sign) = (Self.read(&at, backwards: backwards), backwards ? -1 as Int64 : 1)
         if isOfStream { serial &+= UInt64(bitPattern: sign) }

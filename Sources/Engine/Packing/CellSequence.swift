@@ -52,14 +52,24 @@ struct CellSequence {
             let last = blocks[high].last
             return Spot(name: name, slot: high, cursor: last, stamp: Stamp(rawValue: last.head.stamp))
         }
+        if let (slot, known) = blocks.marked, blocks[slot].first.compare(to: name) < 0,
+            blocks[slot].last.compare(to: name) >= 0
+        {
+            return spot(of: name, slot, blocks[slot].search(name, from: known))
+        }
         var probe = low
         while low < high {
             if blocks[probe].last.compare(to: name) >= 0 { high = probe } else { low = probe + 1 }
             probe = probe == blocks.low ? high - 1 : (low + high) / 2
         }
-        let cursor = blocks[low].search(name)
+        return spot(of: name, low, blocks[low].search(name))
+    }
+
+    @inline(__always)
+    private func spot(of name: SequenceName, _ slot: Int, _ cursor: SequenceBlock.Cursor) -> Spot {
+        blocks.mark(cursor, in: slot)
         let stamp = cursor.compare(to: name) == 0 ? Stamp(rawValue: cursor.head.stamp) : nil
-        return Spot(name: name, slot: low, cursor: cursor, stamp: stamp)
+        return Spot(name: name, slot: slot, cursor: cursor, stamp: stamp)
     }
 
     /// The number of cells that sort before the name.
@@ -73,8 +83,7 @@ struct CellSequence {
     private func cell(_ cursor: SequenceBlock.Cursor, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
         let head = cursor.head
         var cell = PackedCell(name: head.name(body: cursor.body, scratch), stamp: Stamp(rawValue: head.stamp))
-        let nameBytes = head.prefix == 0 ? cell.name.count : 0
-        cell.text = ByteView(start: cursor.body + nameBytes, count: Int(head.bodyBytes) &- nameBytes)
+        cell.text = cursor.text
         if head.shape > 0xFFFF {
             cell.text = templates.value(of: head, body: cell.text, scratch + SequenceName.bytesMax)
         }
@@ -90,15 +99,23 @@ struct CellSequence {
     func cell(at place: Int, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
         precondition(place >= 0 && place < count, "cell \(place) of \(count)")
         let (slot, index) = blocks.find(place)
-        return cell(blocks[slot].cursor(at: index), scratch)
+        return cell(cursor(at: index, in: slot), scratch)
     }
 
     @inline(__always)
+    private func cursor(at index: Int, in slot: Int) -> SequenceBlock.Cursor {
+        if index == 0 { return blocks[slot].first }
+        let cursor = blocks[slot].cursor(at: index, from: blocks.marked.flatMap { $0.slot == slot ? $0.cursor : nil })
+        blocks.mark(cursor, in: slot)
+        return cursor
+    }
+
+    @inline(always)
     private func visitCursors(_ places: Range<Int>, reversed: Bool, _ body: (SequenceBlock.Cursor) -> Bool) {
         precondition(places.lowerBound >= 0 && places.upperBound <= count, "places \(places) of \(count)")
         if places.isEmpty { return }
         var (slot, index) = blocks.find(reversed ? places.upperBound - 1 : places.lowerBound)
-        var (cursor, left) = (blocks[slot].cursor(at: index), places.count)
+        var (cursor, left) = (self.cursor(at: index, in: slot), places.count)
         index = reversed ? 0 : blocks[slot].count - 1
         while body(cursor), left > 1 {
             left &-= 1
@@ -116,6 +133,15 @@ struct CellSequence {
     @inline(__always)
     func visit(_ places: Range<Int>, reversed: Bool, _ body: (PackedCell) -> Bool) {
         PackedCell.withScratch { scratch in visitCursors(places, reversed: reversed) { body(cell($0, scratch)) } }
+    }
+
+    /// Visits the values of a list at these positions.
+    @inline(__always)
+    func visitTexts(_ places: Range<Int>, _ body: (ByteView) -> Void) {
+        visitCursors(places, reversed: false) {
+            body($0.text)
+            return true
+        }
     }
 
     /// Until `body` returns false.
@@ -152,6 +178,12 @@ struct CellSequence {
     @inline(__always)
     func cursor(at end: ListEnd) -> SequenceBlock.Cursor {
         end == .left ? blocks[blocks.low].first : blocks[blocks.high - 1].last
+    }
+
+    /// The last entry of a stream, if all are in its lane and its head has its number.
+    var lastOfOnlyLane: CellHead? {
+        guard count > 0, case let last = cursor(at: .right).head, last.shape > 0xFFFF else { return nil }
+        return cursor(at: .left).head.prefix == last.prefix ? last : nil
     }
 
     /// Adds an element to a list that has one. Returns false, and changes nothing, unless its name is regular and sorts
@@ -213,7 +245,13 @@ struct CellSequence {
 
     /// Removes the cell, if there is one.
     mutating func remove(at spot: Spot) {
-        if spot.stamp != nil, let cursor = spot.cursor { remove(cursor, in: spot.slot) }
+        guard spot.stamp != nil, let cursor = spot.cursor else { return }
+        let (firstBody, blockCount) = (blocks[spot.slot].first.body, blocks.high - blocks.low)
+        var previous = cursor
+        if cursor.index > 0 { previous.move(backwards: true) }
+        remove(cursor, in: spot.slot)
+        // A write of the cell often follows.
+        if blocks.high - blocks.low == blockCount { blocks.mark(previous, in: spot.slot, firstBody: firstBody) }
     }
 
     private mutating func remove(_ cursor: SequenceBlock.Cursor, in slot: Int) {
@@ -262,6 +300,7 @@ struct CellSequence {
 
     /// All cells must have the stamp zero.
     func setStamps(to stamp: Stamp) {
+        blocks.forgetMark()
         for slot in blocks.low..<blocks.high { blocks[slot].setStamps(to: stamp) }
     }
 }

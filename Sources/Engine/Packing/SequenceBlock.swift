@@ -26,8 +26,15 @@ struct SequenceBlock {
         @inline(__always) var endOfBody: UnsafeMutablePointer<UInt8> { body + Int(head.bodyBytes) }
         @inline(__always) func compare(to name: SequenceName) -> Int { head.compare(body: body, to: name) }
 
+        /// The body without an irregular name.
+        @inline(always)
+        var text: ByteView {
+            let nameBytes = head.prefix == 0 ? Int(truncatingIfNeeded: head.minor) : 0
+            return ByteView(start: body + nameBytes, count: Int(head.bodyBytes) &- nameBytes)
+        }
+
         /// The neighbour must exist.
-        @inline(__always)
+        @inline(always)
         mutating func move(backwards: Bool) {
             if !backwards { body = endOfBody }
             head.follow(&body, backwards: backwards)
@@ -69,8 +76,14 @@ struct SequenceBlock {
         Cursor(head: header.pointee.last, body: end - Int(header.pointee.last.bodyBytes), index: count &- 1)
     }
 
-    func cursor(at index: Int) -> Cursor {
+    /// The walk begins at `known` if that is nearer than both ends.
+    func cursor(at index: Int, from known: Cursor? = nil) -> Cursor {
         var cursor = index * 2 < count ? first : last
+        if let known, abs(known.index &- index) < abs(cursor.index &- index) { cursor = known }
+        if cursor.index == index { return cursor }
+        // The links form a chain of dependent loads, so the cache misses would not overlap.
+        let (step, lines) = (cursor.index < index ? 64 : -64, abs(cursor.index &- index) &* content.count / count / 64)
+        for line in 0..<lines { a2_prefetch_read(cursor.body + step &* (line &+ 1)) }
         while cursor.index < index { cursor.move(backwards: false) }
         while cursor.index > index { cursor.move(backwards: true) }
         return cursor
@@ -78,19 +91,23 @@ struct SequenceBlock {
 
     /// The first cell that does not sort before the name. The last cell must not.
     func search(_ name: SequenceName) -> Cursor {
-        var cursor = first
+        let cursor = first
         if cursor.compare(to: name) >= 0 { return cursor }
         let (low, high) = (cursor.head, header.pointee.last)
         let isNearEnd =
             name.prefix == high.prefix
-            && (name.prefix != low.prefix || name.major &- low.major > high.major &- name.major)
-        guard isNearEnd else {
-            repeat { cursor.move(backwards: false) } while cursor.compare(to: name) < 0
-            return cursor
-        }
-        cursor = last
+            && (name.prefix != low.prefix
+                || (low.major == high.major
+                    ? name.minor &- low.minor > high.minor &- name.minor
+                    : name.major &- low.major > high.major &- name.major))
+        return search(name, from: isNearEnd ? last : cursor)
+    }
+
+    /// The same from a cell near the result. The first cell must sort before the name.
+    func search(_ name: SequenceName, from known: Cursor) -> Cursor {
+        var cursor = known
         while cursor.compare(to: name) > 0 { cursor.move(backwards: true) }
-        if cursor.compare(to: name) < 0 { cursor.move(backwards: false) }
+        while cursor.compare(to: name) < 0 { cursor.move(backwards: false) }
         return cursor
     }
 

@@ -151,7 +151,34 @@ public struct StreamHandle {
         return ledger
     }
 
+    /// What XADD needs of the ledger: the highest id, and the number of this node's latest entry.
+    public var tip: (id: StreamID, ownNumber: UInt64) {
+        if let last = cells.collection.pointee.storage.packed.sequence.lastOfOnlyLane, hasOnlyGroupCellsLoose {
+            return (StreamID(last.major, last.minor), last.prefix & 0x7FFF == ownLane ? last.serial : 0)
+        }
+        let ledger = ledger
+        return (ledger.top, ledger.number(of: ownLane))
+    }
+
+    /// Ledger cells sort before the others, and entries after them.
+    private var hasOnlyGroupCellsLoose: Bool {
+        let ranks = cells.ranks
+        return ranks.looseCount == 0
+            || ranks.loose(0).entry.key.raw.first ?? 0 > StreamName.ledger.rawValue
+                && !StreamName.isOfEntry(ranks.loose(ranks.looseCount - 1).entry.key)
+    }
+
     // MARK: changing entries
+
+    /// Like `add`, with a value that `encode` appends to an empty buffer.
+    public func add(_ id: StreamID, writesMore: Bool, encode: (inout ByteBuffer) -> Void) {
+        let context = cells.key.context
+        context.pointee.elementText.removeAll()
+        encode(&context.pointee.elementText)
+        add(id, context.pointee.elementText.view, writesMore: writesMore)
+        context.pointee.elementText.removeAll()
+        context.pointee.elementText.shrink(to: 4096)
+    }
 
     /// `writesMore`: the command will write other cells, or remove this entry.
     public func add(_ id: StreamID, _ value: ByteView, writesMore: Bool) {
