@@ -97,9 +97,9 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
 
 @Sendable
 private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
-    let field = try call.collectionToFill(1, .hash).elementToChange(call.arguments[2])
-    if field.exists { return call.reply.integer(0) }
-    field.set(call.arguments.value(3))
+    let hash = try call.collectionToFill(1, .hash)
+    if hash.element(call.arguments[2]).exists { return call.reply.integer(0) }
+    hash.set(call.arguments[2], to: call.arguments.value(3))
     call.notify(.hash, "hset")
     call.reply.integer(1)
 }

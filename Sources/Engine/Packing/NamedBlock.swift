@@ -65,6 +65,12 @@ struct NamedBlock {
         }
     }
 
+    /// A scan finds each cell from the one before, so its cache misses would not overlap. Most buckets fit these lines.
+    @inline(__always)
+    func prefetch() {
+        for line in 0..<6 { a2_prefetch_read(address + line &* 64) }
+    }
+
     /// Valid until the next change.
     @inline(always)
     var cells: NamedBytes {

@@ -78,6 +78,7 @@ struct NamedCells {
     @inline(__always)
     func locate(_ name: ByteView, _ hash: @autoclosure () -> UInt64) -> Spot {
         let bucket = isSmall ? 0 : Self.bucket(of: hash(), among: bucketCount)
+        if !isSmall { buckets[bucket]?.prefetch() }
         guard let block = self[bucket], let offset = block.cells.find(name) else {
             return Spot(bucket: bucket, offset: nil, stamp: nil)
         }
@@ -248,6 +249,7 @@ struct NamedCells {
     func visitBucket(with position: UInt64, placeholder: (ByteView) -> Void, _ body: (PackedCell) -> Void) {
         countVisit()
         guard let block = self[isSmall ? 0 : Self.bucket(of: position, among: bucketCount)] else { return }
+        block.prefetch()
         PackedCell.withScratch { scratch in
             block.cells.forEachOffset {
                 if block.cells.isPlaceholder(at: $0) {
