@@ -29,17 +29,14 @@ public final class Method: Sendable {
     public var requestBytesMax: Int { isPublic ? 4 << 10 : 4 << 20 }
 
     private static let all = ProtoFile.all.flatMap(\.methods)
-    /// In the order of `all`, and never freed, so that a search counts no references.
-    nonisolated(unsafe) private static let paths = ProtoFile.all.flatMap { file in
-        file.methods.map { method in
-            let path = Array("/\(file.serviceName)/\(method.name)".utf8)
-            let copy = UnsafeMutablePointer<UInt8>.allocate(capacity: path.count)
-            copy.initialize(from: path, count: path.count)
-            return ByteView(start: copy, count: path.count)
-        }
+    /// In the order of `all`.
+    private static let paths = ProtoFile.all.flatMap { file in
+        file.methods.map { Array("/\(file.serviceName)/\($0.name)".utf8) }
     }
 
-    public static func at(path: ByteView) -> Method? { paths.firstIndex { $0 == path }.map { all[$0] } }
+    public static func at(path: ByteView) -> Method? {
+        paths.firstIndex { $0.count == path.count && $0.withView { $0 == path } }.map { all[$0] }
+    }
 }
 
 /// The facts about the node that methods need.
