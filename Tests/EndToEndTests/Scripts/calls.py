@@ -157,7 +157,7 @@ def three_voters():
     check_atlas(first, others[0])
     until(lambda: first.atlas.Get(atlas_pb.Read(key="a001")).found)
     for other in others:
-        other.pause()
+        pause(other.process)
     writes = [first.atlas.Put.future(atlas_pb.Write(key=f"a{number}")) for number in range(8)]
     read = first.atlas.Get.future(atlas_pb.Read(key="a001", consistent_read=True))
     until(lambda: first.call("CLIENT LIST").count(b"cmd=a2.set") == 8)

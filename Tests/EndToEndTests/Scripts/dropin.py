@@ -1,7 +1,7 @@
 """A node in the place of a Redis server. Called with BINARY and the name of a function."""
 import os, pathlib, re, signal, stat, subprocess, time
 import redis, redis.sentinel
-from nodes import BINARY, Client, cleanup, free_port, run, until, write
+from nodes import BINARY, Client, cleanup, free_port, pause, run, until, write
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -145,7 +145,7 @@ def sentinel_clients():
     second, stranded = client_of_named(nodes)
     assert is_timely(second is not first), "a node that has restarted takes no clients back"
     # A stopped process neither answers nor closes a connection, like one behind a network partition.
-    second.pause()
+    pause(second.process)
     others = [node for node in nodes if node is not second]
     all_reach(others)
     third = named(others)
@@ -160,7 +160,7 @@ def sentinel_pair():
     # If a busy machine stalls the other node too, either may be named afterwards.
     for _ in range(5):
         first, stranded = client_of_named(nodes)
-        first.pause()
+        pause(first.process)
         named([nodes[1 - nodes.index(first)]])
         first.process.send_signal(signal.SIGCONT)
         if is_closed_soon(stranded):

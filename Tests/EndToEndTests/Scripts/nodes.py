@@ -31,6 +31,12 @@ def until(condition):
         time.sleep(0.01)
 
 
+def pause(process):
+    """SIGSTOP is asynchronous: threads that are running may answer until the whole process has stopped."""
+    process.send_signal(signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
+
+
 class Client:
     """Never connects again, and returns errors as texts."""
 
@@ -73,11 +79,6 @@ class Node:
         cleanup.callback(self.process.kill)
         self.logs("serving")
         self.call = Client(self.port)
-
-    def pause(self):
-        """SIGSTOP is asynchronous: threads that are running may answer until the whole process has stopped."""
-        self.process.send_signal(signal.SIGSTOP)
-        os.waitpid(self.process.pid, os.WUNTRACED)
 
     def logs(self, text):
         until(lambda: text in open(f"log{self.number}").read())
