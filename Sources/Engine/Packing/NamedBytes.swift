@@ -220,7 +220,7 @@ extension NamedBytes {
             firstStamp: isOmitted ? entryStamp : Stamp(rawValue: UnsafeRawPointer(at).loadUnaligned(as: UInt64.self)))
     }
 
-    /// What follows the first stamp.
+    /// The bytes after the first stamp.
     @inline(always) var closedRest: ByteView { ByteView(start: bytes + 8, count: length &- 8) }
 
     /// Writes what precedes `closedRest`.

@@ -151,7 +151,7 @@ public struct StreamHandle {
         return ledger
     }
 
-    /// What XADD needs of the ledger: the highest id, and the number of this node's latest entry.
+    /// The ledger values that XADD needs: the highest id, and the number of this node's latest entry.
     public var tip: (id: StreamID, ownNumber: UInt64) {
         if let last = cells.collection.pointee.storage.packed.sequence.lastOfOnlyLane, hasOnlyGroupCellsLoose {
             return (StreamID(last.major, last.minor), last.prefix & 0x7FFF == ownLane ? last.serial : 0)
