@@ -2,7 +2,7 @@
 import Base
 import RESP
 
-public struct Method: Sendable {
+public final class Method: Sendable {
     public enum Shape: Sendable {
         case unary, streamsResponses
         /// Each request gets its responses before the next one is read.
@@ -28,13 +28,14 @@ public struct Method: Sendable {
 
     public var requestBytesMax: Int { isPublic ? 4 << 10 : 4 << 20 }
 
-    private static let all = ProtoFile.all.flatMap { file in
-        file.methods.map { (path: Array("/\(file.serviceName)/\($0.name)".utf8), method: $0) }
+    private static let all = ProtoFile.all.flatMap(\.methods)
+    /// In the order of `all`.
+    private static let paths = ProtoFile.all.flatMap { file in
+        file.methods.map { Array("/\(file.serviceName)/\($0.name)".utf8) }
     }
 
     public static func at(path: ByteView) -> Method? {
-        for index in all.indices where all[index].path.withView({ $0 == path }) { return all[index].method }
-        return nil
+        paths.firstIndex { $0.count == path.count && $0.withView { $0 == path } }.map { all[$0] }
     }
 }
 
@@ -119,6 +120,7 @@ func unsigned(ofField number: Int, in message: ByteView) throws(CallStatus) -> U
 /// Every occurrence of a repeated field.
 func elements(ofField number: Int, in message: ByteView, countMax: Int) throws(CallStatus) -> [ByteView] {
     var (reader, found) = (ProtobufReader(message), [ByteView]())
+    found.reserveCapacity(8)
     while let field = try reader.next() {
         guard field.number == number else { continue }
         guard found.count < countMax else { throw CallStatus(.resourceExhausted, "more than \(countMax) elements") }

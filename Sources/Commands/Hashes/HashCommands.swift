@@ -82,6 +82,10 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
     guard call.arguments.count % 2 == 0 else { throw .wrongArity(call.commandName) }
     let pairs = 1..<call.arguments.count / 2
     try call.requireShortName(at: 1, writes: pairs.count)
+    if pairs.count == 1, let isNew = ClosedHash.set(call.arguments[2], to: call.arguments[3], in: call.key(1)) {
+        call.notify(.hash, "hset")
+        return isNew ? 1 : 0
+    }
     let hash = try call.collectionToFill(1, .hash)
     var created = 0
     for pair in hash.batch(pairs) where hash.set(call.arguments[2 * pair], to: call.arguments.value(2 * pair + 1)) {
@@ -93,15 +97,16 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
 
 @Sendable
 private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
-    let field = try call.collectionToFill(1, .hash).elementToChange(call.arguments[2])
-    if field.exists { return call.reply.integer(0) }
-    field.set(call.arguments.value(3))
+    let hash = try call.collectionToFill(1, .hash)
+    if hash.element(call.arguments[2]).exists { return call.reply.integer(0) }
+    hash.set(call.arguments[2], to: call.arguments.value(3))
     call.notify(.hash, "hset")
     call.reply.integer(1)
 }
 
 @Sendable
 private func get(_ call: inout Invocation) throws(CommandError) {
+    if let hash = ClosedHash(reading: call.key(1)) { return call.replyValue(hash.value(of: call.arguments[2])) }
     guard let field = try call.collection(1, .hash)?.element(call.arguments[2]) else { return call.reply.null() }
     try call.replyValue(field, field.peek())
 }

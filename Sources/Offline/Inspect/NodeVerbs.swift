@@ -232,7 +232,10 @@ struct NodePage {
         if let count = info.integer("a2_moves_without_memory"), count > 0 {
             alarms.append("no memory for \(count) planned partitions: raise maxmemory, lower its weight or add a node")
         }
-        if let gate = info["a2_write_gate"], !gate.isEmpty { alarms.append("writes are refused: \(gate)") }
+        if let gate = info["a2_write_gate"], !gate.isEmpty {
+            let following = gate.hasPrefix("READONLY") ? FollowingNode.state(in: info) : nil
+            alarms.append("writes are refused: \(following ?? gate)")
+        }
         if let warning = info["a2_eviction_warning"], !warning.isEmpty { alarms.append(warning) }
         if let forks = info.integer("a2_forks"), forks > 0 {
             alarms.append(
@@ -252,6 +255,9 @@ struct NodePage {
         }
         if info["aof_last_write_status"] == "err" {
             alarms.append("the write-ahead log cannot be written: free disk space")
+        }
+        if info["a2_disk_low"] == "1" {
+            alarms.append("the disk is nearly full, and writes are rejected once it is full: free space or enlarge it")
         }
         if info["loading"] == "1" { alarms.append("still loading") }
         if let used = info.integer("used_memory"), let most = info.integer("maxmemory"), most > 0, used > most / 10 * 9

@@ -41,6 +41,7 @@ final class PastSnapshot: SnapshotSource {
     let archive: LogArchive
     let moment: UndoMoment
     let keys: KeySelection
+    let strong: PastStrongKeys
     /// Of the partitions read so far: see `MomentReplayer.doubted`.
     private(set) var doubted: Set<Replica> = []
     /// Likewise: those of which the node had no copy at the moment.
@@ -69,7 +70,9 @@ final class PastSnapshot: SnapshotSource {
     /// The amount of snapshot and log replayed at a time.
     private static let shareBytes = 512 << 20
 
-    init(_ archive: LogArchive, _ moment: UndoMoment, _ keys: KeySelection, _ tool: Tool)
+    init(
+        _ archive: LogArchive, _ histories: [KeyspaceHistory], _ moment: UndoMoment, _ keys: KeySelection, _ tool: Tool
+    )
         throws
     {
         (self.archive, self.moment, self.keys, self.tool) = (archive, moment, keys, tool)
@@ -80,6 +83,7 @@ final class PastSnapshot: SnapshotSource {
             )
         }
         (start, snapshot) = found
+        strong = try PastStrongKeys(histories, moment, keys)
         let end =
             archive.starts.dropFirst(earlier.count).first?.walk.upperBound ?? archive.segments.last?.header.position
             ?? 0
@@ -88,7 +92,8 @@ final class PastSnapshot: SnapshotSource {
     }
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
-        try holds(partition) ? try share(of: partition).node.state(partition) : StateExport.empty(partition)
+        let state = try holds(partition) ? try share(of: partition).node.state(partition) : StateExport.empty(partition)
+        return strong.keys.added(to: state, of: partition)
     }
 
     func holds(_ partition: Int) throws(ToolFailure) -> Bool {
@@ -154,7 +159,7 @@ struct LaterWrites {
         databases[key.database].renewals.isEmpty ? nil : databases[key.database].renewals[keyHash(key.name, seed: seed)]
     }
 
-    fileprivate mutating func note(_ stamp: Stamp, _ records: ByteView, of keys: KeySelection) {
+    mutating func note(_ stamp: Stamp, _ records: ByteView, of keys: KeySelection) {
         KeyTouch.forEach(in: records) { touch in
             switch touch {
             case .flush(let database): databases[database] = Database(flush: stamp)

@@ -20,10 +20,10 @@ public enum Option: Int, CaseIterable, Sendable {
     case maxmemoryClients
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case logSegmentBytes, repairFromPeers
-    case replicaof, masteruser, masterauth, tlsReplication
+    case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
-    case quotaWait, quotaIsolation, strong, strongTimeout
+    case quotaWait, quotaIsolation, strong, strongTimeout, strongElectionTimeout
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
@@ -54,10 +54,10 @@ public enum Option: Int, CaseIterable, Sendable {
         "maxmemory-clients",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "snapshot-keep-hours",
         "snapshot-keep-disk-percent", "log-segment-bytes", "repair-from-peers",
-        "replicaof", "masteruser", "masterauth", "tls-replication",
+        "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
-        "quota-wait", "quota-isolation", "strong", "strong-timeout",
+        "quota-wait", "quota-isolation", "strong", "strong-timeout", "strong-election-timeout",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
         "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
@@ -376,10 +376,18 @@ public enum OptionTable {
             "User that REPLICAOF authenticates as. It needs PSYNC, REPLCONF, PING, INFO and CLUSTER NODES."),
         OptionRow(
             .masterauth, section: "source", .text, "", changeable: true, secret: true,
-            "Password that REPLICAOF sends to the Redis server."),
+            "Password that REPLICAOF sends to the Redis server. If CONFIG SET has given it, the node keeps it in the file "
+                + "source-login of its data directory for as long as it follows."),
         OptionRow(
             .tlsReplication, section: "source", .flag, "no", changeable: true,
-            "Let REPLICAOF connect with TLS. The server is verified against tls-ca-cert-file, or the system's CAs."),
+            "Let REPLICAOF connect with TLS."),
+        OptionRow(
+            .tlsCluster, section: "source", .flag, "no", changeable: true,
+            "Let MIGRATE connect with TLS. Links between nodes are encrypted without it."),
+        OptionRow(
+            .tlsReplicationCACertFile, section: "source", .path, "", changeable: true,
+            "CA certificates that the servers of REPLICAOF and MIGRATE are verified against. Default: those of "
+                + "tls-ca-cert-file and tls-ca-cert-dir, or else the system's."),
     ]
 
     private static let otherRows = [
@@ -431,6 +439,10 @@ public enum OptionTable {
             .strongTimeout, section: "server", .integer(10...3_600_000), "5000", changeable: true,
             "Milliseconds that a command on strong keys, or with the consistency quorum, waits for its quorum "
                 + "before it fails with NOQUORUM or UNCERTAIN."),
+        OptionRow(
+            .strongElectionTimeout, section: "server", .integer(500...600_000), "1000", changeable: true,
+            "Milliseconds for which the owner of a strong keyspace may be silent before this node tries to take over. "
+                + "Raise it on all nodes, with strong-timeout, if stalls of the machines cause elections."),
         OptionRow(
             .popTurnMilliseconds, section: "server", .integer(0...3_600_000), "1000", changeable: true,
             "Length of each node's turn to deliver an element when clients on several nodes wait on one "

@@ -198,9 +198,9 @@ final class EventLoop {
 
     @inline(__always)
     func readClock() {
-        let now = SystemClock.wallMilliseconds
-        executor.context.pointee.nowMilliseconds = now
-        executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
+        let (now, context) = (SystemClock.wallMilliseconds, executor.context)
+        context.pointee.nowMilliseconds = now
+        context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
         steadyMilliseconds = SystemClock.monotonicMilliseconds
     }
 
@@ -208,7 +208,7 @@ final class EventLoop {
     private func take(_ event: PollEvent) {
         if event.token >= Acceptor.firstToken {
             if event.token == Self.mailboxToken { return readMailbox() }
-            return acceptor.accept(event.token, poller, limits) { adopt($0, $1) }
+            return acceptor.accept(event.token, poller) { adopt($0, $1) }
         }
         guard let slot = connections.slot(of: event.token), let connection = connections[slot] else { return }
         if event.isClosed {

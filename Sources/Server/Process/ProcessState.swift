@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Core
+import Migration
 import NodeState
 import OS
 import Options
@@ -58,6 +59,7 @@ final class ProcessState: Sendable {
     let followerWakeUp: WakeUp
     let certificates: CertificateWatch
     let bound = Guarded<BoundListeners?>(nil)
+    let replicationClients = ReplicationClients()
     let migrations = KeyMigrator()
     let invitations = Guarded(Invitations())
     /// Nil where nothing is kept on disk.
@@ -76,7 +78,10 @@ final class ProcessState: Sendable {
     ) throws(SystemError) {
         voting = try VotingControl(
             VotingControl.Host(
-                identity: { (node.replica.node, node.settings.text(.region)) }, directory: directory, peers: peers,
+                identity: { (node.replica.node, node.settings.text(.region)) },
+                conditions: { (node.cluster.keyspaces.electionMilliseconds, node[gate: .clock] != nil) },
+                directory: directory,
+                peers: peers,
                 logger: logger))
         scripts = try ScriptQueue()
         runner = try RunnerControl()

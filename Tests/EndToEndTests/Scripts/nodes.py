@@ -1,5 +1,5 @@
 """Real nodes with certificates in a temporary directory, for scripts that are called with BINARY and the name of a function."""
-import contextlib, os, signal, socket, ssl, subprocess, sys, tempfile, time
+import contextlib, os, signal, socket, ssl, subprocess, sys, tempfile, time, traceback
 import redis
 
 BINARY = os.path.abspath(sys.argv[1])
@@ -29,6 +29,12 @@ def until(condition):
     while not condition():
         assert time.monotonic() < end, "not within 40 seconds"
         time.sleep(0.01)
+
+
+def pause(process):
+    """SIGSTOP is asynchronous: threads that are running may answer until the whole process has stopped."""
+    process.send_signal(signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
 
 
 class Client:
@@ -99,7 +105,10 @@ def run(functions):
             assert made.returncode == 0, made
         try:
             functions[sys.argv[2]]()
-        except BaseException:
+        except BaseException as error:
+            # The gate shows only the first lines of a failure.
+            print(repr(error), *(f"{frame.name}:{frame.lineno}" for frame in traceback.extract_tb(error.__traceback__)))
             for name in sorted(name for name in os.listdir() if name.startswith("log")):
                 print(name, open(name).read()[-2000:])
+            sys.stdout.flush()
             raise
