@@ -157,7 +157,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if !wasAnnouncing { holdings.own.takesWrites = replicator.executor.takesWrites }
         let isDemoted = (doubt != nil || network.formation.isJoining && !wasAnnouncing) && demote()
         if !wasAnnouncing, !isDemoted { exchange.announce(asks: false) }
-        if !node.cluster.holdings.isSpread { publish() }
+        if !node.cluster.holdings.isSpread || !wasAnnouncing { publish() }
     }
 
     private func publish() {

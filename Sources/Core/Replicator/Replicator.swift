@@ -89,7 +89,6 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         let asks = network.formation.isJoining || !network.targets.isEmpty && (network.hasEverMet || !wasStandalone)
         if asks || network.hasEverMet { startCountingPartitions() }
         resumeDepartures()
-        node.isLoading = !network.formation.isMember
         if network.formation.isDeparted {
             network.barWrites("this node has left the cluster: it rejoins when a member answers")
         } else if asks, network.formation.isJoining || !faults.contains(.noGate) {
@@ -99,6 +98,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         }
         if !network.formation.isDeparted { network.noteOwnEntry(now) }
         network.notify(.enteredCluster)
+        // Last, because clients must find the holding that `Moves` has just reviewed and published.
+        node.isLoading = !network.formation.isMember
     }
 
     func tick(_ now: Moment) {
