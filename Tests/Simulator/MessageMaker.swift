@@ -97,7 +97,7 @@ public struct MessageMaker {
         if flag() {
             let copies = flag() ? UInt8(1 + random.below(255)) : nil
             entry.placement = PlacementOptions(copies: copies, zone: text(), weight: UInt16(random.below(1 << 16)))
-            entry.placementVersion = number()
+            (entry.placementVersion, entry.placement.isLeaving) = (number(), flag())
         }
         return entry
     }

@@ -241,6 +241,25 @@
             #expect(node.core.node.cluster.holdings.view.partitionsHeldOnly(by: 3).isEmpty)
         }
 
+        @Test("Nodes that leave together are emptied, also if the one that stays has the weight 0") func drains() {
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) {
+                ($0.copies, $0.timing.planDelayMilliseconds) = (3, 200)
+            }
+            scenario.pass(1500)
+            scenario.runUntilTaken(0, "INCR {a}n")
+            let requests: [PeerRequest] = [
+                .leave, .leave, .place(PlacementOptions(copies: 3, weight: 0), replaceAfterMilliseconds: 0),
+            ]
+            for (index, request) in requests.enumerated() {
+                scenario.node(index).stack.request(request, scenario.cluster.moment(index))
+                scenario.cluster.planTurn(index, in: 0)
+            }
+            scenario.pass(8000)
+            #expect(scenario.node(0).hasLeft && scenario.node(1).hasLeft)
+            #expect(scenario.run(2, "GET {a}n").leaves == ["1"])
+            #expect(scenario.cluster.failures == [])
+        }
+
         @Test("Without copies no holding is announced") func notSpread() {
             var plan = ClusterPlan(.calm, nodes: 3)
             plan.milliseconds = 1000

@@ -33,7 +33,9 @@ extension PeerNetwork {
 
     var statedPlacement: PlacementOptions {
         var options = settings.placement
-        if !membership.isStaying && holdings.isSpread || membership.isDraining { options.weight = 0 }
+        if !membership.isStaying && holdings.isSpread || membership.isDraining {
+            (options.weight, options.isLeaving) = (0, true)
+        }
         return options
     }
 

@@ -59,6 +59,12 @@ final class PlanFollower: PeerProtocol {
         network.plan = Placement(members: followed, replaced: replaced)
         node.cluster.plans.publish(network.plan)
         network.notify(.planChanged)
+        if network.membership.isDraining, network.members.present.allSatisfy({ $0.replica.node == replica.node }) {
+            log(
+                .warning,
+                "this node cannot leave, because it is the last member and has the only copy of the data. Add a node, "
+                    + "or cancel A2.LEAVE by changing this node's weight")
+        }
     }
 
     private func noteReadiness() {

@@ -306,7 +306,7 @@ extension ByteReader {
         let epoch = varint()
         let cut = stamp()
         let flags = byte()
-        guard flags < 16 else { return nil }
+        guard flags < 16 || flags & ~7 == 8 | 16 else { return nil }
         var entry = MemberEntry(
             replica: replica, incarnation: incarnation, name: name, region: region, address: address, status: status,
             epoch: epoch, cut: cut, isForced: flags & 1 != 0, isClosed: flags & 2 != 0,
@@ -317,6 +317,7 @@ extension ByteReader {
         let (copies, weight) = (byte(), littleEndian(UInt16.self))
         guard let zone = text(bytesMax: bytesMax) else { return nil }
         entry.placement = PlacementOptions(copies: copies == 0 ? nil : copies, zone: zone, weight: weight)
+        entry.placement.isLeaving = flags & 16 != 0
         guard entry.placementVersion > 0 || entry.placement != PlacementOptions() else { return nil }
         return entry
     }

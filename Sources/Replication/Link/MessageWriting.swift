@@ -294,7 +294,7 @@ extension ByteBuffer {
         append(littleEndian: entry.cut.rawValue)
         let hasPlacement = entry.placementVersion > 0 || entry.placement != PlacementOptions()
         let flags = UInt8(entry.isForced ? 1 : 0) | UInt8(entry.isClosed ? 2 : 0) | UInt8(entry.isFree ? 4 : 0)
-        append(flags | UInt8(hasPlacement ? 8 : 0))
+        append(flags | UInt8(hasPlacement ? 8 : 0) | UInt8(entry.placement.isLeaving ? 16 : 0))
         entry.shares.encode(to: &self)
         guard hasPlacement else { return }
         append(varint: entry.placementVersion)

@@ -76,10 +76,12 @@ private struct Candidate {
     let zone: Int
     let weight: Int
 
-    /// If no member has weight, all count as equal, because the data has to be somewhere.
+    /// The data has to be somewhere. So if no member has weight, those that stay count as equal; and if all are leaving,
+    /// the first keeps the data until the others have left.
     static func list(_ members: [Placement.Member]) -> [Candidate] {
         let weighted = members.filter { $0.options.weight > 0 }
-        let chosen = weighted.isEmpty ? members : weighted
+        let staying = members.filter { !$0.options.isLeaving }
+        let chosen = [weighted, staying].first { !$0.isEmpty } ?? Array(members.prefix(1))
         return chosen.map { member in
             Candidate(
                 node: member.node, zone: chosen.firstIndex { $0.options.zone == member.options.zone } ?? 0,

@@ -8,6 +8,8 @@ public struct PlacementOptions: Equatable, Sendable {
     public var zone: String
     /// The node's share of the copies, relative to the other nodes of its region. With 0 it is emptied.
     public var weight: UInt16
+    /// After A2.LEAVE. The node is emptied even if the others have the weight 0 too.
+    public var isLeaving = false
 
     public init(copies: UInt8? = nil, zone: String = "", weight: UInt16 = 100) {
         precondition(copies != 0, "a partition needs a holder")
@@ -16,7 +18,8 @@ public struct PlacementOptions: Equatable, Sendable {
 
     /// An arbitrary order that is the same on every node, to decide between statements of one version.
     func precedes(_ other: PlacementOptions) -> Bool {
-        (copies ?? 0, zone, weight) < (other.copies ?? 0, other.zone, other.weight)
+        (copies ?? 0, zone, weight, isLeaving ? 1 : 0)
+            < (other.copies ?? 0, other.zone, other.weight, other.isLeaving ? 1 : 0)
     }
 }
 
