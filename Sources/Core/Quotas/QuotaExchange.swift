@@ -23,6 +23,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     private var listed: [DatabaseKey] = []
     private var dueMilliseconds: Int64 = 0
     private var nextPartition = 0
+    private var hasLookedForStranded = false
     /// The position up to which a log sync was last requested.
     private var syncedPosition: UInt64 = 0
     /// By link number. Each message waits for the frames before its position. Looked up, never iterated.
@@ -37,6 +38,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         switch event {
         case .enteredCluster: startShares(now)
         case .heartbeatDue: reviewShares(now)
+        case .holdingsChanged where network.holdings.isSpread: reportStranded()
         case .heartbeatApplied(let heartbeat, let link):
             if !heartbeat.shares.nodes.isEmpty { shares.reports[link.number] = heartbeat.shares }
             reviewSharesIfHindered(now)
@@ -52,7 +54,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     func tick(_ now: Moment) {
         guard node.quotas.isUsed.load(ordering: .relaxed) else { return }
-        for key in node.quotas.takeCalls() { pursue(key, now) { _ in } }
+        for key in node.quotas.takeCalls() where serves(key) { pursue(key, now) { _ in } }
         if now.monotonicMilliseconds >= dueMilliseconds {
             (dueMilliseconds, syncedPosition) = (now.monotonicMilliseconds + tickMilliseconds, 0)
             tickListed(now)
@@ -69,7 +71,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         guard case .quotas(let messages) = message, !link.isUpstream, let sender = link.peer?.replica.node else {
             return network.reject(message, link)
         }
-        for message in messages where message.key.key.count <= QuotaHandle.nameBytesMax {
+        for message in messages where message.key.key.count <= QuotaHandle.nameBytesMax && serves(message.key) {
             switch message.content {
             case .offer(let offer): pursue(message.key, now) { $0.hear(offer, from: sender, isAnswer: false) }
             case .answer(let offer):
@@ -110,7 +112,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         guard let log = node.backlog.log else { return }
         if node.quotas.isUsed.load(ordering: .relaxed) {
             guard mayWrite(now), log.pendingBytes(end: node.backlog.end) < node.backlog.capacity / 2 else { return }
-            for partition in 0..<Slots.partitionCount {
+            for partition in 0..<Slots.partitionCount where serves(partition) {
                 for key in replicator.executor.holdingQuotas(partition, { $0.pointee.quotas.accounts.map(\.key) }) {
                     withQuota(key, now) { $0.book() }
                 }
@@ -123,7 +125,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     /// Transfers the budgets of a leaving node, whose clients can no longer spend.
     func bequeathBudgets(_ now: Moment) {
-        for partition in 0..<Slots.partitionCount where node.quotas.isUsed.load(ordering: .relaxed) {
+        for partition in 0..<Slots.partitionCount where node.quotas.isUsed.load(ordering: .relaxed) && serves(partition)
+        {
             var position: UInt64? = 0
             while let at = position {
                 let found = replicator.executor.holdingQuotas(partition) { $0.quotaLedgers(from: at) }
@@ -136,6 +139,22 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     func mayWrite(_ now: Moment) -> Bool {
         node.shutGate == nil && !node.isLoading
             && now.unixMilliseconds < node.backlog.log?.leaseMilliseconds ?? .max
+    }
+
+    /// A quota that is older than `copies` may be in a partition that moves. A frame there would fork this node's writes.
+    private func serves(_ partition: Int) -> Bool { network.holdings.own[partition].takesClients }
+
+    private func serves(_ key: DatabaseKey) -> Bool { serves(key.key.withView { Slots.partition(of: $0) }) }
+
+    /// A node refuses `copies` while it has such quotas, but cannot keep another member from setting it.
+    private func reportStranded() {
+        guard !exchange(&hasLookedForStranded, with: true) else { return }
+        let moving = (0..<Slots.partitionCount).filter { $0 != Holding.sharedPartition }
+        guard moving.contains(where: { replicator.executor.hasQuotaLedgers($0) }) else { return }
+        log(
+            .warning,
+            "a member has set copies, so quotas without the hash tag {a2} reject their commands. Create them again under "
+                + "keys such as {a2}name, or set copies to all on every node")
     }
 
     private func withQuota<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
@@ -173,7 +192,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         listed.removeFirst(keys.count)
         let mayWrite = mayWrite(now)
         var offered = 0
-        for key in keys {
+        for key in keys where serves(key) {
             pursue(key, now) { quota in
                 let (stays, offers) = quota.tick(mayWrite: mayWrite)
                 if stays { listed.append(key) }
@@ -189,6 +208,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         let (coordinator, context) = (node.quotas, replicator.executor.context)
         for _ in 0..<partitionsPerTick {
             nextPartition = (nextPartition + 1) % Slots.partitionCount
+            guard serves(nextPartition) else { continue }
             // Every account is visited within about half a minute, however many there are.
             for slice in 1... {
                 let accounts = replicator.executor.holdingQuotas(nextPartition, withholds: withholdsTransfers) {

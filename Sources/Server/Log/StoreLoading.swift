@@ -119,6 +119,7 @@ enum StoreFailure: Error, CustomStringConvertible {
     case log(String, offset: Int, ReplayFailure)
     case snapshot(String, partition: Int, ReplayFailure)
     case otherNode(String)
+    case quotasWithCopies
     /// The process is stopping.
     case stopped
 
@@ -126,6 +127,8 @@ enum StoreFailure: Error, CustomStringConvertible {
         switch self {
         case .storage(let error): error.description
         case .system(let error): error.description
+        case .quotasWithCopies:
+            "with --copies, quotas need keys with the hash tag {a2}: start without it, and delete the other quotas first"
         case .log(let path, let offset, let failure):
             "\(path), byte \(offset): the log batch contains \(failure). Examine it with `a2 inspect log`, or start with "
                 + "--repair-from-peers to truncate the log there and fetch the rest from the peers"
@@ -141,7 +144,7 @@ enum StoreFailure: Error, CustomStringConvertible {
         case .storage(let error): Self.exitStatus(error)
         case .system, .stopped: ExitStatus.negative
         case .log, .snapshot: ExitStatus.corruptData
-        case .otherNode: ExitStatus.configuration
+        case .otherNode, .quotasWithCopies: ExitStatus.configuration
         }
     }
 
