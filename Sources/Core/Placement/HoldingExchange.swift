@@ -23,10 +23,10 @@ struct HoldingExchange {
         if asks { link.tell(network.members) }
         link.send(.holding(number: link.receiving.question.sentNumber, network.holdings.own))
         // Before the first report the position may be one of another backlog, if the peer's directory was restored.
-        if !link.receiving.awaitsVersions { link.receiving.owesAcknowledgement = true }
+        if !link.receiving.comparison.awaitsReport { link.receiving.owesAcknowledgement = true }
         guard asks else { return }
         if !network.faults.contains(.acceptsOldAnswers) {
-            link.receiving.question.askedNumber = link.receiving.question.sentNumber
+            link.receiving.comparison.ask(forHolding: link.receiving.question.sentNumber)
         }
         link.send(.versionsRequest)
     }
@@ -51,7 +51,7 @@ struct HoldingExchange {
     func forgetOutdated() -> Bool {
         var outdated = network.holdings.announced.keys.filter { network.members.current($0)?.status.isGone != false }
         for link in network.downstreams
-        where link.receiving.question.theirs == nil && link.receiving.question.answeredNumber != nil {
+        where link.receiving.question.theirs == nil && link.receiving.comparison.hasReport {
             if let peer = link.peer, network.holdings.announced[peer.replica] != nil { outdated.append(peer.replica) }
         }
         for replica in outdated { network.holdings.announced[replica] = nil }

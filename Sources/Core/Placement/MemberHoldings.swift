@@ -16,8 +16,6 @@ struct MemberHoldings {
     var isSpread = false
     /// Once the cluster was spread, the node announces its holding until it stops.
     var isAnnouncing = false
-    /// While a partition is unconfirmed, the node announces these fences as applied, and no later ones.
-    var pausedFences: VersionVector?
     /// The filling partitions that have joined the state of a complete holder.
     var based = PartitionSet()
     /// The partitions of which a state was sent since `Moves` last looked.
@@ -38,16 +36,12 @@ struct MemberHoldings {
 
 /// A downstream's side of the holdings on a link.
 struct HoldingQuestion {
-    /// The numbers of the last holding that was sent, of the last that needs an answer, and of the last answered.
+    /// The number of the last holding that was sent.
     var sentNumber: UInt64 = 0
-    var askedNumber: UInt64 = 0
-    var answeredNumber: UInt64?
     /// The peer's holding, in order with its stream; nil if it has sent none, and so holds everything.
     var theirs: Holding?
     /// The peer's phase of the partition whose state is arriving.
     var statePhase: HoldingPhase?
     /// The peer has sent a fence, so it has recovered its own writes and reported them.
     var hasFence = false
-
-    var isAnswered: Bool { answeredNumber.map { $0 >= askedNumber } ?? false }
 }

@@ -103,7 +103,8 @@ struct MoveReview<Locking: PartitionLocking> {
     /// A member that holds nothing of the partition must answer too: it may have taken it in the meantime.
     private func hasAnswered(_ link: PeerLink?) -> Bool {
         guard let link else { return faults.contains(.skipsAbsentMembers) }
-        return link.receiving.question.isAnswered && link.receiving.question.hasFence && !link.receiving.awaitsVersions
+        return link.receiving.comparison.coversHolding && link.receiving.question.hasFence
+            && !link.receiving.comparison.awaitsReport
     }
 
     // MARK: Dropping

@@ -170,7 +170,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     // MARK: Changing phases
 
     private func enter(_ next: Holding) {
-        if !next.unconfirmed.isEmpty, holdings.pausedFences == nil { pause() }
+        if !next.unconfirmed.isEmpty, replicator.announcing.pausedFences == nil { pause() }
         let (cut, former) = (replicator.stability.cut, holdings.logged)
         // A base covers the node's cut, also if the join found nothing new and so left the partition's cut alone.
         next.takingClients.intersection(former.unconfirmed).forEach { partition in
@@ -191,7 +191,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     private func pause() {
         guard !faults.contains(.neverPauses) else { return }
-        holdings.pausedFences = replicator.fences
+        replicator.announcing.pausedFences = replicator.fences
         replicator.stability.isPaused = true
     }
 
@@ -208,7 +208,9 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             if !next[partition].isHeld { discards.append((partition, PartitionDiscard())) }
         }
         holdings.own = next
-        if next.unconfirmed.isEmpty { (holdings.pausedFences, replicator.stability.isPaused) = (nil, false) }
+        if next.unconfirmed.isEmpty {
+            (replicator.announcing.pausedFences, replicator.stability.isPaused) = (nil, false)
+        }
         replicator.adoptsCuts = true
         exchange.announce(asks: asks || !next.held.isSubset(of: former.held))
         publish()
@@ -296,7 +298,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             $0 != replica && replicator.fences[$0].unixMilliseconds < oldest && !replicator.isCatchingUp($0, now)
         }
         guard isSilent else { return }
-        for link in exchange.relayLinks where link.receiving.comparison == nil && !link.receiving.awaitsVersions {
+        for link in exchange.relayLinks where link.receiving.comparison.isFinished {
             link.send(.versionsRequest)
         }
     }

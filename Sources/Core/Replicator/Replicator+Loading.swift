@@ -121,7 +121,7 @@ extension Replicator {
         recoveryGate = .recovering
         network.startOver()
         (stability, fences, departures) = (Stability(), VersionVector(), Departures())
-        (recovery, onDisk, loading) = (WriteRecovery(RecoveredState()), OnDisk(), Loading())
+        (recovery, announcing, loading) = (WriteRecovery(RecoveredState()), Announcing(), Loading())
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
         network.notify(.startedOver)
         if !executor.isStandalone || !executor.isUnused, !faults.contains(.keepsPartialData) {
@@ -145,7 +145,9 @@ extension Replicator {
 
     // MARK: Loading
 
-    var hasCompletePeer: Bool { network.links.contains { $0.isEstablished && $0.receiving.isComplete == true } }
+    var hasCompletePeer: Bool {
+        network.links.contains { $0.isEstablished && $0.receiving.comparison.isPeerComplete == true }
+    }
 
     /// Whether no peer can supply the data. A silent peer still might, unless another cluster was founded meanwhile.
     private var isStranded: Bool {
@@ -153,7 +155,8 @@ extension Replicator {
         let others = network.targets.filter { !$0.isSelf && !network.isDeserted($0) }
         let hasOtherCluster = others.contains { $0.finding == .otherCluster }
         return others.allSatisfy {
-            $0.finding == .noMember || $0.finding == .otherCluster || source($0)?.receiving.isComplete == false
+            $0.finding == .noMember || $0.finding == .otherCluster
+                || source($0)?.receiving.comparison.isPeerComplete == false
                 || hasOtherCluster && $0.isUnreachable
         }
     }
@@ -163,7 +166,7 @@ extension Replicator {
         if loading.phase == .untold,
             network.links.contains(where: {
                 $0.isEstablished && hasShownAll($0)
-                    && ($0.receiving.isComplete == true || faults.contains(.trustsJoiner))
+                    && ($0.receiving.comparison.isPeerComplete == true || faults.contains(.trustsJoiner))
             })
         {
             loading.phase = .told(

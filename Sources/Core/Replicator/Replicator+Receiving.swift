@@ -12,13 +12,13 @@ extension Replicator {
         link.receiving.isResumed = resume != nil
         link.receiving.receivedPosition = resume ?? 0
         link.receiving.appliedPosition = resume ?? 0
-        link.receiving.awaitsVersions = true
+        link.receiving.comparison.restart()
     }
 
     func receiveJump(_ link: PeerLink, to position: UInt64) {
         guard let peer = link.peer else { return }
         link.receiving.isResumed = false
-        link.receiving.awaitsVersions = true
+        link.receiving.comparison.restart()
         link.receiving.incomingFrame = IncomingFrame()
         // The held frames may be from a run that crashed and lost them. The next version report says what exists.
         held.removeAll(origin: peer.replica)
@@ -188,9 +188,9 @@ extension Replicator {
     /// Whether any of the peer's own writes is missing. Until they arrive, its heartbeats cannot be accepted.
     func hasHoles(_ link: PeerLink) -> Bool {
         guard let peer = link.peer else { return true }
-        if held.isEmpty, repair.isEmpty { return link.receiving.awaitsVersions }
+        if held.isEmpty, repair.isEmpty { return link.receiving.comparison.awaitsReport }
         let filling = network.holdings.filling
-        return link.receiving.awaitsVersions || held.count(origin: peer.replica, except: filling) > 0
+        return link.receiving.comparison.awaitsReport || held.count(origin: peer.replica, except: filling) > 0
             || repair.isNeeded(link: link.number, ofOrigin: true, except: filling)
     }
 

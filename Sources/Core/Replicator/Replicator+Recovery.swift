@@ -105,7 +105,7 @@ extension Replicator {
     private func confirmRecovery() {
         recovery.confirm()
         for link in network.downstreams {
-            link.receiving.awaitsVersions = true
+            link.receiving.comparison.restart()
             link.send(.versionsRequest)
         }
     }
@@ -120,8 +120,7 @@ extension Replicator {
 
     /// Whether everything that the peer had when it was asked is here.
     func hasShownAll(_ link: PeerLink) -> Bool {
-        !link.receiving.awaitsVersions && link.receiving.comparison == nil
-            && !repair.isNeeded(link: link.number, ofOrigin: false)
+        link.receiving.comparison.isFinished && !repair.isNeeded(link: link.number, ofOrigin: false)
     }
 
     /// In a spread cluster a node that has lost its disk cannot collect its former writes, because it does not hold their

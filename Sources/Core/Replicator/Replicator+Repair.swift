@@ -12,13 +12,10 @@ extension Replicator {
     /// Handles a peer's version report.
     func receive(_ report: VersionsReport, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
-        link.receiving.awaitsVersions = false
-        link.receiving.isComplete = report.isComplete
         keepFormerPromise(in: report.applied)
-        link.receiving.comparison = VersionVector(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
         // Until the peer has answered for a new partition, its stream may have skipped frames of it.
-        let unstreamed = link.receiving.question.isAnswered ? PartitionSet() : network.holdings.own.unconfirmed
-        link.receiving.question.answeredNumber = report.holdingNumber
+        let unstreamed = link.receiving.comparison.coversHolding ? PartitionSet() : network.holdings.own.unconfirmed
+        link.receiving.comparison.receive(report)
         for entry in report.partitions where network.holdings.receives(entry.partition) {
             let here = executor.versions(entry.partition)
             var isOfOrigin = false
@@ -187,11 +184,9 @@ extension Replicator {
 
     /// Once this node has caught up with a peer's version report, the fences in that report hold here too.
     private func finishComparison(_ link: PeerLink, _ now: Moment) {
-        guard let known = link.receiving.comparison, !repair.isNeeded(link: link.number, ofOrigin: false) else {
-            return
-        }
-        link.receiving.comparison = nil
-        guard link.receiving.question.isAnswered else { return }
+        guard link.receiving.comparison.isCatchingUp, !repair.isNeeded(link: link.number, ofOrigin: false),
+            let known = link.receiving.comparison.finish(), link.receiving.comparison.coversHolding
+        else { return }
         if let peer = link.peer { finishDepartures(with: peer.replica) }
         guard hasConfirmedAll(link) else { return }
         for stamp in known.stamps where stamp.replica != replica {
@@ -216,7 +211,7 @@ extension Replicator {
             $0.replica != replica && network.members.current($0.replica)?.status.isGone != true
                 && $0.tick > fences[$0.replica].tick &+ late && !isCatchingUp($0.replica, now)
         }
-        guard leads, link.receiving.comparison == nil, !link.receiving.awaitsVersions else { return }
+        guard leads, link.receiving.comparison.isFinished else { return }
         link.receiving.nextLeadMilliseconds = now.monotonicMilliseconds + settings.timing.gapMilliseconds
         link.send(.versionsRequest)
     }

@@ -28,11 +28,11 @@ extension Replicator {
         // All writes up to the fence are before this position.
         let position = node.backlog.end
         if isLarge { reviewMembers() } else { recount() }
-        onDisk.fences.note(appliedFences, at: position)
-        onDisk.cut.note(stability.cut, at: position)
+        let durablePosition = faults.contains(.announcesUnsynced) ? nil : node.backlog.log?.durablePosition
+        let (announced, announcedCut) = announcing.advance(
+            fences: fences, of: replica, cut: stability.cut, at: position, durablePosition: durablePosition)
         // Members that an earlier run met are in the table and counted, so nothing is stable without them.
         guard network.hasEverMet || network.formation.hasFounded else { return }
-        let announced = announcedFences
         stability.note(applied: announced, cut: announcedCut, by: replica)
         adoptsCuts = true
         var heartbeat = Heartbeat(unixMilliseconds: now.unixMilliseconds)
@@ -55,28 +55,6 @@ extension Replicator {
             link.sending.heartbeat = heartbeat
             link.sending.heartbeatBulkEnd = link.bulk.end
         }
-    }
-
-    /// The fences that hold for all of this node's partitions.
-    private var appliedFences: VersionVector {
-        guard var paused = network.holdings.pausedFences else { return fences }
-        paused.advance(to: fences[replica])
-        return paused
-    }
-
-    /// The fences announced as applied: only those that would survive a crash.
-    private var announcedFences: VersionVector {
-        guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return appliedFences }
-        onDisk.fences.advance(to: log.durablePosition)
-        return onDisk.fences.latest
-    }
-
-    /// The cut announced to peers. They settle on the assumption that this node has everything up to it, even after a
-    /// crash.
-    private var announcedCut: Stamp {
-        guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return stability.cut }
-        onDisk.cut.advance(to: log.durablePosition)
-        return onDisk.cut.latest
     }
 
     /// A node still recovering its own writes cannot promise that none is outstanding, so it sends no fence (0).
@@ -168,7 +146,7 @@ extension Replicator {
     private func enterFences() {
         guard node.backlog.log != nil else { return }
         noteNews()
-        if onDisk.cutsEntered.lacks(cut: stability.cut, fences: fences), !faults.contains(.forgetsFences) {
+        if announcing.cutsEntered.lacks(cut: stability.cut, fences: fences), !faults.contains(.forgetsFences) {
             enterCuts()
         }
     }
@@ -179,18 +157,18 @@ extension Replicator {
         guard node.backlog.log != nil else { return }
         noteNews()
         let now = executor.context.pointee.nowMilliseconds
-        if onDisk.cutsEntered.lacks(settleCut: stability.settleCut, nowMilliseconds: now) { enterCuts() }
+        if announcing.cutsEntered.lacks(settleCut: stability.settleCut, nowMilliseconds: now) { enterCuts() }
     }
 
     private func noteNews() {
-        guard node.backlog.end != onDisk.cutsEntered.position else { return }
+        guard node.backlog.end != announcing.cutsEntered.position else { return }
         let latest = max(executor.context.pointee.nowMilliseconds, executor.latestMomentMilliseconds())
-        onDisk.cutsEntered.noteNews(upTo: node.backlog.end, latestMilliseconds: latest)
+        announcing.cutsEntered.noteNews(upTo: node.backlog.end, latestMilliseconds: latest)
     }
 
     private func enterCuts() {
         executor.enter(.cuts(cut: stability.cut, settleCut: stability.settleCut, fences: fences))
-        onDisk.cutsEntered.note(
+        announcing.cutsEntered.note(
             stability, fences: fences, position: node.backlog.end,
             nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }

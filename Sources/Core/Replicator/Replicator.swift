@@ -32,7 +32,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var loading = Loading()
     var clock = ClockWatch()
     var pace = HeartbeatPace()
-    var onDisk = OnDisk()
+    var announcing = Announcing()
     var acknowledger: Acknowledger
     var sharedPass = SharedPass()
     var held: HeldFrames

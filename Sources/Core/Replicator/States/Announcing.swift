@@ -77,9 +77,28 @@ struct CutsEntered {
     }
 }
 
-/// The durable part of this node's replication state.
-struct OnDisk {
-    var fences = DurableProgress<VersionVector>(VersionVector())
-    var cut = DurableProgress<Stamp>(.zero)
+/// The fences and the cut that this node announces. Peers settle on the assumption that it has everything up to them, in
+/// all its partitions and even after a crash.
+struct Announcing {
+    private var fences = DurableProgress<VersionVector>(VersionVector())
+    private var cut = DurableProgress<Stamp>(.zero)
+    /// While a partition is unconfirmed, the node announces no later fences of other replicas than these.
+    var pausedFences: VersionVector?
     var cutsEntered = CutsEntered()
+
+    /// Notes the progress at a position of the log, and returns the part that may be announced. Without a log,
+    /// `durablePosition` is nil.
+    mutating func advance(
+        fences applied: VersionVector, of own: Replica, cut reached: Stamp, at position: UInt64,
+        durablePosition: UInt64?
+    ) -> (fences: VersionVector, cut: Stamp) {
+        var held = pausedFences ?? applied
+        if pausedFences != nil { held.advance(to: applied[own]) }
+        guard let durablePosition else { return (held, reached) }
+        fences.note(held, at: position)
+        cut.note(reached, at: position)
+        fences.advance(to: durablePosition)
+        cut.advance(to: durablePosition)
+        return (fences.latest, cut.latest)
+    }
 }

@@ -64,12 +64,7 @@ extension PeerLink {
         var isResumed = false
         /// A heartbeat deferred until none of the peer's own writes is missing.
         var heartbeat: Heartbeat?
-        /// The peer's fences from its version report. They hold here too once this node has caught up with that report.
-        var comparison: VersionVector?
-        /// The peer's version report has not arrived yet.
-        var awaitsVersions = true
-        /// See `VersionsReport.isComplete`; nil before the first report.
-        var isComplete: Bool?
+        var comparison = Comparison()
         /// The request whose state is being received.
         var stateRequest: UInt64?
         var lagMilliseconds: Int64?
