@@ -54,16 +54,21 @@ private func environment(_ name: String) -> UInt64? {
 
     @Test("So do clusters whose partitions are spread and move", arguments: ClusterPlan.Profile.allCases)
     func spread(profile: ClusterPlan.Profile) {
-        if let wanted = getenv("A2_SIM_PROFILE"), !String(cString: wanted).split(separator: ",").contains("\(profile)")
-        {
-            return
-        }
+        let isSearch = environment("A2_SIM_SEED") != nil || environment("A2_SIM_RUNS") != nil
+        let wanted = TestEnvironment.variable("A2_SIM_PROFILE")?.split(separator: ",").contains("\(profile)")
+        // The soak runs all profiles.
+        guard wanted ?? (isSearch || profile == .diskEverything) else { return }
         let first = environment("A2_SIM_SEED") ?? 0
         for seed in first..<first + (environment("A2_SIM_RUNS") ?? 1) {
             let cluster = run(profile, seed: seed, isSpread: true)
             if getenv("A2_SIM_COUNTS") != nil { print(profile, seed, cluster.counts) }
             if !cluster.failures.isEmpty, getenv("A2_SIM_GOES_ON") == nil { return }
         }
+    }
+
+    static func replay(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool) -> Comment {
+        let test = isSpread ? "spread" : "agreement"
+        return "replay: A2_SIM_PROFILE=\(profile) A2_SIM_SEED=\(seed) swift test --filter ClusterTests/\(test)"
     }
 
     private func run(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool = false) -> Cluster {
@@ -74,9 +79,7 @@ private func environment(_ name: String) -> UInt64? {
         cluster.run()
         if !cluster.failures.isEmpty {
             Issue.record("\(profile), seed \(seed): \(cluster.failures.prefix(5).joined(separator: "\n"))")
-            let test = isSpread ? "spread" : "agreement"
-            Issue.record(
-                "replay: A2_SIM_PROFILE=\(profile) A2_SIM_SEED=\(seed) swift test --filter ClusterTests/\(test)")
+            Issue.record(Self.replay(profile, seed: seed, isSpread: isSpread))
         }
         return cluster
     }

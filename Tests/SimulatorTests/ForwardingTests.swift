@@ -8,7 +8,7 @@ import Testing
 @Suite(.longRunning) struct ForwardingTests {
     private var seeds: Range<UInt64> {
         if let seed = TestEnvironment.integer("A2_SIM_SEED") { return UInt64(seed)..<UInt64(seed) + 1 }
-        return 0..<UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 3)
+        return 0..<UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 1)
     }
 
     private func play(_ seed: UInt64, breaksLinks: Bool, faults: RoutingFaults = []) -> ForwardingWorld {

@@ -3,7 +3,6 @@
     import Base
     import Commands
     import Core
-    import Glibc
     import NodeState
     import RESP
     import Replication
@@ -145,44 +144,53 @@
             #expect(scenario.read(0, key) == 0)
         }
 
+        static let copyCounts: [UInt8?] = [nil, 3]
+
+        /// The soak runs new seeds.
         @Test(
             "No read is stale while links fail, partitions move, and one node at a time is wiped",
-            arguments: [nil, 3] as [UInt8?])
+            .enabled(if: TestEnvironment.integer("A2_SIM_SEED") != nil), arguments: copyCounts)
         func random(copies: UInt8?) {
-            func environment(_ name: String) -> UInt64? { getenv(name).flatMap { UInt64(String(cString: $0)) } }
-            let first = environment("A2_SIM_SEED") ?? 1
-            for seed in first..<first + (environment("A2_SIM_RUNS") ?? 1) {
-                var random = SeededRandom(seed: seed)
-                let scenario = Scenario.linked(5, copies: copies, seed: seed)
-                let keys = (0..<4).map { "k\($0)" }
-                var (acknowledged, attempted, readCount) = (keys.map { _ in 0 }, keys.map { _ in 0 }, 0)
-                scenario.pass(10_000)
-                for _ in 0..<4 {
-                    let victim = random.below(5)
-                    scenario.place(random.below(5), copies: copies, weight: [0, 100, 300][random.below(3)])
-                    for step in 0..<40 {
-                        let (left, right, key) = (random.below(5), random.below(5), random.below(keys.count))
-                        if step % 8 == 0, left != right { scenario.part(left, right) }
-                        if step == 20 {
-                            scenario.crash(victim)
-                            scenario.cluster.start(victim, seeds: (0..<5).filter { $0 != victim })
-                        }
-                        let serving = (0..<5).filter { scenario.serves($0, keys[key]) }
-                        guard !serving.isEmpty else { continue }
-                        if let isAcknowledged = scenario.increment(serving[left % serving.count], keys[key]) {
-                            attempted[key] += 1
-                            if isAcknowledged { acknowledged[key] += 1 }
-                        }
-                        guard let value = scenario.read(serving[right % serving.count], keys[key]) else { continue }
-                        readCount += 1
-                        #expect(acknowledged[key]...attempted[key] ~= value, "seed \(seed)")
-                    }
-                    for left in 0..<5 { for right in 0..<left { scenario.join(left, right) } }
-                    scenario.pass(12_000)
-                }
-                #expect(readCount > 40 && acknowledged.reduce(0, +) > 30, "seed \(seed)")
-                #expect(scenario.cluster.failures == [], "seed \(seed)")
+            let first = TestEnvironment.integer("A2_SIM_SEED") ?? 0
+            for seed in first..<first + (TestEnvironment.integer("A2_SIM_RUNS") ?? 1) {
+                let run = Self.playRandomly(copies: copies, seed: UInt64(seed))
+                #expect(run.failures == [], "seed \(seed)")
+                #expect(run.readCount > 40 && run.writeCount > 30, "seed \(seed)")
             }
+        }
+
+        static func playRandomly(copies: UInt8?, seed: UInt64) -> (failures: [String], readCount: Int, writeCount: Int)
+        {
+            var random = SeededRandom(seed: seed)
+            let scenario = Scenario.linked(5, copies: copies, seed: seed)
+            let keys = (0..<4).map { "k\($0)" }
+            var (acknowledged, attempted, readCount) = (keys.map { _ in 0 }, keys.map { _ in 0 }, 0)
+            scenario.pass(10_000)
+            for _ in 0..<4 {
+                let victim = random.below(5)
+                scenario.place(random.below(5), copies: copies, weight: [0, 100, 300][random.below(3)])
+                for step in 0..<40 where scenario.cluster.failures.isEmpty {
+                    let (left, right, key) = (random.below(5), random.below(5), random.below(keys.count))
+                    if step % 8 == 0, left != right { scenario.part(left, right) }
+                    if step == 20 {
+                        scenario.crash(victim)
+                        scenario.cluster.start(victim, seeds: (0..<5).filter { $0 != victim })
+                    }
+                    let serving = (0..<5).filter { scenario.serves($0, keys[key]) }
+                    guard !serving.isEmpty else { continue }
+                    if let isAcknowledged = scenario.increment(serving[left % serving.count], keys[key]) {
+                        attempted[key] += 1
+                        if isAcknowledged { acknowledged[key] += 1 }
+                    }
+                    guard let value = scenario.read(serving[right % serving.count], keys[key]) else { continue }
+                    readCount += 1
+                    if acknowledged[key]...attempted[key] ~= value { continue }
+                    scenario.cluster.fail("\(keys[key]) reads \(value), not \(acknowledged[key]) to \(attempted[key])")
+                }
+                for left in 0..<5 { for right in 0..<left { scenario.join(left, right) } }
+                scenario.pass(12_000)
+            }
+            return (scenario.cluster.failures, readCount, acknowledged.reduce(0, +))
         }
     }
 #endif

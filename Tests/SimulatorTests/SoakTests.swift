@@ -1,5 +1,6 @@
-/// New seeds for as long as A2_SIM_MINUTES asks, from A2_SIM_SEED on: every profile of clusters by turns, and nodes that
-/// exchange frames by hand between them. A seed that fails is told with how to replay it, and the run goes on.
+/// New seeds for as long as A2_SIM_MINUTES asks, from A2_SIM_SEED on: every profile of clusters with full copies and spread,
+/// nodes that exchange frames by hand, every layout of voters, and forwarded and quorum commands. The nodes of a cluster
+/// differ in their packing, and most have tiny blocks. A failing seed is reported with its replay, and the run goes on.
 import Glibc
 import TestSupport
 import Testing
@@ -44,6 +45,25 @@ import Testing
         return failed
     }
 
+    /// Forwarded and quorum commands while partitions move. Returns the number of failed runs.
+    private static func runRequests(seed: UInt64) -> Int {
+        var runs = [false, true].map { breaksLinks in
+            let world = ForwardingWorld(seed: seed, breaksLinks: breaksLinks, faults: [])
+            world.run(milliseconds: 2500)
+            return (suite: "SimulatorTests.ForwardingTests", failures: world.failures)
+        }
+        #if DEBUG
+            for copies in QuorumTests.copyCounts {
+                runs.append(("QuorumTests/random", QuorumTests.playRandomly(copies: copies, seed: seed).failures))
+            }
+        #endif
+        runs.removeAll(where: \.failures.isEmpty)
+        for (suite, failures) in runs {
+            Issue.record("\(failures.prefix(3)); replay: A2_SIM_SEED=\(seed) swift test --filter \(suite)")
+        }
+        return runs.count
+    }
+
     @Test("Nodes and clusters agree for as long as asked", .enabled(if: minutes > 0))
     func soak() {
         let start = Self.seconds()
@@ -65,7 +85,7 @@ import Testing
                 guard !cluster.failures.isEmpty else { continue }
                 failed += 1
                 Issue.record("\(profile), seed \(seed): \(cluster.failures.prefix(5).joined(separator: "\n"))")
-                Issue.record("replay: A2_SIM_PROFILE=\(profile) A2_SIM_SEED=\(seed) swift test --filter ClusterTests")
+                Issue.record(ClusterTests.replay(profile, seed: seed, isSpread: isSpread))
             }
             let replacing = Cluster(seed: seed, plan: ReplacedValueTests.plan)
             replacing.run()
@@ -86,7 +106,7 @@ import Testing
                     "seed \(seed), \(members) members: \(simulation.failures.prefix(5).joined(separator: "\n"))")
                 Issue.record(SimulationTests.replay(seed, members))
             }
-            failed += Self.runStrongKeyspaces(seed: seed)
+            failed += Self.runStrongKeyspaces(seed: seed) + Self.runRequests(seed: seed)
             seed += 1
             if Self.seconds() - told >= 60 || Self.seconds() - start >= Self.minutes * 60 {
                 told = Self.seconds()
