@@ -148,7 +148,7 @@ final class ForwardedBatch {
         items.append(item)
         plan.items.append(
             ReplyPlan.Item(
-                localEnd: reply.pointee.outputBytes - start.outputBytes, mayWrite: mayWrite,
+                localEnd: reply.pointee.outputBytes - start.outputBytes, bodyEnd: body.count, mayWrite: mayWrite,
                 isAnswered: session.pointee.replyMode == .on))
         if pieces.count >= Self.piecesMax || body.count >= Self.bytesMax { isComplete = true }
     }

@@ -62,7 +62,8 @@ final class SpreadClients {
     /// The fast path for a command with one key, whose partition has its home here.
     @inline(never)
     func runAtHome(
-        _ item: Batch.Prepared, _ arguments: Arguments, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>,
+        _ item: Batch.Prepared, _ arguments: NodeState.Arguments, _ slot: Int,
+        _ connection: UnsafeMutablePointer<Connection>,
         _ loop: EventLoop
     ) -> Bool {
         guard !wasLoading, let command = item.command, item.partition >= 0, routes.atHome.contains(item.partition),
@@ -80,7 +81,7 @@ final class SpreadClients {
     /// False if the command needs the slow path.
     @inline(__always)
     func runPlainly(
-        _ command: Command.Reference, _ arguments: Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
+        _ command: Command.Reference, _ arguments: NodeState.Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
         let (session, reply) = (connection.session, connection.reply)
@@ -98,7 +99,7 @@ final class SpreadClients {
     /// after that batch.
     @inline(__always)
     func follow(
-        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
+        _ route: Route, _ command: Command.Reference?, _ arguments: NodeState.Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
         switch (route, command) {
