@@ -260,6 +260,28 @@
             #expect(scenario.cluster.failures == [])
         }
 
+        @Test("An older quota is not written in a partition that takes no clients") func strandedQuota() throws {
+            let world = QuotaWorld(nodes: 3, adjust: { $0.copies = 3 })
+            for _ in 0..<100
+            where (0..<3).contains(where: { world.scenario.node($0).phase(MoveStory.partition) != .confirmed }) {
+                world.pass(250)
+            }
+            let (quota, node) = (world.make("budget 90 0 0"), world.scenario.node(2))
+            world.take(2, quota, waits: true)
+            world.pass(500)
+            // While node 2 is away, nothing is dropped.
+            world.scenario.part(1, 2)
+            var plan = [[UInt8]](repeating: [], count: Slots.partitionCount)
+            plan[MoveStory.partition] = [1]
+            world.cluster.force(plan, on: 2)
+            world.pass(200)
+            try #require(node.phase(MoveStory.partition) == .leaving)
+            let latest = node.versions(MoveStory.partition)[node.replica]
+            world.take(0, quota, 80, waits: true)
+            world.pass(1000)
+            #expect(node.versions(MoveStory.partition)[node.replica] == latest)
+        }
+
         @Test("Without copies no holding is announced") func notSpread() {
             var plan = ClusterPlan(.calm, nodes: 3)
             plan.milliseconds = 1000
