@@ -4,7 +4,7 @@ import Base
 public struct CallHead {
     public private(set) var authorization: [UInt8]?
     public private(set) var timeoutMilliseconds: Int64?
-    private var method: Method?
+    private var method: MethodReference?
     private var isPost = false
     private var hasContentType = false
     private var failure: CallStatus?
@@ -40,7 +40,7 @@ public struct CallHead {
         return isPost ? "415" : "405"
     }
 
-    public func resolve() throws(CallStatus) -> Method {
+    public func resolve() throws(CallStatus) -> MethodReference {
         if let failure { throw failure }
         guard let method else { throw CallStatus(.unimplemented, "unknown method; 'a2 generate proto' lists them") }
         return method

@@ -31,6 +31,8 @@ open class HTTP2Stream {
     open func drained() {}
     /// Complete, or reset by either side.
     open func closed() {}
+    /// A server uses a closed stream again for a later request. Nothing of the earlier one may remain.
+    open func startOver() {}
 }
 
 public final class HTTP2Session {
@@ -39,20 +41,22 @@ public final class HTTP2Session {
     public private(set) var isEstablished = false
     private var handle: OpaquePointer?
     private var hasFailed = false
-    private let accept: (() -> HTTP2Stream)?
+    /// A server makes the stream for a request with this.
+    public var accept: (() -> HTTP2Stream)?
+    /// Closed streams, kept so that a call allocates none.
+    private var spareStreams: [HTTP2Stream] = []
 
     public static let streamsMax = 128
+    private static let spareStreamsMax = 32
     /// About what nghttp2 allocates for a connection: a frame buffer and two header tables.
     public static let memoryBytes = 28 << 10
 
-    /// A server has `accept`, which makes the stream for each request.
-    public init(accept: (() -> HTTP2Stream)?) {
-        self.accept = accept
+    public init(isServer: Bool) {
         var (callbacks, options) = (Self.makeCallbacks(), OpaquePointer?.none)
         precondition(nghttp2_option_new(&options) == 0, "no memory for HTTP/2")
         nghttp2_option_set_no_closed_streams(options, 1)
         let context = Unmanaged.passUnretained(self).toOpaque()
-        let create = accept == nil ? nghttp2_session_client_new2 : nghttp2_session_server_new2
+        let create = isServer ? nghttp2_session_server_new2 : nghttp2_session_client_new2
         precondition(create(&handle, callbacks, context, options) == 0, "no memory for HTTP/2")
         nghttp2_session_callbacks_del(callbacks.take())
         nghttp2_option_del(options)
@@ -99,7 +103,21 @@ public final class HTTP2Session {
         let last = streams.removeLast()
         if last !== stream { (streams[stream.position], last.position) = (last, stream.position) }
         stream.closed()
+        guard accept != nil, spareStreams.count < Self.spareStreamsMax else { return }
+        stream.outgoing.removeAll()
+        stream.outgoing.shrink(to: 1024)
+        spareStreams.append(stream)
     }
+
+    private func takeStream() -> HTTP2Stream? {
+        // The owner may still have a closed stream in a list of its own.
+        guard var stream = spareStreams.popLast(), isKnownUniquelyReferenced(&stream) else { return accept?() }
+        (stream.hasSentHead, stream.ending) = (false, .open)
+        stream.startOver()
+        return stream
+    }
+
+    public func releaseSpareStreams() { spareStreams = [] }
 
     // MARK: The server's side
 
@@ -163,30 +181,35 @@ public final class HTTP2Session {
             namelen: name.utf8CodeUnitCount, valuelen: value.count, flags: UInt8(NGHTTP2_NV_FLAG_NO_COPY_NAME.rawValue))
     }
 
+    private static func field(_ name: StaticString, constant: StaticString) -> nghttp2_nv {
+        var field = field(name, ByteView(constant))
+        field.flags |= UInt8(NGHTTP2_NV_FLAG_NO_COPY_VALUE.rawValue)
+        return field
+    }
+
     /// The headers of a response, its trailers, or both in one block.
     private static func withFields(
         head: StaticString?, status: CallStatus?, _ body: (UnsafePointer<nghttp2_nv>?, Int) -> Void
     ) {
-        let code = status?.code.rawValue ?? 0
-        let texts = code == 0 ? [] : [48 + code / 10, 48 + code % 10] + (status?.encodedMessage ?? [])
-        texts.withView { texts in
-            withUnsafeTemporaryAllocation(of: nghttp2_nv.self, capacity: 5) { fields in
-                var count = 0
-                func add(_ name: StaticString, _ value: ByteView) {
-                    fields.initializeElement(at: count, to: field(name, value))
-                    count += 1
-                }
-                if let head {
-                    add(":status", ByteView(head))
-                    add("content-type", ByteView("application/grpc"))
-                }
-                if code != 0 {
-                    add("grpc-status", code < 10 ? texts.slice(1, 1) : texts.slice(0, 2))
-                    add("grpc-message", texts.dropFirst(2))
-                    if status?.code == .unimplemented { add("grpc-accept-encoding", ByteView("identity")) }
-                } else if status != nil {
-                    add("grpc-status", ByteView("0"))
-                }
+        withUnsafeTemporaryAllocation(of: nghttp2_nv.self, capacity: 5) { fields in
+            var count = 0
+            func add(_ field: nghttp2_nv) {
+                fields.initializeElement(at: count, to: field)
+                count += 1
+            }
+            if let head {
+                add(field(":status", constant: head))
+                add(field("content-type", constant: "application/grpc"))
+            }
+            guard let status, status.code != .ok else {
+                if status != nil { add(field("grpc-status", constant: "0")) }
+                return body(fields.baseAddress, count)
+            }
+            let code = status.code.rawValue
+            ([48 + code / 10, 48 + code % 10] + status.encodedMessage).withView { texts in
+                add(field("grpc-status", code < 10 ? texts.slice(1, 1) : texts.slice(0, 2)))
+                add(field("grpc-message", texts.dropFirst(2)))
+                if status.code == .unimplemented { add(field("grpc-accept-encoding", constant: "identity")) }
                 body(fields.baseAddress, count)
             }
         }
@@ -198,8 +221,9 @@ public final class HTTP2Session {
         nghttp2_data_provider(source: nghttp2_data_source(ptr: Unmanaged.passUnretained(stream).toOpaque())) {
             handle, _, target, capacity, flags, source, _ in
             guard let target, let flags, let address = source?.pointee.ptr else { return 0 }
-            let stream = Unmanaged<HTTP2Stream>.fromOpaque(address).takeUnretainedValue()
-            return HTTP2Session.read(stream, handle, into: target, capacity, &flags.pointee)
+            return Unmanaged<HTTP2Stream>.fromOpaque(address)._withUnsafeGuaranteedRef {
+                HTTP2Session.read($0, handle, into: target, capacity, &flags.pointee)
+            }
         }
     }
 
@@ -224,17 +248,23 @@ public final class HTTP2Session {
         return count
     }
 
-    private static func of(_ context: UnsafeMutableRawPointer?) -> HTTP2Session? {
-        context.map { Unmanaged<HTTP2Session>.fromOpaque($0).takeUnretainedValue() }
+    // A callback runs inside a method of the session, which owns the open streams. So neither needs to be retained,
+    // which would cost two atomic operations for each header and frame.
+
+    @inline(__always)
+    private static func withSession(_ context: UnsafeMutableRawPointer?, _ body: (HTTP2Session) -> Void) {
+        if let context { Unmanaged<HTTP2Session>.fromOpaque(context)._withUnsafeGuaranteedRef(body) }
     }
 
-    private static func stream(_ handle: OpaquePointer?, _ id: Int32) -> HTTP2Stream? {
-        nghttp2_session_get_stream_user_data(handle, id).map { Unmanaged.fromOpaque($0).takeUnretainedValue() }
+    @inline(__always)
+    private static func withStream(_ handle: OpaquePointer?, _ id: Int32, _ body: (HTTP2Stream) -> Void) {
+        guard let address = nghttp2_session_get_stream_user_data(handle, id) else { return }
+        Unmanaged<HTTP2Stream>.fromOpaque(address)._withUnsafeGuaranteedRef(body)
     }
 
     private func begin(_ frame: UnsafePointer<nghttp2_frame>) {
         guard frame.pointee.hd.type == NGHTTP2_HEADERS.rawValue, frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST,
-            let stream = accept?()
+            let stream = takeStream()
         else { return }
         stream.id = frame.pointee.hd.stream_id
         insert(stream)
@@ -244,36 +274,42 @@ public final class HTTP2Session {
     private func received(_ header: nghttp2_frame_hd) {
         isEstablished = true
         let isHeaders = header.type == NGHTTP2_HEADERS.rawValue
-        guard isHeaders || header.type == NGHTTP2_DATA.rawValue, let stream = Self.stream(handle, header.stream_id)
-        else { return }
-        if isHeaders { stream.headersEnded() }
-        if UInt32(header.flags) & NGHTTP2_FLAG_END_STREAM.rawValue != 0 { stream.inputEnded() }
+        guard isHeaders || header.type == NGHTTP2_DATA.rawValue else { return }
+        Self.withStream(handle, header.stream_id) { stream in
+            if isHeaders { stream.headersEnded() }
+            if UInt32(header.flags) & NGHTTP2_FLAG_END_STREAM.rawValue != 0 { stream.inputEnded() }
+        }
     }
 
     private static func makeCallbacks() -> OpaquePointer? {
         var callbacks: OpaquePointer?
         precondition(nghttp2_session_callbacks_new(&callbacks) == 0, "no memory for HTTP/2")
         nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks) { _, frame, context in
-            if let frame { HTTP2Session.of(context)?.begin(frame) }
+            if let frame { HTTP2Session.withSession(context) { $0.begin(frame) } }
             return 0
         }
         nghttp2_session_callbacks_set_on_header_callback(callbacks) {
             handle, frame, name, nameCount, value, valueCount, _, _ in
             guard let frame, let name else { return 0 }
-            HTTP2Session.stream(handle, frame.pointee.hd.stream_id)?.take(
-                ByteView(start: name, count: nameCount), value.map { ByteView(start: $0, count: valueCount) } ?? .empty)
+            let value = value.map { ByteView(start: $0, count: valueCount) } ?? .empty
+            HTTP2Session.withStream(handle, frame.pointee.hd.stream_id) {
+                $0.take(ByteView(start: name, count: nameCount), value)
+            }
             return 0
         }
         nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks) { handle, _, id, data, count, _ in
-            if let data { HTTP2Session.stream(handle, id)?.take(data: ByteView(start: data, count: count)) }
+            if let data { HTTP2Session.withStream(handle, id) { $0.take(data: ByteView(start: data, count: count)) } }
             return 0
         }
         nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks) { _, frame, context in
-            if let frame { HTTP2Session.of(context)?.received(frame.pointee.hd) }
+            if let frame { HTTP2Session.withSession(context) { $0.received(frame.pointee.hd) } }
             return 0
         }
         nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { handle, id, _, context in
-            if let stream = HTTP2Session.stream(handle, id) { HTTP2Session.of(context)?.remove(stream) }
+            guard let address = nghttp2_session_get_stream_user_data(handle, id) else { return 0 }
+            // Retained, because the session gives it up.
+            let stream = Unmanaged<HTTP2Stream>.fromOpaque(address).takeUnretainedValue()
+            HTTP2Session.withSession(context) { $0.remove(stream) }
             return 0
         }
         return callbacks

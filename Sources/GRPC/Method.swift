@@ -12,10 +12,10 @@ public final class Method: Sendable {
     public let name: String
     let request: String
     let response: String
-    public let shape: Shape
+    let shape: Shape
     /// It needs no password, and may run only what the probes of the HTTP port run.
-    public let isPublic: Bool
-    public let plan: @Sendable (_ request: ByteView, CallContext) throws(CallStatus) -> CallPlan
+    let isPublic: Bool
+    let plan: @Sendable (_ request: ByteView, CallContext) throws(CallStatus) -> CallPlan
 
     /// The messages are named after the method unless `messages` gives their common prefix.
     init(
@@ -26,16 +26,33 @@ public final class Method: Sendable {
         (self.name, self.shape, self.isPublic, self.plan) = (name, shape, isPublic, plan)
     }
 
-    public var requestBytesMax: Int { isPublic ? 4 << 10 : 4 << 20 }
-
-    private static let all = ProtoFile.all.flatMap(\.methods)
+    fileprivate static let all = ProtoFile.all.flatMap(\.methods)
     /// In the order of `all`.
     private static let paths = ProtoFile.all.flatMap { file in
         file.methods.map { Array("/\(file.serviceName)/\($0.name)".utf8) }
     }
 
-    public static func at(path: ByteView) -> Method? {
-        paths.firstIndex { $0.count == path.count && $0.withView { $0 == path } }.map { all[$0] }
+    private static let pathLengths = paths.map(\.count)
+
+    public static func at(path: ByteView) -> MethodReference? {
+        for (index, length) in pathLengths.enumerated() where length == path.count {
+            guard paths[index].withView({ $0 == path }) else { continue }
+            return MethodReference(index: index, shape: all[index].shape, isPublic: all[index].isPublic)
+        }
+        return nil
+    }
+}
+
+/// Calls keep this instead of the method, because all threads would contend for that object's reference count.
+public struct MethodReference {
+    fileprivate let index: Int
+    public let shape: Method.Shape
+    public let isPublic: Bool
+
+    public var requestBytesMax: Int { isPublic ? 4 << 10 : 4 << 20 }
+
+    public func plan(_ request: ByteView, _ context: CallContext) throws(CallStatus) -> CallPlan {
+        try Method.all[index].plan(request, context)
     }
 }
 
@@ -43,9 +60,9 @@ public final class Method: Sendable {
 public struct CallContext: Sendable {
     let nodeName: String
     /// Whether the command neither blocks nor depends on the state of a connection.
-    let isSelfContained: @Sendable ([[UInt8]]) -> Bool
+    let isSelfContained: @Sendable (CommandWords) -> Bool
 
-    public init(nodeName: String, isSelfContained: @escaping @Sendable ([[UInt8]]) -> Bool) {
+    public init(nodeName: String, isSelfContained: @escaping @Sendable (CommandWords) -> Bool) {
         (self.nodeName, self.isSelfContained) = (nodeName, isSelfContained)
     }
 }
@@ -55,14 +72,18 @@ public struct CallPlan {
     public typealias Responder = ([ReplyValue], _ responses: inout ByteBuffer) throws(CallStatus) -> CallPlan?
 
     /// If the first one fails, the others do not run: after a rejected MULTI they would run one by one.
-    public let commands: [[[UInt8]]]
+    public let commands: CommandQueue
     /// A read of a strong key may return an older value.
     public var allowsStaleReads = false
     public var delayMilliseconds: Int64 = 0
     /// Appends the response messages, and returns the next step of a stream.
     public let respond: Responder
 
-    init(_ commands: [[[UInt8]]], respond: @escaping Responder) { (self.commands, self.respond) = (commands, respond) }
+    init(queue: CommandQueue, respond: @escaping Responder) { (commands, self.respond) = (queue, respond) }
+
+    init(_ commands: [[[UInt8]]], respond: @escaping Responder) {
+        self.init(queue: CommandQueue(commands), respond: respond)
+    }
 }
 
 extension ReplyValue {
@@ -99,9 +120,9 @@ func word(decimal number: Int64) -> [UInt8] {
 }
 
 /// The earlier systems have no empty key.
-func requireKey(_ key: ByteView) throws(CallStatus) -> [UInt8] {
+func requireKey(_ key: ByteView) throws(CallStatus) -> ByteView {
     guard !key.isEmpty else { throw CallStatus(.invalidArgument, "the key is empty") }
-    return key.array
+    return key
 }
 
 /// The last occurrence of a field of bytes, which is the one that counts.
@@ -119,12 +140,19 @@ func unsigned(ofField number: Int, in message: ByteView) throws(CallStatus) -> U
 
 /// Every occurrence of a repeated field.
 func elements(ofField number: Int, in message: ByteView, countMax: Int) throws(CallStatus) -> [ByteView] {
-    var (reader, found) = (ProtobufReader(message), [ByteView]())
-    found.reserveCapacity(8)
+    var found: [ByteView] = []
+    try forEachElement(ofField: number, in: message, countMax: countMax) { found.append($0) }
+    return found
+}
+
+func forEachElement(
+    ofField number: Int, in message: ByteView, countMax: Int, _ body: (ByteView) -> Void
+) throws(CallStatus) {
+    var (reader, count) = (ProtobufReader(message), 0)
     while let field = try reader.next() {
         guard field.number == number else { continue }
-        guard found.count < countMax else { throw CallStatus(.resourceExhausted, "more than \(countMax) elements") }
-        found.append(try field.bytes())
+        guard count < countMax else { throw CallStatus(.resourceExhausted, "more than \(countMax) elements") }
+        count += 1
+        body(try field.bytes())
     }
-    return found
 }

@@ -68,7 +68,7 @@ import Testing
             if random.below(8) == 0 { request.removeLast(random.below(request.count + 1)) }
             let method = methods[random.below(methods.count)]
             guard let plan = try? request.withView({ try method.plan($0, context) }) else { continue }
-            _ = try? plan.respond(plan.commands.map { _ in reply(&random) }, &responses)
+            _ = try? plan.respond((0..<plan.commands.count).map { _ in reply(&random) }, &responses)
             while let response = try CallMessage.first(in: responses.view, bytesMax: .max) {
                 #expect(throws: Never.self, "seed \(seed), round \(rounds)") { try unsigned(ofField: 99, in: response) }
                 responses.consume(CallMessage.prefixBytes + response.count)

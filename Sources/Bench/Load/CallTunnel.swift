@@ -26,7 +26,7 @@ final class CallTunnel {
 
     private let socket: Int32
     private let tls: TLSStream?
-    private let session = HTTP2Session(accept: nil)
+    private let session = HTTP2Session(isServer: false)
     private let headers: [(name: StaticString, value: [UInt8])]
     private var calls: ArraySlice<Call> = []
     private var requests = ByteBuffer()

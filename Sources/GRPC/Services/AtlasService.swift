@@ -63,7 +63,7 @@ enum AtlasService {
     }
 
     @Sendable private static func get(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
-        var plan = CallPlan([[word("A2.GET"), try requireKey(bytes(ofField: 1, in: request))]]) {
+        var plan = CallPlan(queue: CommandQueue("A2.GET", try requireKey(bytes(ofField: 1, in: request)))) {
             replies, responses throws(CallStatus) in
             let outcome = try Outcome(replies[0])
             responses.appendMessage {
@@ -79,7 +79,7 @@ enum AtlasService {
 
     @Sendable private static func put(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
         let (key, value) = (try requireKey(bytes(ofField: 1, in: request)), try bytes(ofField: 2, in: request))
-        return CallPlan([[word("A2.SET"), key, value.array] + (try condition(field: 3, in: request))]) {
+        return CallPlan([[word("A2.SET"), key.array, value.array] + (try condition(field: 3, in: request))]) {
             replies, responses throws(CallStatus) in
             let outcome = try Outcome(replies[0])
             responses.appendMessage {
@@ -93,7 +93,7 @@ enum AtlasService {
 
     @Sendable private static func delete(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
         let key = try requireKey(bytes(ofField: 1, in: request))
-        return CallPlan([[word("A2.DEL"), key] + (try condition(field: 2, in: request))]) {
+        return CallPlan([[word("A2.DEL"), key.array] + (try condition(field: 2, in: request))]) {
             replies, responses throws(CallStatus) in
             let error = try Outcome(replies[0]).error
             responses.appendMessage {
@@ -142,7 +142,7 @@ enum AtlasService {
     // MARK: Batch
 
     private static func command(for operation: ByteView) throws(CallStatus) -> [[UInt8]] {
-        let key = try requireKey(bytes(ofField: 2, in: operation))
+        let key = try requireKey(bytes(ofField: 2, in: operation)).array
         let condition = try condition(field: 4, in: operation)
         switch try unsigned(ofField: 1, in: operation) {
         case 0: return [word("A2.GET"), key]

@@ -18,11 +18,11 @@ enum CounterService {
         guard let amount = Int64(exactly: try unsigned(ofField: 2, in: request)) else {
             throw CallStatus(.outOfRange, "the amount does not fit a signed 64-bit counter")
         }
-        return CallPlan([[word("INCRBY"), key, word(decimal: amount)]], respond: respond)
+        return CallPlan(queue: word(decimal: amount).withView { CommandQueue("INCRBY", key, $0) }, respond: respond)
     }
 
     @Sendable private static func get(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
-        CallPlan([[word("GET"), try requireKey(bytes(ofField: 1, in: request))]], respond: respond)
+        CallPlan(queue: CommandQueue("GET", try requireKey(bytes(ofField: 1, in: request))), respond: respond)
     }
 
     private static func respond(_ replies: [ReplyValue], _ responses: inout ByteBuffer) throws(CallStatus) -> CallPlan?
@@ -34,7 +34,8 @@ enum CounterService {
 
     @Sendable private static func getMany(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
         let keys = try elements(ofField: 1, in: request, countMax: Limits.argumentsMax - 1).map(requireKey)
-        return CallPlan(keys.isEmpty ? [] : [[word("MGET")] + keys]) { replies, responses throws(CallStatus) in
+        return CallPlan(keys.isEmpty ? [] : [[word("MGET")] + keys.map(\.array)]) {
+            replies, responses throws(CallStatus) in
             let values = try (replies.first?.asArray() ?? []).map(count)
             responses.appendMessage { response in
                 response.append(field: 1) { for value in values { $0.append(varint: UInt64(bitPattern: value)) } }

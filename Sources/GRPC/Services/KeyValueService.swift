@@ -15,7 +15,8 @@ enum KeyValueService {
     @Sendable private static func put(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
         let (key, value) = (try bytes(ofField: 1, in: request), try bytes(ofField: 2, in: request))
         guard String(validating: value.raw, as: UTF8.self) != nil else { throw .malformedMessage }
-        return CallPlan([[word("SET"), try requireKey(key), value.array]]) { replies, responses throws(CallStatus) in
+        return CallPlan(queue: CommandQueue("SET", try requireKey(key), value)) {
+            replies, responses throws(CallStatus) in
             _ = try replies[0].successful()
             responses.appendMessage {
                 $0.append(field: 1, flag: true)
@@ -26,7 +27,7 @@ enum KeyValueService {
     }
 
     @Sendable private static func get(_ request: ByteView, _ context: CallContext) throws(CallStatus) -> CallPlan {
-        CallPlan([[word("A2.GETMTIME"), try requireKey(bytes(ofField: 1, in: request))]]) {
+        CallPlan(queue: CommandQueue("A2.GETMTIME", try requireKey(bytes(ofField: 1, in: request)))) {
             replies, responses throws(CallStatus) in
             let found = replies[0] == .null ? nil : try replies[0].asArray(count: 2)
             let (value, milliseconds) = (try found?[0].asBytes() ?? [], try found?[1].asInteger() ?? 0)

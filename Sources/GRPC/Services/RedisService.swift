@@ -19,12 +19,14 @@ public enum RedisService {
         ])
 
     @Sendable private static func execute(_ request: ByteView, _ context: CallContext) throws(CallStatus) -> CallPlan {
-        let command = try elements(ofField: 1, in: request, countMax: Limits.argumentsMax).map(\.array)
-        guard !command.isEmpty else { throw CallStatus(.invalidArgument, "the command is empty") }
-        guard context.isSelfContained(command) else {
+        var queue = CommandQueue()
+        queue.beginCommand(expectedBytes: request.count + 64)
+        try forEachElement(ofField: 1, in: request, countMax: Limits.argumentsMax) { queue.append(word: $0) }
+        guard queue.withFirst({ $0.count }) > 0 else { throw CallStatus(.invalidArgument, "the command is empty") }
+        guard queue.withFirst(context.isSelfContained) else {
             throw CallStatus(.invalidArgument, "commands that block or change a connection are not available over gRPC")
         }
-        return CallPlan([command]) { replies, responses throws(CallStatus) in
+        return CallPlan(queue: queue) { replies, responses throws(CallStatus) in
             let reply = try replies[0].successful()
             responses.appendMessage { append(reply, to: &$0) }
             return nil

@@ -30,8 +30,8 @@ protocol ClientProtocol: ProtocolDriver {
     /// The connection is to be closed once `output` is sent.
     var hasEnded: Bool { get }
 
-    /// Consumes input and returns the next command, if there is one. Returns the same one until `advance`.
-    func decode(_ input: inout ByteBuffer) -> [[UInt8]]?
+    /// Consumes input and returns the commands that have not run. The first stays the same until `advance`.
+    func decode(_ input: inout ByteBuffer) -> CommandQueue
     func advance()
     /// Consumes the replies, which handlers have written in RESP. False if they cannot be translated.
     func encode(_ replies: inout ReplyWriter) -> Bool
@@ -52,11 +52,11 @@ extension EventLoop {
     ) {
         while !connection.pointee.isHeld {
             guard clientProtocol.encode(&connection.reply.pointee) else { return connection.pointee.abort() }
-            guard !connection.pointee.closesAfterReply, !connection.output.pointee.hasOutput,
-                let words = clientProtocol.decode(&connection.pointee.query)
-            else { break }
+            guard !connection.pointee.closesAfterReply, !connection.output.pointee.hasOutput else { break }
+            let commands = clientProtocol.decode(&connection.pointee.query)
+            guard commands.count > 0 else { break }
             executor.startTiming()
-            if withArguments(words, { runSlowPath(CommandTable.shared.find($0[0]), $0, slot, connection) }) {
+            if commands.withFirstArguments({ runSlowPath(CommandTable.shared.find($0[0]), $0, slot, connection) }) {
                 clientProtocol.advance()
             }
         }
@@ -68,21 +68,21 @@ extension EventLoop {
     }
 }
 
-private func withArguments(_ words: [[UInt8]], _ body: (Arguments) -> Bool) -> Bool {
-    let rangesBytes = words.count * MemoryLayout<ArgumentRange>.stride
-    let headBytes = MemoryLayout<CountedBlock>.stride + rangesBytes
-    return withUnsafeTemporaryAllocation(byteCount: words.reduce(headBytes) { $0 + $1.count }, alignment: 16) {
-        memory in
-        guard let base = memory.baseAddress else { preconditionFailure("no memory for the arguments") }
-        let noBlocks = base.bindMemory(to: CountedBlock.self, capacity: 1)
-        let ranges = (base + headBytes - rangesBytes).bindMemory(to: ArgumentRange.self, capacity: words.count)
-        let start = (base + headBytes).bindMemory(to: UInt8.self, capacity: memory.count - headBytes)
-        var offset = 0
-        for (index, word) in words.enumerated() {
-            ranges[index] = ArgumentRange(offset: Int32(offset), count: word.count)
-            (start + offset).update(from: word, count: word.count)
-            offset += word.count
+extension CommandQueue {
+    fileprivate func withFirstArguments(_ body: (Arguments) -> Bool) -> Bool {
+        withFirst { words in
+            let blockBytes = MemoryLayout<CountedBlock>.stride
+            let bytes = blockBytes + words.count * MemoryLayout<ArgumentRange>.stride
+            return withUnsafeTemporaryAllocation(byteCount: bytes, alignment: 16) { memory in
+                guard let base = memory.baseAddress else { preconditionFailure("no memory for the arguments") }
+                let noBlocks = base.bindMemory(to: CountedBlock.self, capacity: 1)
+                let ranges = (base + blockBytes).bindMemory(to: ArgumentRange.self, capacity: words.count)
+                let start = words.name.start
+                for (index, word) in words.enumerated() {
+                    ranges[index] = ArgumentRange(offset: Int32(word.start - start), count: word.count)
+                }
+                return body(Arguments(ranges: ranges, count: words.count, buffer: start, side: start, blocks: noBlocks))
+            }
         }
-        return body(Arguments(ranges: ranges, count: words.count, buffer: start, side: start, blocks: noBlocks))
     }
 }

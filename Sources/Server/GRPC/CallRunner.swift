@@ -18,8 +18,7 @@ final class CallRunner: ClientProtocol {
     private var owner: GRPCConnection?
     /// Nil while it is idle, or finishes the command of a cancelled call.
     var call: GRPCCall?
-    private var commands: [[[UInt8]]] = []
-    private var nextCommand = 0
+    private var commands = CommandQueue()
     private var repliesAwaited = 0
     private var collector = ReplyCollector()
     private var replies: [ReplyValue] = []
@@ -62,39 +61,45 @@ final class CallRunner: ClientProtocol {
 
     var user: User? { client?.session.pointee.user }
 
-    /// `user` is nil for a login.
-    func start(_ commands: [[[UInt8]]], as user: User?, readMode: ReadMode, on loop: EventLoop) {
+    /// Its commands have ended, and their replies can be taken.
+    var hasReplies: Bool { repliesAwaited == 0 && !hasOverflowed && client != nil }
+
+    func start(_ commands: CommandQueue, as user: User, readMode: ReadMode, on loop: EventLoop) {
         guard let client else { return }
         assert(repliesAwaited == 0 && !client.pointee.isHeld, "a runner is started twice")
-        let user = user ?? loop.node.users.observer
         if client.session.pointee.user !== user || !client.session.pointee.isAuthenticated {
             client.session.pointee.logIn(as: user, on: loop.node)
         }
         client.session.pointee.strong.readMode = readMode
         client.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
-        (self.commands, nextCommand, repliesAwaited, isStarting) = (commands, 0, commands.count, true)
+        (self.commands, repliesAwaited, isStarting) = (commands, commands.count, true)
         loop.execute(slot, client)
         isStarting = false
     }
 
-    /// The replies; nil while a command runs. The response must wait for the disk as long as they would have.
-    func takeReplies(for connection: UnsafeMutablePointer<Connection>) throws(CallStatus) -> [ReplyValue]? {
+    /// Throws if the replies will never be complete.
+    func checkProgress() throws(CallStatus) {
         if hasOverflowed { throw CallStatus(.resourceExhausted, "the reply is too large, or its client was killed") }
-        guard repliesAwaited == 0 else {
-            if isOpen { return nil }
-            throw CallStatus(.unknown, "the call's client was closed while it ran")
-        }
-        guard let client else { throw CallStatus(.unknown, "the call's client was closed after it ran") }
+        if repliesAwaited > 0, !isOpen { throw CallStatus(.unknown, "the call's client was closed while it ran") }
+        if client == nil { throw CallStatus(.unknown, "the call's client was closed after it ran") }
+    }
+
+    /// Passes the replies, and forgets them. The response must wait for the disk as long as they would have.
+    func takeReplies<Result>(
+        for connection: UnsafeMutablePointer<Connection>, _ body: ([ReplyValue]) throws(CallStatus) -> Result
+    ) throws(CallStatus) -> Result {
+        guard hasReplies, let client else { preconditionFailure("replies are taken before they are complete") }
         connection.pointee.replyPosition = max(connection.pointee.replyPosition, client.pointee.replyPosition)
         connection.pointee.spendingPosition = max(connection.pointee.spendingPosition, client.pointee.spendingPosition)
         collector.startOver()
-        return exchange(&replies, with: [])
+        defer { replies.removeAll(keepingCapacity: replies.count == 1) }
+        return try body(replies)
     }
 
     /// The client is closed, which drops the commands that have not run. One that is under way ends first, so that
     /// cancelling calls cannot pile up work.
     func retire(on loop: EventLoop) {
-        (call, commands, replies) = (nil, [], [])
+        (call, commands, replies) = (nil, CommandQueue(), [])
         guard let client else { return }
         if case .paused = client.pointee.hold { return loop.expel(slot, client) }
         if owner != nil, client.pointee.isHeld { isRetired = true } else { loop.expel(slot, client) }
@@ -116,18 +121,15 @@ final class CallRunner: ClientProtocol {
         if !isStarting, let call { owner?.wake(call) }
     }
 
-    func decode(_ input: inout ByteBuffer) -> [[UInt8]]? { nextCommand < commands.count ? commands[nextCommand] : nil }
+    func decode(_ input: inout ByteBuffer) -> CommandQueue { commands }
 
-    func advance() {
-        nextCommand += 1
-        if nextCommand >= commands.count { commands = [] }
-    }
+    func advance() { commands.removeFirst() }
 
     func encode(_ writer: inout ReplyWriter) -> Bool {
         hasOverflowed = !collector.take(from: &writer) { reply in
             guard repliesAwaited > 0 else { return }
             repliesAwaited -= 1
-            if replies.isEmpty, case .error = reply { (commands, repliesAwaited) = ([], 0) }
+            if replies.isEmpty, case .error = reply { (commands, repliesAwaited) = (CommandQueue(), 0) }
             replies.append(reply)
         }
         if isRetired { hasEnded = true }

@@ -5,15 +5,18 @@ import GRPC
 final class GRPCCall: HTTP2Stream {
     enum Stage {
         case readsHead
-        case awaitsRequest(Method)
-        case awaitsStart(Method, CallPlan, atMilliseconds: Int64)
-        case runs(Method, CallPlan)
+        case awaitsRequest(MethodReference)
+        case awaitsStart(MethodReference, atMilliseconds: Int64)
+        case runs(MethodReference)
         /// The status has been submitted, or the stream is gone. Further input is dropped.
         case ended
     }
 
-    private unowned let connection: GRPCConnection
+    /// It owns the session, and so this call.
+    private let connection: Unmanaged<GRPCConnection>
     var stage = Stage.readsHead
+    /// Set while the stage is `awaitsStart` or `runs`. As part of `Stage` it would be retained at every test of that.
+    var plan: CallPlan?
     private(set) var head = CallHead()
     /// Runs its commands, or checks its password if the stage is not `runs`.
     var runner: CallRunner?
@@ -29,11 +32,11 @@ final class GRPCCall: HTTP2Stream {
     private(set) var requestBytes = 0
     private(set) var hasInputEnded = false
 
-    init(_ connection: GRPCConnection) { self.connection = connection }
+    init(_ connection: GRPCConnection) { self.connection = .passUnretained(connection) }
 
-    var method: Method? {
+    var method: MethodReference? {
         switch stage {
-        case .awaitsRequest(let method), .awaitsStart(let method, _, _), .runs(let method, _): method
+        case .awaitsRequest(let method), .awaitsStart(let method, _), .runs(let method): method
         case .readsHead, .ended: nil
         }
     }
@@ -47,13 +50,13 @@ final class GRPCCall: HTTP2Stream {
     }
 
     func end() {
-        (stage, requestBytes, head) = (.ended, 0, CallHead())
+        (stage, plan, requestBytes, head) = (.ended, nil, 0, CallHead())
         incoming.removeAll()
         incoming.shrink(to: 64)
     }
 
     /// The plan for the next request; nil if that has not arrived.
-    func takeRequest(_ method: Method, _ context: CallContext) throws(CallStatus) -> CallPlan? {
+    func takeRequest(_ method: MethodReference, _ context: CallContext) throws(CallStatus) -> CallPlan? {
         guard let message = try CallMessage.first(in: incoming.view, bytesMax: method.requestBytesMax) else {
             if hasInputEnded, !incoming.isEmpty { throw .malformedMessage }
             if hasInputEnded, method.shape != .streamsBoth { throw Self.notOneRequest }
@@ -75,31 +78,39 @@ final class GRPCCall: HTTP2Stream {
 
     // MARK: Events of the stream
 
+    @inline(__always)
+    private func withConnection(_ body: (GRPCConnection) -> Void) { connection._withUnsafeGuaranteedRef(body) }
+
+    override func startOver() {
+        assert(hasEnded && runner == nil && !isDue && counted.requestBytes == 0, "a call is reused before its end")
+        (stage, isAuthenticated, deadlineMilliseconds, hasInputEnded) = (.readsHead, false, .max, false)
+    }
+
     override func take(_ name: ByteView, _ value: ByteView) {
         if case .readsHead = stage { head.take(name, value) }
     }
 
     override func headersEnded() {
-        if case .readsHead = stage { connection.begin(self) }
+        if case .readsHead = stage { withConnection { $0.begin(self) } }
     }
 
     override func take(data: ByteView) {
         guard !hasEnded else { return }
         incoming.append(data)
-        connection.noteInput(of: self)
+        withConnection { $0.noteInput(of: self) }
     }
 
     override func inputEnded() {
         hasInputEnded = true
-        connection.markDue(self)
+        withConnection { $0.markDue(self) }
     }
 
     override func drained() {
         outgoing.shrink(to: 1024)
-        connection.noteDrained(self)
+        withConnection { $0.noteDrained(self) }
     }
 
-    override func closed() { connection.noteClosed(self) }
+    override func closed() { withConnection { $0.noteClosed(self) } }
 }
 
 /// The bytes that calls hold.

@@ -11,12 +11,13 @@ import RESP
 
 final class GRPCConnection: ProtocolDriver {
     let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
-    private unowned let loop: EventLoop
+    /// The cycle ends when the loop drops the connection.
+    private let loop: EventLoop
     private let slot: Int
     private let connection: UnsafeMutablePointer<Connection>
     private let context: CallContext
     private let staleReadMode: ReadMode
-    private lazy var session = HTTP2Session { [unowned self] in GRPCCall(self) }
+    private let session = HTTP2Session(isServer: true)
     private var logins = CallLogins()
     private var hasAuthenticated = false
     private var runners: [CallRunner] = []
@@ -47,6 +48,7 @@ final class GRPCConnection: ProtocolDriver {
         output.initialize(to: ReplyWriter(capacity: 256))
         // From here on only a client certificate authenticates the connection itself.
         connection.session.pointee.logIn(as: loop.node.users.observer, on: loop.node)
+        session.accept = { [unowned self] in GRPCCall(self) }
     }
 
     deinit {
@@ -72,7 +74,9 @@ final class GRPCConnection: ProtocolDriver {
             }
             advanceDueCalls()
             session.send(into: &output.pointee.buffer, bytesMax: outputBytesMax)
-            if exchange(&mayResume, with: false) { for call in exchange(&waiting, with: []) { markDue(call) } }
+            if exchange(&mayResume, with: false), !waiting.isEmpty {
+                for call in exchange(&waiting, with: []) { markDue(call) }
+            }
             if due.isEmpty, connection.pointee.query.isEmpty { break }
         }
         if loop.isStopping {
@@ -84,20 +88,21 @@ final class GRPCConnection: ProtocolDriver {
         if connection.pointee.mayHaveInput { loop.unread.append(slot) }
     }
 
-    /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner.
+    /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner and spare streams.
     func tick(at nowMilliseconds: Int64) {
         for case let call as GRPCCall in session.streams {
             if call.deadlineMilliseconds <= nowMilliseconds {
                 expire(call)
                 loop.makeReady(slot, connection)
-            } else if case .awaitsStart(_, let plan, let start) = call.stage, plan.delayMilliseconds > 0,
-                start <= nowMilliseconds
+            } else if case .awaitsStart(_, let start) = call.stage, start <= nowMilliseconds,
+                let plan = call.plan, plan.delayMilliseconds > 0
             {
                 wake(call)
             }
         }
         if idleRunners.count < runners.count { connection.pointee.lastActiveMilliseconds = nowMilliseconds }
         if idleRunners.count > 1 { idleRunners.removeFirst().retire(on: loop) }
+        session.releaseSpareStreams()
     }
 
     func hasTimedOut(at nowMilliseconds: Int64) -> Bool {
@@ -217,12 +222,14 @@ final class GRPCConnection: ProtocolDriver {
         }
         if case .awaitsRequest = call.stage { try readRequest(of: call, method) }
         // A stream's next step waits until the client has taken the last one.
-        guard case .awaitsStart(_, let plan, let start) = call.stage, start <= loop.steadyMilliseconds,
-            call.outgoing.isEmpty
+        guard case .awaitsStart(_, let start) = call.stage, start <= loop.steadyMilliseconds, call.outgoing.isEmpty,
+            let plan = call.plan
         else { return false }
-        guard memory.responseBytes < backlogBytesMax, let runner = takeRunner(for: call) else { return wait(call) }
-        call.stage = .runs(method, plan)
+        guard memory.responseBytes < backlogBytesMax, let runner = idleRunner() else { return wait(call) }
+        call.stage = .runs(method)
         runner.start(plan.commands, as: user, readMode: plan.allowsStaleReads ? staleReadMode : .consistent, on: loop)
+        if runner.hasReplies { return try respond(to: call, method, plan, from: runner) }
+        assign(runner, to: call)
         return true
     }
 
@@ -238,9 +245,10 @@ final class GRPCConnection: ProtocolDriver {
             if !exchange(&call.isAuthenticated, with: true) { count(call) }
             return user
         case .needsCheck(let command):
-            if !logins.isChecking, let runner = takeRunner(for: call) {
+            if !logins.isChecking, let runner = idleRunner() {
+                assign(runner, to: call)
                 logins.beginCheck()
-                runner.start([command], as: nil, readMode: .consistent, on: loop)
+                runner.start(CommandQueue([command]), as: users.observer, readMode: .consistent, on: loop)
             } else {
                 wait(call)
             }
@@ -248,36 +256,46 @@ final class GRPCConnection: ProtocolDriver {
         }
     }
 
-    private func readRequest(of call: GRPCCall, _ method: Method) throws(CallStatus) {
+    private func readRequest(of call: GRPCCall, _ method: MethodReference) throws(CallStatus) {
         guard let plan = try call.takeRequest(method, context) else {
             if call.hasInputEnded { finish(call, .ok) }
             return
         }
         let bytesMax = loop.limits.bulkBytesMax
-        if call.requestBytes > bytesMax, plan.commands.joined().contains(where: { $0.count > bytesMax }) {
+        if call.requestBytes > bytesMax, plan.commands.hasWord(longerThan: bytesMax) {
             throw CallStatus(.resourceExhausted, "an argument exceeds proto-max-bulk-len")
         }
-        call.stage = .awaitsStart(method, plan, atMilliseconds: 0)
+        (call.stage, call.plan) = (.awaitsStart(method, atMilliseconds: 0), plan)
     }
 
     private func collect(_ call: GRPCCall, _ runner: CallRunner) throws(CallStatus) -> Bool {
-        guard let replies = try runner.takeReplies(for: connection) else { return false }
+        try runner.checkProgress()
+        guard runner.hasReplies else { return false }
         (call.runner, runner.call, mayResume) = (nil, nil, true)
         idleRunners.append(runner)
-        guard case .runs(let method, let plan) = call.stage else {
-            if case .error(let text) = replies.first {
-                logins.endCheck(of: nil, user: nil)
-                throw CallStatus(errorReply: text)
-            }
-            logins.endCheck(of: call.head.authorization, user: runner.user)
-            return true
+        if case .runs(let method) = call.stage, let plan = call.plan {
+            return try respond(to: call, method, plan, from: runner)
         }
-        let next = try plan.respond(replies, &call.outgoing)
+        if case .error(let text) = try runner.takeReplies(for: connection, { $0.first }) {
+            logins.endCheck(of: nil, user: nil)
+            throw CallStatus(errorReply: text)
+        }
+        logins.endCheck(of: call.head.authorization, user: runner.user)
+        return true
+    }
+
+    private func respond(
+        to call: GRPCCall, _ method: MethodReference, _ plan: CallPlan, from runner: CallRunner
+    ) throws(CallStatus) -> Bool {
+        let next = try runner.takeReplies(for: connection) { replies throws(CallStatus) in
+            try plan.respond(replies, &call.outgoing)
+        }
         try checkResponse(of: call)
         if let next {
-            call.stage = .awaitsStart(method, next, atMilliseconds: loop.steadyMilliseconds + next.delayMilliseconds)
+            call.plan = next
+            call.stage = .awaitsStart(method, atMilliseconds: loop.steadyMilliseconds + next.delayMilliseconds)
         } else if method.shape == .streamsBoth {
-            call.stage = .awaitsRequest(method)
+            (call.stage, call.plan) = (.awaitsRequest(method), nil)
         } else {
             finish(call, .ok)
             return false
@@ -304,15 +322,22 @@ final class GRPCConnection: ProtocolDriver {
         return false
     }
 
-    /// Runners that finish cancelled calls count too.
-    private func takeRunner(for call: GRPCCall) -> CallRunner? {
-        while call.runner == nil, let idle = idleRunners.popLast() { if idle.isOpen { call.runner = idle } }
-        if call.runner == nil, runners.count < HTTP2Session.streamsMax {
-            let runner = CallRunner(for: self, like: connection, on: loop)
-            runners.append(runner)
-            call.runner = runner
+    /// The last of `idleRunners`. It stays there unless its call has to wait. Nil if there may be no more runners;
+    /// those that finish cancelled calls count too.
+    private func idleRunner() -> CallRunner? {
+        while let idle = idleRunners.last {
+            if idle.isOpen { return idle }
+            idleRunners.removeLast()
         }
-        call.runner?.call = call
-        return call.runner
+        guard runners.count < HTTP2Session.streamsMax else { return nil }
+        let runner = CallRunner(for: self, like: connection, on: loop)
+        runners.append(runner)
+        idleRunners.append(runner)
+        return runner
+    }
+
+    private func assign(_ runner: CallRunner, to call: GRPCCall) {
+        if idleRunners.last === runner { idleRunners.removeLast() }
+        (call.runner, runner.call) = (runner, call)
     }
 }

@@ -173,7 +173,7 @@ enum Gateway {
     }
 
     private static func checked(_ command: [[UInt8]]) throws(HTTPResponse) -> [[UInt8]] {
-        guard isSelfContained(command) else {
+        guard CommandQueue([command]).withFirst(isSelfContained) else {
             let name = String(decoding: command[0], as: UTF8.self).uppercased()
             throw HTTPResponse(.badRequest, error: "ERR \(name) is not available over HTTP")
         }
@@ -181,12 +181,12 @@ enum Gateway {
     }
 
     /// Whether the command neither blocks nor depends on the state of its connection, which users may share.
-    static func isSelfContained(_ command: [[UInt8]]) -> Bool {
-        guard let row = command[0].withView({ CommandTable.shared.find($0) }) else { return true }
+    static func isSelfContained(_ command: CommandWords) -> Bool {
+        guard let row = CommandTable.shared.find(command.name) else { return true }
         let flags = row.pointee.flags
         let blocks =
             flags.contains(.blocking)
-            && (!flags.contains(.blocksByOption) || command.contains { $0.withView { $0.equalsIgnoringCase("block") } })
+            && (!flags.contains(.blocksByOption) || command.contains { $0.equalsIgnoringCase("block") })
         return !blocks && flags.isDisjoint(with: [.subscribes, .stateful])
     }
 }

@@ -26,7 +26,7 @@ final class HTTPProtocol: ClientProtocol {
     private let servesCommands: Bool
     private var state = State.awaitsHead
     /// The commands of the current state that have not started.
-    private var commands: ArraySlice<[[UInt8]]> = []
+    private var commands = CommandQueue()
     private var collector = ReplyCollector()
     private var replies: [ReplyValue] = []
     /// These belong to the request under way.
@@ -75,7 +75,7 @@ final class HTTPProtocol: ClientProtocol {
 
     // MARK: requests
 
-    func decode(_ input: inout ByteBuffer) -> [[UInt8]]? {
+    func decode(_ input: inout ByteBuffer) -> CommandQueue {
         noteSending()
         if case .awaitsHead = state, !input.isEmpty {
             awaitInput(.awaitsHead)
@@ -93,7 +93,7 @@ final class HTTPProtocol: ClientProtocol {
             run(request)
         default: break
         }
-        return commands.first
+        return commands
     }
 
     func advance() { commands.removeFirst() }
@@ -140,14 +140,14 @@ final class HTTPProtocol: ClientProtocol {
 
     /// There is no deadline while commands run, because CLIENT PAUSE may hold them for any time.
     private func start(_ commands: [[[UInt8]]], _ next: State) {
-        (self.commands, state, deadlineMilliseconds) = (commands[...], next, .max)
+        (self.commands, state, deadlineMilliseconds) = (CommandQueue(commands), next, .max)
     }
 
     // MARK: responses
 
     func encode(_ writer: inout ReplyWriter) -> Bool {
         if writer.hasOverflowed { return false }
-        guard commands.isEmpty || writer.outputBytes > Self.gatheredBytesMax else { return true }
+        guard commands.count == 0 || writer.outputBytes > Self.gatheredBytesMax else { return true }
         var complete: [ReplyValue] = []
         guard collector.take(from: &writer, { complete.append($0) }) else { return false }
         for reply in complete { take(reply) }
@@ -174,7 +174,7 @@ final class HTTPProtocol: ClientProtocol {
         // Between requests the connection belongs to no user, so that DELUSER leaves it alone.
         session.pointee.logIn(as: shared.node.users.observer, on: shared.node)
         // After a malformed head the next request cannot be found, so closing is the default.
-        (closes, wantsBody, bodyBytes, commands) = (true, true, 0, [])
+        (closes, wantsBody, bodyBytes, commands) = (true, true, 0, CommandQueue())
         collector.startOver()
     }
 }
