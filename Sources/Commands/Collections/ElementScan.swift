@@ -48,10 +48,8 @@ private let wholeCountMax = 128
 private let bucketsPerElementMax = 10
 
 private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandError) {
-    guard var cursor = call.arguments[2].scanCursor else { throw .fixed("ERR invalid cursor") }
-    // The author is above the position, as far as the cursor stays below 2^53. Another process starts again.
-    let author = call.cursorAuthor.map { $0 & 0x1FFF }
-    if let author, cursor >> Partition.positionBits != author { cursor = 0 }
+    guard let cursor = call.arguments[2].scanCursor else { throw .fixed("ERR invalid cursor") }
+    let (author, start) = (CursorAuthor(call), cursor << (64 - UInt64(Partition.positionBits)))
     // Redis parses the options only if the key exists.
     guard let collection = try call.collection(1, type) else {
         call.reply.array(2)
@@ -79,17 +77,21 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
             collection.forEach(show)
             return nil
         }
-        var position: UInt64? = cursor << (64 - UInt64(Partition.positionBits))
+        var position: UInt64? = author?.position(ofSigned: start) ?? start
         var buckets: Int64 = 0
         while let at = position, seen < options.count, buckets / Int64(bucketsPerElementMax) < options.count {
             position = collection.visit(from: at, show)
             buckets += 1
         }
-        return position
+        guard let author, let reached = position else { return position }
+        let end = CursorAuthor.end(from: reached)
+        while let at = position, at < end ?? .max {
+            position = collection.visit(from: at) { if collection.position(of: $0) <= (end ?? 0) &- 1 { show($0) } }
+        }
+        return end.map(author.signed)
     }
     call.reply.array(2)
-    let mark: UInt64 = (author ?? 0) << Partition.positionBits
-    let number = next.map { mark | $0 >> (64 - UInt64(Partition.positionBits)) } ?? 0
+    let number = next.map { $0 >> (64 - UInt64(Partition.positionBits)) } ?? 0
     call.reply.bulkHeader(decimalLength(number))
     call.reply.buffer.append(decimal: number)
     call.reply.lineEnd()

@@ -243,13 +243,6 @@ extension Invocation {
 
     /// The partitions that RANDOMKEY and the flushes visit; nil for all.
     var scopedPartitions: PartitionSet? { partitions.isSingle ? nil : session.spread.scope }
-
-    /// Each process orders keys by a hash with its own seed, so on spread data a cursor names the process that made it.
-    /// Nil where a client always reaches the same process.
-    var cursorAuthor: UInt64? {
-        guard !partitions.isSingle, node.cluster.routing.hasBeenSpread else { return nil }
-        return (node.identity.runID.withBytes { keyHash($0, seed: 0) } & 0xFF) << 8 | UInt64(node.replica.node)
-    }
 }
 
 extension Node {

@@ -29,9 +29,8 @@ let scanCommands: [Command] = [
 /// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
 /// store numbers as doubles keep it exact. Zero is both the start and the end.
 ///
-/// On spread data the lowest bits name the process that made the cursor; see `Invocation.cursorAuthor`.
+/// On spread data the lowest bits are those of a `CursorAuthor`.
 struct ScanCursor {
-    private static let authorMask: UInt64 = 0xFFFF
     private static let positionBits = Partition.positionBits
 
     let partition: Int
@@ -50,20 +49,6 @@ struct ScanCursor {
     }
 
     var number: UInt64 { UInt64(partition) << Self.positionBits | position >> (64 - Self.positionBits) }
-
-    /// With an author the position is rounded down, so a few keys may be returned twice.
-    func number(by author: UInt64?) -> UInt64 {
-        guard let author else { return number }
-        let rounded = number & ~Self.authorMask
-        return ScanCursor(rounded)?.position == 0 ? rounded : rounded | author
-    }
-
-    /// The position of another process means nothing here, so the partition starts again.
-    func continued(by author: UInt64?) -> ScanCursor {
-        guard let author else { return self }
-        let own = number & Self.authorMask == author ? ScanCursor(number & ~Self.authorMask) : nil
-        return own ?? ScanCursor(partition: partition, position: 0)
-    }
 
     /// Nil for an invalid cursor, and for one that has reached the strong keyspaces.
     static func partition(ofScan arguments: Arguments) -> Int? {
@@ -126,7 +111,7 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
     let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
     let (inKeyspace, listed) = (KeyspaceCursor(number), call.listedPartitions)
-    (walk.author, walk.stopsAtScopeEnd) = (call.cursorAuthor, call.scopedPartitions != nil)
+    (walk.author, walk.stopsAtScopeEnd) = (CursorAuthor(call), call.scopedPartitions != nil)
     let reachesStrongKeys = walk.stopsAtScopeEnd || listed?.contains(0) ?? true
     if !call.partitions.isSingle, reachesStrongKeys, call.node.cluster.keyspaces.generation != 0 {
         let map = call.node.cluster.keyspaces.map
@@ -142,8 +127,8 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     let own = call.partitions.isSingle ? inKeyspace?.inner ?? number : number
     if let cursor = ScanCursor(own), cursor.partition < call.partitions.count {
         let isListed = listed?.contains(cursor.partition) ?? true
-        walk.begin(
-            at: isListed ? cursor.continued(by: walk.author) : ScanCursor(partition: cursor.partition, position: 0))
+        let position = walk.author?.position(ofSigned: cursor.position) ?? cursor.position
+        walk.begin(at: ScanCursor(partition: cursor.partition, position: isListed ? position : 0))
     } else {
         walk.partition = nil
     }
@@ -227,10 +212,11 @@ private final class ScanWalk: Walk {
     /// Set for CLUSTERSCAN, whose cursors begin with it.
     var process: String?
     var finishesPartition = false
-    var author: UInt64?
+    var author: CursorAuthor?
     /// The cursor then names the next partition, whose home continues. Otherwise other partitions are skipped.
     var stopsAtScopeEnd = false
-    private var startNumber: UInt64 = 0
+    /// Set once the call has enough keys, and only has to reach a position that its cursor can name.
+    private var end: UInt64?
     private let database: Int
     private let options: ScanOptions
     private let listable: ListableKeys?
@@ -253,7 +239,6 @@ private final class ScanWalk: Walk {
     func begin(at cursor: ScanCursor) {
         partition = cursor.partition
         position = cursor.position
-        startNumber = cursor.number(by: author)
     }
 
     private var isSatisfied: Bool {
@@ -268,12 +253,13 @@ private final class ScanWalk: Walk {
         while bucketsLeft > 0 {
             bucketsLeft -= 1
             bucketsVisited += 1
-            guard let next = visitBucket(visit) else { return leave(partition) }
+            guard let next = visitBucket(visit) else {
+                return end.map { stop(at: ScanCursor(partition: partition, position: $0)) } ?? leave(partition)
+            }
             position = next
             guard isSatisfied, !finishesPartition else { continue }
-            // A cursor that is rounded down must still advance.
-            let cursor = ScanCursor(partition: partition, position: next)
-            if cursor.number(by: author) != startNumber, cursor.number(by: author) != 0 { return stop(at: cursor) }
+            end = end ?? (author == nil ? next : CursorAuthor.end(from: next))
+            if let end, next >= end { return stop(at: ScanCursor(partition: partition, position: end)) }
         }
     }
 
@@ -281,6 +267,7 @@ private final class ScanWalk: Walk {
         options.pattern.withView { pattern in
             let glob = GlobPattern(pattern)
             return visit.listKeys(database, from: position, among: listable) { key in
+                if let end, visit.partition.pointee.hash(of: key.name) >= end { return }
                 seen += 1
                 if let slot = options.slot, Slots.slot(of: key.name) != slot { return }
                 if hasType(key.type), glob.matchesName(key.name) { found.append(key.name) }
@@ -293,7 +280,7 @@ private final class ScanWalk: Walk {
     }
 
     private func leave(_ left: Int) {
-        (position, finishesPartition) = (0, false)
+        (position, finishesPartition, end) = (0, false, nil)
         if options.slot != nil {
             partition = nil
         } else if left + 1 < partitionCount, isSatisfied || stopsAtScopeEnd && covered?.contains(left + 1) == false {
@@ -304,7 +291,8 @@ private final class ScanWalk: Walk {
     }
 
     private func stop(at cursor: ScanCursor) {
-        nextCursor = cursor.number(by: author)
+        let position = author?.signed(cursor.position) ?? cursor.position
+        nextCursor = ScanCursor(partition: cursor.partition, position: position).number
         partition = nil
     }
 

@@ -182,6 +182,9 @@ public struct CollectionHandle {
         return end == count ? nil : UInt64(end)
     }
 
+    /// For an element of a hash, set or sorted set.
+    public func position(of element: CollectionElement) -> UInt64 { collection.pointee.storage.hash(of: element.name) }
+
     /// A random element, or nil if the collection is empty.
     public func randomElement() -> CollectionElement? {
         if collection.count == 0 { return nil }

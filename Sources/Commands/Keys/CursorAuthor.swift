@@ -1,0 +1,39 @@
+/// The process that made a cursor of SCAN, HSCAN, SSCAN or ZSCAN on spread data.
+///
+/// Each process orders keys by a hash with its own seed, so its positions mean nothing to the next home, or after a
+/// restart. Such a process starts again. The author replaces the lowest bits of the position, to keep cursors below
+/// 2^53, so a call may end only at a position in which those bits are zero.
+import Base
+import Engine
+import NodeState
+
+struct CursorAuthor {
+    private static let bits = 24
+    private static let mask: UInt64 = 1 << bits - 1
+    private static let unusedBits = 64 - Partition.positionBits
+    /// The bits of a hash that a cursor has no room for.
+    private static let fineMask: UInt64 = 1 << (unusedBits + bits) - 1
+
+    private let mark: UInt64
+
+    /// Nil where a client always reaches the same process.
+    init?(_ call: borrowing Invocation) {
+        guard !call.partitions.isSingle, call.node.cluster.routing.hasBeenSpread else { return nil }
+        mark = call.node.identity.runID.withBytes { keyHash($0, seed: 0) } & Self.mask
+    }
+
+    /// The first position from this one on at which a call may end; nil if there is none.
+    static func end(from position: UInt64) -> UInt64? {
+        position > ~fineMask ? nil : (position + fineMask) & ~fineMask
+    }
+
+    func signed(_ position: UInt64) -> UInt64 {
+        assert(position & Self.fineMask == 0, "a call ended between two positions")
+        return position == 0 ? 0 : position | mark << Self.unusedBits
+    }
+
+    /// The start, for another author's position.
+    func position(ofSigned signed: UInt64) -> UInt64 {
+        signed >> Self.unusedBits & Self.mask == mark ? signed & ~Self.fineMask : 0
+    }
+}
