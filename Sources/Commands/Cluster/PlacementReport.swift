@@ -41,7 +41,7 @@ struct PlacementReport {
         for peer in cluster.peers where peer.isPresent && byID[peer.replica.node]?.isUp != true {
             byID[peer.replica.node] = Member(
                 id: peer.replica.node, name: peer.name, region: peer.region, options: peer.placement,
-                isUp: peer.health != PeerCondition.dead.name && peer.health != PeerCondition.suspect.name, peer: peer,
+                isUp: peer.isUp, peer: peer,
                 holding: isSpread ? view.peers[peer.replica.node] : .everything)
         }
         byID[own.id] = own
@@ -88,6 +88,14 @@ struct PlacementReport {
             "a2_drops_waiting": partitions.count { holding[$0].isHeld && !planned($0).contains(own.id) },
         ]
         return counts.map { ($0.key, "\($0.value)") } + phases
+    }
+}
+
+extension ClusterReport.Peer {
+    /// The links of a killed node end at once, seconds before it is suspected.
+    fileprivate var isUp: Bool {
+        health == PeerCondition.unreachable.name
+            || health == PeerCondition.alive.name && (outgoing == "up" || incoming != "down")
     }
 }
 

@@ -66,8 +66,8 @@ final class PlacementSurvey: Survey {
         }
         let moves = [(taking, "to take"), (dropping, "to drop")].filter { $0.0 > 0 }.map { "\($0.0) \($0.1)" }
         let state =
-            own == nil && !member.isUp
-            ? ViewCell("down", .bad)
+            own == nil
+            ? member.isUp ? ViewCell("no answer", .warning) : ViewCell("down", .bad)
             : moves.isEmpty ? ViewCell("ok", .dim) : ViewCell(moves.joined(separator: ", "), .warning)
         let limit = own?.node.number("maxmemory") ?? 0
         let memory = own.map {
