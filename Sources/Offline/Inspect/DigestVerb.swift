@@ -25,14 +25,21 @@ enum DigestVerb {
 
     private static func printText(_ tree: DigestTree, _ names: [String], _ tool: Tool) {
         let width = names.map(\.count).max() ?? 0
-        for (name, digest) in zip(names, tree.roots) { tool.print("\(name.padded(to: width))  \(digest)") }
+        for (index, name) in names.enumerated() {
+            let share = tree.isSpread ? "\(tree.heldCounts[index]) of \(Slots.partitionCount) partitions" : nil
+            let facts = [tree.showsRoots ? tree.roots[index] : nil, share].compactMap { $0 }
+            tool.print("\(name.padded(to: width))  \(facts.joined(separator: "  "))")
+        }
         for line in tree.lines {
             tool.print(line.place)
             for (name, digest) in zip(names, line.digests) {
                 tool.print("    \(name.padded(to: width))  \(digest ?? "-")")
             }
         }
-        if names.count > 1 { tool.note(tree.isEqual ? "equal" : "the nodes differ") }
+        guard names.count > 1 else { return }
+        let shared = Slots.partitionCount - tree.uncomparedCount
+        let scope = tree.isSpread ? " in the \(shared) partitions that several of them hold" : ""
+        tool.note(tree.isEqual ? "equal" + scope : "the nodes differ")
     }
 
     private static func printJSON(_ tree: DigestTree, _ names: [String], _ tool: Tool) {
@@ -40,10 +47,11 @@ enum DigestVerb {
             json.field("equal", tree.isEqual)
             if tree.isSpread { json.field("partitions-not-covered", tree.uncomparedCount) }
             json.array("nodes") { json in
-                for (name, digest) in zip(names, tree.roots) {
+                for (index, name) in names.enumerated() {
                     json.object { json in
                         json.field("node", name)
-                        json.field("digest", digest)
+                        if tree.showsRoots { json.field("digest", tree.roots[index]) }
+                        if tree.isSpread { json.field("partitions", tree.heldCounts[index]) }
                     }
                 }
             }
@@ -101,6 +109,8 @@ private struct DigestTree {
     private(set) var isSpread = false
     /// The partitions of which fewer than two of the nodes have a copy.
     private(set) var uncomparedCount = 0
+    /// By node, on spread data.
+    private(set) var heldCounts: [Int] = []
     private var hasDifference = false
 
     private static let empty = String(repeating: "0", count: 32)
@@ -112,6 +122,7 @@ private struct DigestTree {
 
     /// In a spread cluster the roots differ anyway, and only the copies of a partition can be compared.
     var isEqual: Bool { isSpread ? !hasDifference : Set(roots).count < 2 }
+    var showsRoots: Bool { !isSpread || nodes.count == 1 }
 
     private func ask(_ words: String...) throws -> [ReplyValue] {
         try nodes.map { node in
@@ -137,6 +148,7 @@ private struct DigestTree {
         guard isSpread || depth > 0 && (nodes.count == 1 || !isEqual) else { return }
         let partitions = parts(Slots.partitionCount, of: try ask("PARTITIONS"))
         uncomparedCount = partitions.count { $0.compactMap { $0 }.count < min(nodes.count, 2) }
+        heldCounts = nodes.indices.map { node in partitions.count { $0[node] != nil } }
         hasDifference = nodes.count > 1 && partitions.contains(where: isWorthShowing)
         let progress = Progress(tool, "comparing")
         for (partition, digests) in partitions.enumerated() where depth > 0 && isWorthShowing(digests) {
