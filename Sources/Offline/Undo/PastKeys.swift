@@ -16,7 +16,8 @@ extension PastSnapshot {
         defer { context.deinitialize(count: 1).deallocate() }
         context.pointee.nowMilliseconds = time
         var special: Set<DatabaseKey> = []
-        for database in keys.databases.sorted() {
+        // Strong keys do not depend on the partitions that a node holds.
+        for database in try holds(index) ? keys.databases.sorted() : [] {
             // Reading may reclaim expired entries, so the scan is finished first.
             var (names, ends) = ([UInt8](), [Int]())
             var position: UInt64? = 0

@@ -67,7 +67,7 @@ struct UndoPlan {
         payloadBytesMax = try target.connection.setting("proto-max-bulk-len").flatMap { Int($0) } ?? Limits.bulkBytesMax
         let progress = Progress(tool, "comparing")
         defer { progress.end() }
-        for partition in past.keys.partitions where try past.holds(partition) {
+        for partition in past.keys.partitions {
             try compare(partition, target)
             progress.show("partition \(partition + 1) of \(Slots.partitionCount)")
         }
