@@ -17,6 +17,15 @@ extension EndToEnd {
             #expect(try client.receive() == .integer(1))
             #expect(try client.call("EVAL", "return redis.call('INCR', 'k')", "0") == .integer(4))
 
+            func rounds() throws -> Int {
+                let lines = try other.run("INFO placement").string?.split(whereSeparator: \.isNewline) ?? []
+                return try #require(lines.first { $0.hasPrefix("a2_quorum_rounds:") }.flatMap { Int($0.dropFirst(17)) })
+            }
+            let before = try rounds()
+            try client.send(raw: Array((0..<32).map { "INCR n\($0 % 16)\r\n" }.joined().utf8))
+            #expect(try (0..<32).map { _ in try client.receive() } == (0..<32).map { .integer(1 + $0 / 16) })
+            #expect(try rounds() - before < 16, "a pipeline shares its rounds")
+
             try client.send(raw: Array("BLPOP queue 0\r\n".utf8))
             try #require(
                 try poll(forSeconds: 40) { try other.run("INFO clients").string?.contains("blocked_clients:1") == true }

@@ -18,7 +18,7 @@
             let scope = QuorumScope(PartitionSet(Slots.partition(key)), writes: writes)
             node(index).stack.submit(QuorumRequest(goal, scope, timeoutMilliseconds: 1000), cluster.moment(index)) {
                 #expect(outcome == nil, "a request was answered twice")
-                outcome = $0
+                outcome = $0.isReached
             }
             cluster.planTurn(index, in: 0)
             #expect(passes(1100, until: { outcome != nil }), "a request outlasted its timeout")
@@ -27,7 +27,8 @@
 
         /// Whether the increment was acknowledged; nil if it did not run.
         fileprivate func increment(_ index: Int, _ key: String, catchesUp: Bool = true) -> Bool? {
-            guard !catchesUp || reach(.catchUp, index, key, writes: true), serves(index, key), node(index).takesWrites,
+            guard !catchesUp || reach(.catchUp(upcoming: PartitionSet()), index, key, writes: true), serves(index, key),
+                node(index).takesWrites,
                 case .integer = run(index, "INCR \(key)", later: 0)
             else { return nil }
             return reach(.replicate(position: node(index).core.node.backlog.end), index, key, writes: true)
@@ -35,7 +36,9 @@
 
         /// Nil for NOQUORUM.
         fileprivate func read(_ index: Int, _ key: String) -> Int? {
-            guard reach(.catchUp, index, key, writes: false), serves(index, key) else { return nil }
+            guard reach(.catchUp(upcoming: PartitionSet()), index, key, writes: false), serves(index, key) else {
+                return nil
+            }
             return run(index, "GET \(key)", later: 0).leaves.first.flatMap { Int($0) } ?? 0
         }
 

@@ -12,6 +12,8 @@ import Synchronization
 /// How long frames get to close a lead before the partition's state is requested.
 private let repairDelayMilliseconds: Int64 = 50
 private let repeatMilliseconds: Int64 = 250
+/// How long a command that could run waits for the answers that the rest of its pipeline needs.
+private let upcomingMillisecondsMax: Int64 = 10
 
 final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
@@ -26,16 +28,18 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
 
     init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
 
-    /// `deliver` is called exactly once, with whether the goal was reached in time.
-    func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (Bool) -> Void) {
-        guard network.linksWithPeers else { return deliver(false) }
+    /// `deliver` is called exactly once.
+    func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
+        guard network.linksWithPeers else { return deliver(QuorumOutcome(isReached: false)) }
         let (own, scope) = (network.holdings.own, request.scope)
         let partitions = scope.partitions == .all ? own.takingClients.union(own.complete) : scope.partitions
-        let command = WaitingCommand(
-            partitions: partitions.array, writes: scope.writes,
+        var command = WaitingCommand(
+            partitions: partitions.array, writes: scope.writes, startMilliseconds: now.monotonicMilliseconds,
             deadlineMilliseconds: now.monotonicMilliseconds + request.timeoutMilliseconds, deliver: deliver)
         switch request.goal {
-        case .catchUp: unasked.append(command)
+        case .catchUp(let upcoming):
+            command.upcoming = upcoming.intersection(own.takingClients).subtracting(partitions).array
+            unasked.append(command)
         case .replicate(let position): writes.append((command, position))
         }
     }
@@ -44,7 +48,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         switch event {
         case .linkEstablished: for round in rounds { round.nextQuestionMilliseconds = .min }
         case .mustStartOver:
-            for command in unasked + rounds.flatMap(\.waiting) + writes.map(\.command) { command.deliver(false) }
+            for command in unasked + rounds.flatMap(\.waiting) + writes.map(\.command) { command.refuse() }
             (unasked, rounds, writes, region, hasHeardAll) = ([], [], [], QuorumRegion(), false)
         default: break
         }
@@ -67,7 +71,10 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             let isReplicated = command.partitions.allSatisfy { hasMajority(in: $0, upTo: position) }
             guard isReplicated || now.monotonicMilliseconds >= command.deadlineMilliseconds else { return false }
             if !isReplicated { network.counters.quorumUncertainWrites += 1 }
-            command.deliver(isReplicated)
+            var outcome = QuorumOutcome(isReached: isReplicated)
+            outcome.writable = PartitionSet(
+                command.partitions.lazy.filter { isReplicated || self.hasMajority(in: $0, upTo: position) })
+            command.deliver(outcome)
             return true
         }
     }
@@ -116,7 +123,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     private func startRound() {
         network.counters.quorumRounds += 1
         let round = QuorumRound(number: network.counters.quorumRounds, waiting: exchange(&unasked, with: []))
-        for partition in round.waiting.flatMap(\.partitions) where round.holders[partition] == nil {
+        for partition in round.waiting.flatMap({ $0.partitions + $0.upcoming }) where round.holders[partition] == nil {
             round.holders[partition] = region.holders(of: partition, network)
         }
         rounds.append(round)
@@ -130,25 +137,41 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             }
         }
         for partition in round.holders.keys.sorted() { closeLeads(in: partition, of: round, now) }
-        round.waiting.removeAll { command in
-            func isAdmitted(counting phase: (QuorumRound.Holder) -> HoldingPhase?, own: (Int) -> HoldingPhase) -> Bool {
-                command.partitions.allSatisfy { partition in
-                    var tally = QuorumTally(copies: region.copies(of: partition, network))
-                    tally.add(own(partition))
-                    for holder in round.holders[partition] ?? [] { tally.add(phase(holder)) }
-                    return tally.admits(writes: command.writes)
-                }
-            }
-            let isReady = isAdmitted(counting: \.counted, own: ownPhase)
-            if !isReady, now.monotonicMilliseconds < command.deadlineMilliseconds,
-                isAdmitted(counting: { isOutOfReach($0.node) ? $0.counted : .confirmed }, own: { _ in .confirmed })
-            {
-                return false
-            }
-            if !isReady { network.counters.quorumRefusals += 1 }
-            command.deliver(isReady)
-            return true
+        round.waiting.removeAll { decide($0, in: round, now) }
+    }
+
+    /// False while the command has to wait.
+    private func decide(_ command: WaitingCommand, in round: QuorumRound, _ now: Moment) -> Bool {
+        func isAdmitted(_ partition: Int) -> Bool { tally(of: partition, in: round).admits(writes: command.writes) }
+        func mayBeAdmitted(_ partition: Int) -> Bool {
+            tally(of: partition, in: round, atBest: true).admits(writes: command.writes)
         }
+        let (isReady, present) = (command.partitions.allSatisfy(isAdmitted), now.monotonicMilliseconds)
+        let isWorthWaiting =
+            isReady
+            ? present < command.startMilliseconds + upcomingMillisecondsMax
+                && command.upcoming.contains { !isAdmitted($0) && mayBeAdmitted($0) }
+            : command.partitions.allSatisfy(mayBeAdmitted)
+        if isWorthWaiting, present < command.deadlineMilliseconds { return false }
+        if !isReady { network.counters.quorumRefusals += 1 }
+        var outcome = QuorumOutcome(isReached: isReady)
+        for partition in command.partitions + command.upcoming {
+            let tally = tally(of: partition, in: round)
+            if tally.admits(writes: false) { outcome.readable.insert(partition) }
+            if tally.admits(writes: true) { outcome.writable.insert(partition) }
+        }
+        command.deliver(outcome)
+        return true
+    }
+
+    /// `atBest` counts every holder that can still answer as confirmed.
+    private func tally(of partition: Int, in round: QuorumRound, atBest: Bool = false) -> QuorumTally {
+        var tally = QuorumTally(copies: region.copies(of: partition, network))
+        tally.add(atBest ? .confirmed : ownPhase(partition))
+        for holder in round.holders[partition] ?? [] {
+            tally.add(atBest && !isOutOfReach(holder.node) ? .confirmed : holder.counted)
+        }
+        return tally
     }
 
     private func closeLeads(in partition: Int, of round: QuorumRound, _ now: Moment) {

@@ -40,8 +40,9 @@ public struct QuorumScope: Equatable, Sendable {
 
 public struct QuorumRequest: Sendable {
     public enum Goal: Sendable {
-        /// This node has every quorum write that finished before the request.
-        case catchUp
+        /// This node has every quorum write that finished before the request. The partitions of the client's next
+        /// commands are included if that takes hardly longer.
+        case catchUp(upcoming: PartitionSet)
         /// A majority of the copies has this node's backlog up to the position.
         case replicate(position: UInt64)
     }
@@ -52,5 +53,19 @@ public struct QuorumRequest: Sendable {
 
     public init(_ goal: Goal, _ scope: QuorumScope, timeoutMilliseconds: Int64) {
         (self.goal, self.scope, self.timeoutMilliseconds) = (goal, scope, timeoutMilliseconds)
+    }
+}
+
+public struct QuorumOutcome: Sendable {
+    /// The goal was reached in time, in all partitions of the request's scope.
+    public var isReached: Bool
+    /// The partitions in which it was reached for reads, and for writes.
+    public var readable = PartitionSet()
+    public var writable = PartitionSet()
+
+    public init(isReached: Bool) { self.isReached = isReached }
+
+    public func covers(_ scope: QuorumScope) -> Bool {
+        scope.partitions.isSubset(of: scope.writes ? writable : readable)
     }
 }

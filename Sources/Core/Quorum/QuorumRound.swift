@@ -50,7 +50,12 @@ final class QuorumRound {
 
 struct WaitingCommand {
     let partitions: [Int]
+    /// See `QuorumRequest.Goal.catchUp`.
+    var upcoming: [Int] = []
     let writes: Bool
+    let startMilliseconds: Int64
     let deadlineMilliseconds: Int64
-    let deliver: (Bool) -> Void
+    let deliver: (QuorumOutcome) -> Void
+
+    func refuse() { deliver(QuorumOutcome(isReached: false)) }
 }

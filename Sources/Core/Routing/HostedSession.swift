@@ -1,7 +1,7 @@
 /// The home's side of forwarding: runs the requests of one client of another node, with a session of its own.
 ///
 /// The commands pass admission like those of any client, so they may have to wait. A request stops at the first item
-/// whose partition takes no clients here, and is never forwarded further.
+/// whose partition takes no clients here, and is never forwarded further. It also stops once its replies are large.
 import Base
 import Commands
 import Consensus
@@ -54,6 +54,9 @@ public final class HostedSession {
         return Int(request.slots[replyEnds.count]) / Slots.perPartition
     }
 
+    /// The slots of the items after that one.
+    public var laterSlots: ArraySlice<UInt16> { request?.slots.dropFirst(replyEnds.count + 1) ?? [] }
+
     public func begin(_ request: ForwardedRequest, _ host: some CommandHost) {
         precondition(self.request == nil, "a session has two requests")
         (self.request, offset, ending) = (request, 0, nil)
@@ -82,7 +85,8 @@ public final class HostedSession {
             while !host.isHeld {
                 if exchange(&isItemRunning, with: false) { replyEnds.append(reply.pointee.outputBytes) }
                 guard ending == nil, replyEnds.count < request.slots.count, offset < bytes.count,
-                    !reply.pointee.hasOverflowed, isServed(request, host.served)
+                    !reply.pointee.hasOverflowed, reply.pointee.outputBytes <= ForwardedReply.bytesMax,
+                    isServed(request, host.served)
                 else { return true }
                 body.begin(bytes.dropFirst(offset))
                 guard startItem(request, host) else { return false }
@@ -160,6 +164,12 @@ public final class HostedSession {
 
     /// The item that is under way has been withdrawn before it had any effect.
     public func stop(_ ending: ForwardedReply.Ending = .finished) { (isItemRunning, self.ending) = (false, ending) }
+
+    /// The output now ends with a reply that takes the place of another, and the later replies are about to follow.
+    public func noteReplacedReply(endingAt formerEnd: Int) {
+        let growth = reply.pointee.outputBytes - formerEnd
+        for index in replyEnds.indices where replyEnds[index] >= formerEnd { replyEnds[index] += growth }
+    }
 
     /// The notice for the origin that the item waits for one of its keys.
     public static func blocked(_ waiter: Waiter) -> ForwardedMessage.Content {

@@ -118,8 +118,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         commandRelay.ask(node: node, request, deliver: deliver)
     }
 
-    /// `deliver` is called exactly once, with whether the request's goal was reached in time.
-    public func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (Bool) -> Void) {
+    /// `deliver` is called exactly once.
+    public func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
         quorums.submit(request, now, deliver: deliver)
     }
 

@@ -71,7 +71,7 @@ extension Guide {
             only with --fsync always, and does not hold while the number of copies changes. It is not linearizable:
             two concurrent SET NX can both succeed, so locks need a2 help strong.
 
-            A read costs one more round trip in the region, and a write two; a pipeline pays them for each command.
+            A read costs one more round trip in the region, and a write two; up to 32 pipelined commands share them.
             NOQUORUM means that the command did not run, and UNCERTAIN that a write ran but may be lost. Both come
             after --strong-timeout at the latest.
 

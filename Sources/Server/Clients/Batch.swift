@@ -173,6 +173,32 @@ struct Batch: ~Copyable {
     }
 
     @inline(__always)
+    private borrowing func arguments(of item: Prepared, _ connection: UnsafeMutablePointer<Connection>) -> Arguments {
+        Arguments(
+            ranges: connection.pointee.arguments.pointer(at: item.firstArgument), count: item.argumentCount,
+            buffer: connection.pointee.query.view.start, side: connection.pointee.arguments.sideStart,
+            blocks: UnsafePointer(connection.pointee.blocks.start))
+    }
+
+    /// Lets the rest of the batch share a quorum's catch-up.
+    @inline(never)
+    private borrowing func announce(
+        _ rest: Range<Int>, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) {
+        guard let quorum = connection.pointee.quorum, quorum.isAboutToAsk else { return }
+        for index in rest {
+            guard let found = prepared[index].command else { continue }
+            let arguments = arguments(of: prepared[index], connection)
+            let command = CommandTable.shared.resolve(found, arguments)
+            let scope =
+                command.pointee.accepts(argumentCount: arguments.count)
+                ? QuorumScope(
+                    command, arguments, connection.session.pointee, isSpread: loop.node.cluster.holdings.isSpread) : nil
+            quorum.expectCommand(in: scope?.partitions ?? PartitionSet())
+        }
+    }
+
+    @inline(__always)
     private borrowing func run(
         _ count: Int, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) {
@@ -190,10 +216,7 @@ struct Batch: ~Copyable {
             let ahead = index + Self.entriesAhead
             if ahead < count { prefetchEntry(ahead, database, loop) }
             let item = prepared[index]
-            let arguments = Arguments(
-                ranges: connection.pointee.arguments.pointer(at: item.firstArgument), count: item.argumentCount,
-                buffer: connection.pointee.query.view.start, side: connection.pointee.arguments.sideStart,
-                blocks: UnsafePointer(connection.pointee.blocks.start))
+            let arguments = arguments(of: item, connection)
             if let command = item.command, item.partition >= 0, !isWatched,
                 loop.executor.admitsPlainly(command, arguments, session)
             {
@@ -211,6 +234,7 @@ struct Batch: ~Copyable {
                         ? loop.spread.runAtHome(item, arguments, slot, connection, loop)
                         : loop.runSlowPath(item.command, arguments, slot, connection)
                 guard hasRun else {
+                    if connection.pointee.quorum != nil { announce(index + 1..<count, connection, loop) }
                     // It has not run, and keeps its arguments until it does.
                     connection.pointee.parser.putBack(
                         item.firstArgument..<item.firstArgument + item.argumentCount,

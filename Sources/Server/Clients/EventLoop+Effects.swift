@@ -36,8 +36,8 @@ extension EventLoop {
             warnings.notePassword(from: connection)
         }
         var route = route(command, arguments, connection)
-        if session.pointee.consistency ?? limits.consistency == .quorum, case .run = route, let command {
-            guard let decided = QuorumClient.route(command, arguments, connection, self) else { return false }
+        if session.pointee.consistency ?? limits.consistency == .quorum {
+            guard let decided = QuorumClient.follow(route, command, arguments, connection, self) else { return false }
             route = decided
         }
         if spread.follow(route, command, arguments, slot, connection, self) { return false }

@@ -96,7 +96,7 @@ extension EventLoop {
                 connection.session.pointee.migration = outcome
                 letGo(client.slot, connection)
             case .peersAcknowledged: lookAfterHeld()
-            case .quorum(let client, let isReached): connections[client]?.pointee.quorum?.take(isReached, self)
+            case .quorum(let client, let outcome): connections[client]?.pointee.quorum?.take(outcome, self)
             case .logDurable: break  // Checked at the end of every loop iteration.
             case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)
             case .scriptEnded(let job): conclude(job)

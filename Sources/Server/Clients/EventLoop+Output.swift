@@ -124,6 +124,7 @@ extension EventLoop {
     private func isFinished(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
         if case .strong(isBlocked: false) = connection.pointee.hold { return false }
         if case .forwarded(isBlocked: false) = connection.pointee.hold { return false }
+        if connection.pointee.quorum?.isReplicating == true { return false }
         if connection.pointee.closesAfterReply { return true }
         return !connection.pointee.isHeld && !connection.pointee.isResting && !connection.pointee.runsOnceSent
     }

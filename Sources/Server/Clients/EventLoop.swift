@@ -262,6 +262,7 @@ final class EventLoop {
         } else {
             connection.pointee.clientProtocol?.serve(slot, connection, on: self)
         }
+        connection.pointee.quorum?.endRun(connection, self)
         noteSpending(connection)
         // One of the commands may have set the fsync policy to `always`.
         if let log = shared.log { withholds = log.buffer.isSynchronous.load(ordering: .relaxed) }

@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Consensus
+import Core
 import NodeState
 
 enum LoopMessage: Sendable {
@@ -24,7 +25,7 @@ enum LoopMessage: Sendable {
     /// Peers have acknowledged more: check the clients that wait for that.
     case peersAcknowledged
     /// The outcome of a client's `QuorumRequest`.
-    case quorum(ClientAddress, isReached: Bool)
+    case quorum(ClientAddress, QuorumOutcome)
     /// The log may have become more durable: send the replies that wait for that, or sync it.
     case logDurable
     /// Avoid these partitions while another thread holds them; nil ends the reservation.

@@ -1,5 +1,8 @@
-/// Holds a client with the consistency `quorum` twice: before each command until the node has caught up, and after a
+/// Holds a client with the consistency `quorum` twice: before a command until the node has caught up, and after a
 /// write until a majority has it. `QuorumExchange` decides both on the peer thread.
+///
+/// A pipeline shares these waits. A catch-up also serves the commands that had arrived when it began, and their writes
+/// wait for the copies together, after the last of them.
 import Base
 import Commands
 import Core
@@ -8,57 +11,131 @@ import RESP
 import Replication
 
 final class QuorumClient {
+    private struct Write {
+        let partitions: PartitionSet
+        /// False under CLIENT REPLY OFF and SKIP.
+        let isAnswered: Bool
+        /// The place of its reply among the kept ones.
+        let start: Int
+        var end = 0
+    }
+
     private enum Stage {
         case idle
+        /// The loop is looking for the commands that follow this one.
+        case aboutToAsk(QuorumScope, upcoming: PartitionSet)
         case catchingUp(QuorumScope)
         /// The command is about to be routed again.
         case admitted(QuorumScope), refused
-        /// The write has begun, and is blocked or runs on another thread.
-        case running(QuorumScope)
+        /// The command has begun, and is blocked or runs on another thread. Nil for a read that follows writes.
+        case running(Write?)
         case replicating
     }
 
     private let place: ClientAddress
     private var stage = Stage.idle
-    /// False under CLIENT REPLY OFF and SKIP.
-    private var isAnswered = true
-    /// The write's reply so far, which the client must not see yet.
+    /// The latest catch-up, and the `Connection.commandCount` after the last command that it serves.
+    private var caughtUp = QuorumOutcome(isReached: false)
+    private var lastCommand = 0
+    /// Those that have run, and for which the copies have not been asked yet.
+    private var writes: [Write] = []
+    /// The replies since the first of them, which the client must not see yet.
     private(set) var reply: [UInt8] = []
-    /// Where the rest of that reply will begin in the connection's writer. Nil while none is expected.
+    /// Where the rest of these replies begins in the connection's writer. Nil while none is expected.
     var mark: ReplyWriter.Mark?
+    /// The writer's `outputBytes` at that mark, and before the latest command. Valid until output is sent.
+    private var markBytes = 0
+    private var commandStartBytes = 0
 
     private init(_ place: ClientAddress) { self.place = place }
 
-    /// Call for a command with the route `run`. Returns nil if it has to wait and be routed again.
+    var isAboutToAsk: Bool { if case .aboutToAsk = stage { true } else { false } }
+    var isReplicating: Bool { if case .replicating = stage { true } else { false } }
+
+    // MARK: Before a command
+
+    /// Returns nil if the command has to wait and be routed again.
     @inline(never)
-    static func route(
-        _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>,
-        _ loop: EventLoop
+    static func follow(
+        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments,
+        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Route? {
-        let (session, isSpread) = (connection.session, loop.node.cluster.holdings.isSpread)
-        guard let scope = QuorumScope(command, arguments, session.pointee, isSpread: isSpread) else { return .run }
-        let client = connection.pointee.quorum ?? QuorumClient(session.pointee.place)
-        connection.pointee.quorum = client
-        switch client.stage {
-        case .admitted(scope): return .run
-        case .refused: return .reject(.noQuorumOfCopies)
-        case .idle, .catchingUp, .admitted, .running, .replicating: break
+        var scope: QuorumScope?
+        switch (route, command) {
+        case (.reject, _), (.queue, _): return route
+        case (.run, let command?):
+            if CommandReach(command) == .multi { return route }
+            scope = QuorumScope(
+                command, arguments, connection.session.pointee, isSpread: loop.node.cluster.holdings.isSpread)
+        default: break
         }
-        client.stage = .catchingUp(scope)
-        client.wait(for: .catchUp, scope, connection, loop)
-        return nil
+        if let client = connection.pointee.quorum, !client.writes.isEmpty {
+            guard let scope, let command, client.isServed(scope, connection), mayFollowWrites(command, arguments, loop)
+            else {
+                client.awaitCopies(connection, loop)
+                return nil
+            }
+        }
+        guard let scope else { return route }
+        let client = connection.pointee.quorum ?? QuorumClient(connection.session.pointee.place)
+        connection.pointee.quorum = client
+        return client.admit(scope, connection, loop)
     }
+
+    /// The earlier replies must not wait for a command that may take long, or may leave for a strong keyspace.
+    private static func mayFollowWrites(_ command: Command.Reference, _ arguments: Arguments, _ loop: EventLoop) -> Bool
+    {
+        let flags = command.pointee.flags
+        if flags.contains(.walks) || CommandReach(command) == .migrate { return false }
+        if CommandReach.mayBlock(command, arguments) { return false }
+        return flags.isDisjoint(with: [.runsScript, .runsTransaction]) || loop.node.cluster.keyspaces.generation == 0
+    }
+
+    private func isServed(_ scope: QuorumScope, _ connection: UnsafeMutablePointer<Connection>) -> Bool {
+        connection.pointee.commandCount < lastCommand && caughtUp.covers(scope)
+    }
+
+    private func admit(_ scope: QuorumScope, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop)
+        -> Route?
+    {
+        switch stage {
+        case .refused: return .reject(.noQuorumOfCopies)
+        case .admitted(scope): break
+        case _ where isServed(scope, connection): stage = .admitted(scope)
+        default:
+            (stage, lastCommand) = (.aboutToAsk(scope, upcoming: PartitionSet()), connection.pointee.commandCount + 1)
+            loop.hold(place.slot, connection, .quorum)
+            return nil
+        }
+        commandStartBytes = connection.reply.pointee.outputBytes
+        return .run
+    }
+
+    /// While `isAboutToAsk`, call for each further command that has arrived, in order.
+    func expectCommand(in partitions: PartitionSet) {
+        guard case .aboutToAsk(let scope, let upcoming) = stage else { return }
+        stage = .aboutToAsk(scope, upcoming: upcoming.union(partitions))
+        lastCommand += 1
+    }
+
+    // MARK: After a command
 
     /// Call after every command of the client. `start` is where its reply begins.
     func finishCommand(
         _ route: Route, since start: ReplyWriter.Mark, isAnswered: Bool, _ connection: UnsafeMutablePointer<Connection>,
         _ loop: EventLoop
     ) {
+        // The commands after a wait have to see what has happened meanwhile.
+        if connection.pointee.isHeld { lastCommand = 0 }
+        var write: Write?
         // A script without KEYS may have turned out to belong to a strong keyspace.
-        guard case .admitted(let scope) = stage, case .run = route, scope.writes,
+        if case .admitted(let scope) = stage, case .run = route, scope.writes,
             connection.session.pointee.strong.openKeyspace == nil
-        else { return stage = .idle }
-        (stage, mark, self.isAnswered) = (.running(scope), start, isAnswered)
+        {
+            if writes.isEmpty { (mark, markBytes) = (start, commandStartBytes) }
+            write = Write(partitions: scope.partitions, isAnswered: isAnswered, start: commandStartBytes - markBytes)
+        }
+        stage = write == nil && writes.isEmpty ? .idle : .running(write)
         resume(connection, loop)
         // A blocked client gets its push messages meanwhile, and has written only if it is served.
         if case .blocked = connection.pointee.hold { mark = nil }
@@ -66,12 +143,15 @@ final class QuorumClient {
 
     /// Call whenever a hold of the client has ended. It may hold the client again.
     func resume(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
-        guard case .running(let scope) = stage else { return }
-        guard let start = mark.take() else { return (stage, reply) = (.idle, []) }
-        reply += connection.reply.pointee.take(from: start)
-        guard !connection.pointee.isHeld else { return mark = connection.reply.pointee.mark }
-        stage = .replicating
-        wait(for: .replicate(position: loop.node.backlog.end), scope, connection, loop)
+        guard case .running(let write) = stage else { return }
+        let isLast = connection.pointee.commandCount >= lastCommand
+        if isLast, !keepReplies(of: connection) || connection.pointee.isHeld { return }
+        stage = .idle
+        if var write {
+            write.end = reply.count + connection.reply.pointee.outputBytes - markBytes
+            writes.append(write)
+        }
+        if isLast { awaitCopies(connection, loop) }
     }
 
     /// Call before the reply of a blocked command is written.
@@ -79,28 +159,73 @@ final class QuorumClient {
         if case .running = stage { mark = writer.pointee.mark }
     }
 
-    private func wait(
-        for goal: QuorumRequest.Goal, _ scope: QuorumScope, _ connection: UnsafeMutablePointer<Connection>,
-        _ loop: EventLoop
-    ) {
-        let request = QuorumRequest(goal, scope, timeoutMilliseconds: loop.limits.quorumTimeoutMilliseconds)
+    /// Call when the loop turns to another client, before any output is sent.
+    func endRun(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+        switch stage {
+        case .aboutToAsk(let scope, let upcoming):
+            stage = .catchingUp(scope)
+            submit(.catchUp(upcoming: upcoming), scope, loop)
+        case .idle where !writes.isEmpty: awaitCopies(connection, loop)
+        default: break
+        }
+    }
+
+    /// Takes the replies out of the client's output. False if there are none, or the client is being disconnected.
+    private func keepReplies(of connection: UnsafeMutablePointer<Connection>) -> Bool {
+        let writer = connection.reply
+        guard let start = mark.take(), !writer.pointee.hasOverflowed else {
+            (stage, writes, reply) = (.idle, [], [])
+            return false
+        }
+        reply += writer.pointee.take(from: start)
+        if writer.pointee.hasOverflowed { return keepReplies(of: connection) }
+        (mark, markBytes) = (writer.pointee.mark, writer.pointee.outputBytes)
+        if connection.pointee.unwantedReplies != nil { connection.pointee.unwantedReplies = mark }
+        return true
+    }
+
+    private func awaitCopies(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+        guard keepReplies(of: connection) else { return connection.pointee.abort() }
+        assert(!connection.pointee.isHeld, "a client waits for its writes and for something else")
+        (stage, mark, connection.pointee.unwantedReplies) = (.replicating, nil, nil)
         loop.hold(place.slot, connection, .quorum)
+        let written = writes.reduce(PartitionSet()) { $0.union($1.partitions) }
+        submit(.replicate(position: loop.node.backlog.end), QuorumScope(written, writes: true), loop)
+    }
+
+    // MARK: The peer thread
+
+    private func submit(_ goal: QuorumRequest.Goal, _ scope: QuorumScope, _ loop: EventLoop) {
+        let request = QuorumRequest(goal, scope, timeoutMilliseconds: loop.limits.quorumTimeoutMilliseconds)
         loop.shared.peers.mailbox.post(.quorum(request, place))
     }
 
-    func take(_ isReached: Bool, _ loop: EventLoop) {
+    func take(_ outcome: QuorumOutcome, _ loop: EventLoop) {
         guard let connection = loop.connections[place], case .quorum = connection.pointee.hold else { return }
         if case .catchingUp(let scope) = stage {
-            stage = isReached ? .admitted(scope) : .refused
+            (stage, caughtUp) = (outcome.isReached ? .admitted(scope) : .refused, outcome)
         } else {
-            if !isReached, isAnswered {
-                CommandError.unconfirmedByCopies.text.withView { connection.reply.pointee.error($0) }
-            } else if !reply.isEmpty {
-                loop.deliver(reply: reply, to: connection)
-            }
-            (stage, reply) = (.idle, [])
+            releaseReplies(after: outcome, to: connection)
+            (stage, writes, reply) = (.idle, [], [])
         }
         loop.letGo(place.slot, connection)
+    }
+
+    private func releaseReplies(after outcome: QuorumOutcome, to connection: UnsafeMutablePointer<Connection>) {
+        guard !reply.isEmpty else { return }
+        let writer = connection.reply
+        reply.withView { kept in
+            var next = 0
+            for write in writes
+            where !outcome.isReached && write.isAnswered && !write.partitions.isSubset(of: outcome.writable) {
+                writer.pointee.append(encoded: kept.slice(next, write.start - next))
+                let formerEnd = writer.pointee.outputBytes + write.end - write.start
+                CommandError.unconfirmedByCopies.text.withView { writer.pointee.error($0) }
+                (connection.pointee.clientProtocol as? HostedClient)?.session.noteReplacedReply(endingAt: formerEnd)
+                next = write.end
+            }
+            writer.pointee.append(encoded: kept.dropFirst(next))
+        }
     }
 }
 

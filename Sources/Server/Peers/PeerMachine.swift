@@ -23,7 +23,7 @@ protocol PeerMachine: ~Copyable {
     /// A2.RELAY. `deliver` is called exactly once, with the reply for the client.
     func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void)
     /// `deliver` is called exactly once, with whether the request's goal was reached in time.
-    func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (Bool) -> Void)
+    func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void)
     /// Runs timers and produces output. Returns the monotonic deadline for the next call. It is called earlier when an
     /// event occurs, and when a link has drained a large output.
     mutating func turn(_ now: Moment) -> Int64
@@ -54,7 +54,9 @@ extension PeerMachine where Self: ~Copyable {
     func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void) {
         deliver(Array("-ERR this node has no peers\r\n".utf8))
     }
-    func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (Bool) -> Void) { deliver(false) }
+    func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
+        deliver(QuorumOutcome(isReached: false))
+    }
     func deliveryDelayMilliseconds(link: Int) -> Int { 0 }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }

@@ -180,7 +180,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 machine.relay(to: node, request) { pending.mailbox.post(.reply(pending, bytes: $0, closes: false)) }
             case .quorum(let request, let client):
                 let mailbox = shared.mailboxes[client.loop]
-                machine.submit(request, now) { mailbox.post(.quorum(client, isReached: $0)) }
+                machine.submit(request, now) { mailbox.post(.quorum(client, $0)) }
             case .resolved(let link, let addresses, let failure): resolved(link, addresses, failure)
             case .logRead(let link, let outcome): machine.logRead(link: link, outcome, now)
             case .direct(let notice): machine.take(notice, now)

@@ -118,8 +118,15 @@ final class HostedClient: ProtocolDriver {
         }
         loop.executor.startTiming()
         guard session.run(Host(slot: slot, connection: connection, loop: loop)) else {
+            if let quorum = connection.pointee.quorum, quorum.isAboutToAsk {
+                for slot in session.laterSlots {
+                    quorum.expectCommand(in: PartitionSet(Int(slot) / Slots.perPartition))
+                }
+            }
             return followWait(isAnnounced: isAnnounced, on: loop)
         }
+        connection.pointee.quorum?.endRun(connection, loop)
+        if connection.pointee.isHeld { return }
         if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
         let needsDisk = loop.executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
         guard loop.withholds || needsDisk else { return owner.post(.reply(session.finish()), to: key) }
