@@ -105,6 +105,7 @@ final class ForwardedBatch {
 
     var bodyBytes: Int { body.count }
     var replyBytes: Int { replies.count }
+    var hasLargeReplies: Bool { replies.count > ForwardedReply.bytesMax }
 
     // MARK: Building
 
@@ -130,7 +131,7 @@ final class ForwardedBatch {
         case .everyHome(let merge):
             appendWhole(.partitions(.all))
             item.merge = ReplyMerge(merge, order: [])
-            if case .concatenation = merge {
+            if merge == .concatenation || merge == .anyKey {
                 for keys in session.pointee.strong.gathered ?? [] { appendAnswered(keys) }
             }
         case .scan(let partition):
@@ -309,8 +310,27 @@ final class ForwardedBatch {
     }
 
     /// The bytes for the client, once every piece has its reply; nil if they need too much memory.
-    func output(_ random: inout SeededRandom) -> [UInt8]? {
-        if hasOverflowed { return nil }
+    func output(_ random: inout SeededRandom) -> [UInt8]? { hasOverflowed ? nil : output(of: plan, &random) }
+
+    /// Removes the replies to the commands before the first unfinished one. Nil if there are no such commands.
+    func takeLeadingOutput(_ random: inout SeededRandom) -> [UInt8]? {
+        guard !hasOverflowed, let unfinished = pieces.firstIndex(where: { $0.state == .pending }),
+            let count = items.lastIndex(where: { $0.firstPiece <= unfinished }), 1..<max(plan.items.count, 1) ~= count
+        else { return nil }
+        let rest = plan.split(after: count)
+        let output = output(of: exchange(&plan, with: rest), &random)
+        items.removeFirst(count)
+        var kept = ByteBuffer()
+        for index in pieces.indices where pieces[index].state != .pending {
+            let start = kept.count
+            if index >= items[0].firstPiece { kept.append(reply(to: pieces[index])) }
+            pieces[index].state = .answered(start..<kept.count)
+        }
+        replies = kept
+        return output
+    }
+
+    private func output(of plan: ReplyPlan, _ random: inout SeededRandom) -> [UInt8] {
         var merged = ByteBuffer(capacity: 16)
         var next = 0
         return plan.output { _ in

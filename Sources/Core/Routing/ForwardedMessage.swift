@@ -53,6 +53,9 @@ public struct ForwardedReply {
         case overflowed
     }
 
+    /// With more replies than this, a home runs no further item, and the origin waits until its client has read them.
+    static let bytesMax = 1 << 20
+
     var ending: Ending
     /// A transaction may have selected another.
     var database = 0

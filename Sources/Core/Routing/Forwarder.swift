@@ -3,7 +3,8 @@
 /// A client has one batch under way, which runs in rounds. A round sends each pending piece to the home of its partition,
 /// and ends when all these homes have answered. So the commands for one partition keep their order, also if a home
 /// refuses some and the next round sends them elsewhere. A write whose reply is lost is never sent again, because no
-/// other node can know whether it has run. All times are monotonic milliseconds.
+/// other node can know whether it has run. Large replies are passed on after each round, and the next round waits for
+/// the client, so a batch holds about `ForwardedReply.bytesMax` for each home. All times are monotonic milliseconds.
 import Base
 import Commands
 import Consensus
@@ -14,12 +15,16 @@ import Synchronization
 public enum ForwarderEvent {
     /// The client's command waits at a home.
     case blocked(ClientAddress)
+    /// The replies to the first commands of the batch. The others run after `Forwarder.resume`.
+    case progressed(ClientAddress, output: [UInt8])
     /// The output is nil if it needs too much memory.
     case completed(ClientAddress, output: [UInt8]?, database: Int)
     /// Nil means all keys.
     case invalidated(ClientAddress, keys: [[UInt8]]?)
     /// Every client has to drop its cache.
     case trackingLost
+    /// Its node sends no heartbeats, and other nodes are ready to take over its partitions.
+    case silent(LinkEnd)
 }
 
 public final class Forwarder {
@@ -115,6 +120,13 @@ public final class Forwarder {
         if let client = clients[id] { interrupt(client, error.map { .error($0) } ?? .timeout) }
     }
 
+    /// The client has read the replies of `ForwarderEvent.progressed`, or has disconnected.
+    public func resume(_ id: UInt64, now: Int64) {
+        guard let client = clients[id], exchange(&client.isResting, with: false) else { return }
+        client.refusedSinceMilliseconds = nil
+        startRound(client, now: now)
+    }
+
     /// The client has disconnected. Its batch still runs, unless it may block.
     public func forget(_ id: UInt64) {
         guard !clients.isEmpty, let client = clients[id] else { return }
@@ -147,7 +159,11 @@ public final class Forwarder {
     // MARK: Rounds
 
     private func startRound(_ client: ForwardingClient, now: Int64) {
-        guard let batch = client.batch, client.parts.isEmpty else { return }
+        guard let batch = client.batch, client.parts.isEmpty, !client.isResting else { return }
+        if batch.hasLargeReplies, let output = batch.takeLeadingOutput(&random), let address = client.address {
+            client.isResting = true
+            return events.append(.progressed(address, output: output))
+        }
         if let since = client.refusedSinceMilliseconds, now - since >= RouteTable.patienceMilliseconds {
             answerPending(batch, with: .clusterDown)
         }
@@ -155,6 +171,7 @@ public final class Forwarder {
         while index < batch.pieces.count {
             if batch.pieces[index].state == .pending { assign(index, of: batch, client) }
             if batch.pieces[index].state == .pending { isPending = true }
+            if isPending, client.parts.isEmpty, batch.hasLargeReplies { break }
             index += 1
         }
         for part in client.parts { send(part, of: batch, client) }
@@ -237,6 +254,8 @@ public final class Forwarder {
             if scope != nil { return }
             client.parts[part].pieces.append(index)
         } else {
+            // Only the home of the first unfinished command can bring the replies that are held closer to the client.
+            if batch.hasLargeReplies, !client.parts.isEmpty { return }
             client.parts.append(ForwardingClient.Part(link: link, pieces: [index], scope: scope))
         }
         batch.pieces[index].state = .sent
@@ -413,6 +432,7 @@ public final class Forwarder {
 
     private func followRoutes(now: Int64) {
         for (link, id, content) in exchange(&routes.messages, with: []) { post(content, id: id, on: link) }
+        for link in exchange(&routes.silentLinks, with: []) { events.append(.silent(link)) }
         if exchange(&routes.hasLostTracking, with: false) { events.append(.trackingLost) }
         if routes.isHandingOver || !waiting.isEmpty { nextTickMilliseconds = min(nextTickMilliseconds, now) }
     }

@@ -46,6 +46,8 @@ public final class RouteTable {
     var messages: [(link: LinkEnd, id: UInt64, content: ForwardedMessage.Content)] = []
     /// A node may have stopped tracking keys for this loop's clients.
     var hasLostTracking = false
+    /// See `ForwarderEvent.silent`.
+    var silentLinks: [LinkEnd] = []
     /// The homes in use. While a partition has no holder in reach, its last home.
     private var homes: [UInt8] = []
     private var changedMilliseconds: [Int64] = []
@@ -177,6 +179,7 @@ public final class RouteTable {
                 else { continue }
                 handovers[index].stage = .askingVersions(untilMilliseconds: now + Self.stageMillisecondsMax)
                 messages.append((link, handover.id, .askVersions(handovers[index].partitions)))
+                if view[handover.from]?.isResponsive == false { silentLinks.append(link) }
             case .askingVersions(let until), .catchingUp(let until):
                 if now >= until { finishHandover(handover.id, now: now) }
             }

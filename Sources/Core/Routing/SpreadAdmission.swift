@@ -18,6 +18,8 @@ struct SpreadAdmission {
 
     /// Nil if the command runs or is queued here.
     var route: Route? {
+        // MIGRATE has run at the owner of its strong keys.
+        if session.pointee.strong.gathered != nil, CommandReach(command) == .migrate { return nil }
         let placement = SlotPlacement(command, arguments, session.pointee)
         if case .refused(let error) = placement { return .reject(error) }
         if isQueued { return nil }

@@ -19,7 +19,7 @@ extension EventLoop {
         let waits =
             connection.pointee.isWithheld || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isHeld && connection.pointee.query.count > Self.turnBytesMax
-                && !strong.resting.contains(connection.session.pointee.place)
+                && !connection.pointee.isResting && !strong.resting.contains(connection.session.pointee.place)
         if waits {
             connection.pointee.mayHaveInput = true
             return

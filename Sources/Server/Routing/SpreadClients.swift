@@ -24,6 +24,8 @@ final class SpreadClients {
     private var hosted: [HostedClient.Key: HostedClient] = [:]
     private var handovers = HandoverService()
     private var parcels: [(link: LinkEnd, bytes: [UInt8])] = []
+    /// Clients that have to read their replies before the rest of their batch runs.
+    private var resting: [ClientAddress] = []
     /// The node has been spread, or another node has taken it to be.
     private var isInUse = false
     /// `RouteTable.isActive`, as last followed.
@@ -160,6 +162,15 @@ final class SpreadClients {
                 {
                     loop.abandonWait(client.slot, connection)
                 }
+            case .progressed(let client, let output):
+                resting.append(client)
+                guard let connection = loop.connections[client] else { continue }
+                loop.deliver(reply: output, to: connection)
+                // The loop then keeps reading, and begins a turn once the replies are sent.
+                connection.pointee.isResting = true
+                if connection.pointee.mayHaveInput { loop.unread.append(client.slot) }
+                loop.schedule(client.slot, connection)
+            case .silent(let link): shared.voting.mailbox.post(.closeIfSilent(link))
             case .completed(let client, let output, let database):
                 guard let connection = loop.connections[client] else { continue }
                 connection.session.pointee.database = database
@@ -172,6 +183,14 @@ final class SpreadClients {
                     loop.invalidate(nil, for: connection.session.pointee.place)
                 }
             }
+        }
+    }
+
+    private func resumeRested(_ loop: EventLoop) {
+        resting.removeAll { client in
+            if let connection = loop.connections[client], loop.mustSendFirst(connection) { return false }
+            forwarder.resume(client.client, now: loop.steadyMilliseconds)
+            return true
         }
     }
 
@@ -313,6 +332,7 @@ final class SpreadClients {
     private func stepInUse(_ loop: EventLoop) {
         let now = loop.steadyMilliseconds
         forwarder.tick(now: now, isBusyHere: !scriptJobs.isEmpty)
+        if !resting.isEmpty { resumeRested(loop) }
         if !handovers.isIdle { parcels += handovers.answers(now: now) { versions(of: $0, loop) } }
         // Twice, so that a request through the loopback and its reply take one turn.
         for _ in 0..<2 {

@@ -17,6 +17,8 @@ final class DirectSocket: @unchecked Sendable {
     var mayHaveInput = true
     var hasRoom = true
     var heardMilliseconds: Int64 = 0
+    /// See `VotingThreadMessage.closeIfSilent`.
+    var isSuspected = false
     /// Why the connection has ended, once it has.
     private(set) var endReason: String?
     /// The poller has reported that the other end is closed, so reading continues to the end of the stream.

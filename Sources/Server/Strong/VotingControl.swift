@@ -15,6 +15,8 @@ enum VotingThreadMessage: Sendable {
     /// Each is dropped if its link has closed, and never sent on a later one.
     case forward([(link: LinkEnd, bytes: [UInt8])])
     case fail(LinkEnd, reason: String)
+    /// Its node sends no heartbeats. If this link is silent too, requests should not wait for it any longer.
+    case closeIfSilent(LinkEnd)
 }
 
 enum StrongDiskMessage: Sendable {

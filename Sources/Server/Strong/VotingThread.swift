@@ -24,6 +24,7 @@ final class VotingThread {
     private static let statusMilliseconds: Int64 = 100
     /// Both ends send a ping twice a second.
     private static let silenceMillisecondsMax: Int64 = 10_000
+    private static let suspectedSilenceMillisecondsMax: Int64 = 2500
 
     init(_ control: VotingControl) throws(SystemError) {
         self.control = control
@@ -81,6 +82,7 @@ final class VotingThread {
             case .forward(let parcels):
                 for (link, bytes) in parcels { sockets.first { $0.end == link }?.queue(.parcel(bytes)) }
             case .fail(let link, let reason): sockets.first { $0.end == link }?.fail(reason)
+            case .closeIfSilent(let link): sockets.first { $0.end == link }?.isSuspected = true
             case .peers(let peers):
                 self.peers = peers
                 consensus.take(.members(peers.members))
@@ -147,7 +149,7 @@ final class VotingThread {
         let isDue = socket.mayHaveInput || socket.delayedUntilMilliseconds != nil
         if isDue, case let count = socket.receive(delayMilliseconds: delay, nowMilliseconds: now), count > 0 {
             control.host.peers.inputBytes.add(UInt64(count), ordering: .relaxed)
-            socket.heardMilliseconds = now
+            (socket.heardMilliseconds, socket.isSuspected) = (now, false)
             if !exchange(&socket.isAnnounced, with: true) { consensus.linkOpened(socket.end) }
             do {
                 while let message = try socket.nextMessage() { consensus.receive(message, from: node) }
@@ -155,7 +157,8 @@ final class VotingThread {
             } catch { socket.fail("it sent a malformed message") }
         }
         let silence = now - socket.heardMilliseconds
-        if silence > Self.silenceMillisecondsMax + 2 * Int64(delay) { socket.fail("no data for \(silence) ms") }
+        let silenceMax = socket.isSuspected ? Self.suspectedSilenceMillisecondsMax : Self.silenceMillisecondsMax
+        if silence > silenceMax + 2 * Int64(delay) { socket.fail("no data for \(silence) ms") }
         guard socket.hasEnded, let reason = socket.endReason else { return }
         control.host.logger.notice("lost the direct link with node \(node), waiting to reconnect: \(reason)")
         close(socket)

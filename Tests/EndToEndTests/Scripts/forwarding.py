@@ -94,10 +94,61 @@ def check_keys(call, here, far, other):
     keys = sorted(b"k%d" % n for n in range(300))
     assert call("MSET " + " ".join(f"{key.decode()} 1" for key in keys)) == b"OK"
     assert call("DBSIZE") == 300 and sorted(call("KEYS *")) == keys and call("RANDOMKEY") in keys
-    assert sorted(set(scan(call))) == keys and sorted(call("SCAN 0 COUNT 1000")[1]) == keys
+    assert sorted(scan(call)) == keys and sorted(call("SCAN 0 COUNT 1000")[1]) == keys
     call(f"SADD {far}set " + " ".join(map(str, range(500))))
-    assert len(set(scan(call, f"SSCAN {far}set"))) == 500 and call(f"DEL {far}set") == 1
+    assert sorted(map(int, scan(call, f"SSCAN {far}set"))) == list(range(500)) and call(f"DEL {far}set") == 1
     assert "every node holds" in call(f"QUOTAGET {far}q") and call("QUOTAGET {a2}q") is None
+
+
+def peak_bytes(node):
+    return next(int(line.split()[1]) << 10 for line in open(f"/proc/{node.process.pid}/status") if line.startswith("VmHWM"))
+
+
+def check_large_replies(cluster, *tags):
+    """A few kilobytes of requests ask for 150 MB, which no node may hold at once."""
+    call, values = cluster.nodes[0].call, [bytes([65 + n]) * (200_000 + 300_000 * n) for n in range(3)]
+    for tag, value in zip(tags, values):
+        assert call(f"SET {tag}v", value) == b"OK"
+    before = list(map(peak_bytes, cluster.nodes))
+    lines = [line for _ in range(100) for tag in tags for line in (f"GET {tag}v", "MULTI", f"INCR {tag}reads", "EXEC")]
+    call.wire.send_packed_command(call.wire.pack_commands([line.split() for line in lines]))
+    for count in range(1, 101):
+        for value in values:
+            assert [call.read() for _ in range(4)] == [value, b"OK", b"QUEUED", [count]]
+    growth = [peak_bytes(node) - earlier for node, earlier in zip(cluster.nodes, before)]
+    assert max(growth) < 50 << 20, growth
+    # This client reads nothing before it has sent all, which is more than the sockets hold.
+    lines = [["GET", f"{tags[0]}v"], ["SET", f"{tags[1]}w", values[0]]] * 80
+    call.wire.send_packed_command(call.wire.pack_commands(lines))
+    assert [call.read() for _ in lines] == [values[0], b"OK"] * 80
+    # One that disconnects leaves nothing behind.
+    leaver = Client(cluster.nodes[0].port)
+    leaver.wire.send_packed_command(leaver.wire.pack_commands([["GET", f"{tags[0]}v"]] * 100))
+    assert leaver.read() == values[0]
+    leaver.wire.disconnect()
+    assert call("FLUSHALL") == b"OK"
+
+
+def check_cursors_across_restart(cluster, far):
+    first, home = cluster.nodes[:2]
+    names = {f"{far}k{n}".encode() for n in range(400)}
+    assert first.call("MSET", *(word for name in names for word in (name, 1))) == b"OK" and first.call(f"SADD {far}all", *names) == 400
+    assert sorted(scan(first.call, options=f"MATCH {far}k*")) == sorted(names)
+    scans = {"SCAN": [b"0", set()], f"SSCAN {far}all": [b"0", set()]}
+
+    def advance(is_done):
+        for command, state in scans.items():
+            while not is_done(*state):
+                state[0], page = first.call(f"{command} {state[0].decode()} MATCH {far}k*")
+                state[1].update(page)
+
+    advance(lambda _, found: len(found) > 200)
+    home.process.kill()
+    home.process.wait()
+    home.start()
+    patiently(lambda: first.call(f"SCARD {far}all") == 400)
+    advance(lambda cursor, _: cursor == b"0")
+    assert all(found == names for _, found in scans.values())
 
 
 def check_transactions(call, second, here, far, other):
@@ -174,16 +225,73 @@ def commands():
     cluster = Cluster(3, "--copies 1 --fsync always")
     first = cluster.nodes[0]
     here, far, other = map(cluster.tag, cluster.nodes)
+    check_large_replies(cluster, far, other, here)
     check_keys(first.call, here, far, other)
     check_transactions(first.call, cluster.nodes[2].call, here, far, other)
     denied = first.user("limited")("EVAL", "return redis.call('incr', KEYS[1])", 1, f"{far}s")
     assert "permission" in denied or "can't run" in denied, denied
     check_listeners(cluster, here, far)
     check_cluster_clients(cluster, far)
-    cluster.nodes[1].process.kill()
     first.call("CONFIG SET redirect no")
+    check_cursors_across_restart(cluster, far)
+    cluster.nodes[1].process.kill()
     until(lambda: str(first.call(f"GET {far}t")).startswith("CLUSTERDOWN"))
     assert first.call("FLUSHALL").startswith("CLUSTERDOWN") and first.call(f"GET {here}w") == b"2"
+
+
+def quorum():
+    """Every kind of command under a quorum, at its home and forwarded; then with copies that stop in a pipeline."""
+    cluster = Cluster(4, "--copies 3 --consistency quorum --fsync always")
+    first, home = cluster.nodes[:2]
+    here, far, other = map(cluster.tag, cluster.nodes[:3])
+    check_large_replies(cluster, far, other, here)
+    check_keys(first.call, here, far, other)
+    check_transactions(first.call, cluster.nodes[2].call, here, far, other)
+    check_listeners(cluster, here, far)
+
+    def rounds():
+        return sum(int(info(node, "placement")["a2_quorum_rounds"]) for node in cluster.nodes)
+
+    before = rounds()
+    assert pipeline(first.call, *(f"INCR p{n}" for n in range(320))) == [1] * 320
+    print("rounds for 320 pipelined writes:", rounds() - before)
+    assert rounds() - before < 80
+
+    holders = {node for node in cluster.nodes if home.call("CLUSTER KEYSLOT " + far) // 64 in holdings(node)}
+    (origin,) = set(cluster.nodes) - holders
+    for client in origin.call, home.call:
+        cluster.settle()
+        assert client(f"SET {far}r 1") == b"OK" and home.call("CONFIG SET strong-timeout 1000") == b"OK"
+        # The writes pass their catch-up, and then wait for the pause.
+        admin = Client(home.port)
+        assert admin("CLIENT PAUSE 60000 WRITE") == b"OK"
+        lines = [f"GET {far}r", f"INCR {far}u", f"GET {far}r", f"INCR {far}u", "PING"]
+        client.wire.send_packed_command(client.wire.pack_commands([line.split() for line in lines]))
+        until(lambda: b"flags=b" in admin("CLIENT LIST"))
+        for node in holders - {home}:
+            pause(node.process)
+        assert admin("CLIENT UNPAUSE") == b"OK"
+        replies = [client.read() for _ in lines]
+        assert [reply[:9] for reply in replies] == [b"1", "UNCERTAIN", b"1", "UNCERTAIN", b"PONG"], replies
+        assert client(f"INCR {far}u").startswith("NOQUORUM") and admin("CONFIG SET strong-timeout 5000") == b"OK"
+        for node in holders - {home}:
+            node.process.send_signal(signal.SIGCONT)
+    patiently(lambda: first.call(f"GET {far}u") == b"4")
+
+
+def frozen():
+    cluster = Cluster(3, "--copies 2")
+    first, home = cluster.nodes[:2]
+    far, writer = cluster.tag(home), Client(first.port)
+    assert pipeline(first.call, f"SET {far}k 1", "WAIT 1 0") == [b"OK", 1]
+    pause(home.process)
+    start = time.monotonic()
+    writer.send(f"INCR {far}n")
+    assert first.call(f"GET {far}k") == b"1" and writer.read().startswith("UNCERTAIN")
+    print(f"a frozen home held its requests for {time.monotonic() - start:.1f} s")
+    assert "no data for" in open("log1").read() and time.monotonic() - start < 9
+    home.process.send_signal(signal.SIGCONT)
+    cluster.settle()
 
 
 def own_slots():
