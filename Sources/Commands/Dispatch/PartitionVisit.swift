@@ -24,6 +24,7 @@ public struct PartitionVisit {
 
     func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
     public func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
+    func position(of key: WalkedKey) -> UInt64 { partition.pointee.hash(of: key.name) }
     func add(to survey: inout KeyspaceSurvey) { survey.add(partition.pointee) }
 
     /// The partition must be `StoredSource.partition`.

@@ -267,7 +267,7 @@ private final class ScanWalk: Walk {
         options.pattern.withView { pattern in
             let glob = GlobPattern(pattern)
             return visit.listKeys(database, from: position, among: listable) { key in
-                if let end, visit.partition.pointee.hash(of: key.name) >= end { return }
+                if let end, visit.position(of: key) >= end { return }
                 seen += 1
                 if let slot = options.slot, Slots.slot(of: key.name) != slot { return }
                 if hasType(key.type), glob.matchesName(key.name) { found.append(key.name) }

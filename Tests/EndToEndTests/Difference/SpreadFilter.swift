@@ -27,7 +27,7 @@ struct SpreadFilter {
             switch step.action {
             case .command(let command, let comparison):
                 guard admits(command, on: connection) else { return nil }
-                step.action = .command(tagged(command, on: connection), comparison)
+                step.action = .command(tagged(command, on: connection, maySplit: !step.isTiedToPrevious), comparison)
             case .procedure(.awaitExpiry(let key)):
                 step.action = .procedure(.awaitExpiry(key: tag(tags[connection]) + key))
             case .procedure: break
@@ -58,7 +58,7 @@ struct SpreadFilter {
                 && words.dropFirst().first != "HELP"
     }
 
-    private mutating func tagged(_ command: [[UInt8]], on connection: Int) -> [[UInt8]] {
+    private mutating func tagged(_ command: [[UInt8]], on connection: Int, maySplit: Bool) -> [[UInt8]] {
         let name = String(decoding: command[0], as: UTF8.self).uppercased()
         guard command[0].withView({ CommandTable.shared.find($0) }) != nil else { return command }
         var places: Set<Int> = []
@@ -72,7 +72,7 @@ struct SpreadFilter {
         if name.hasPrefix("SORT") {
             places.formUnion(command.indices.filter { command[$0].contains(UInt8(ascii: "*")) })
         }
-        let isSplit = Self.splitCommands.contains(name) && !isInTransaction[connection]
+        let isSplit = maySplit && Self.splitCommands.contains(name) && !isInTransaction[connection]
         return command.indices.map { index in
             guard places.contains(index) else { return command[index] }
             return tag(isSplit ? random.below(Self.tagCount) : tags[connection]) + command[index]
