@@ -109,8 +109,14 @@ extension Executor {
     public mutating func admitsPlainly(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
     ) -> Bool {
-        !session.pointee.needsSlowPath && node.admitsPlainly(command.pointee.flags)
-            && session.pointee.access?.denial(command, arguments) == nil
+        !session.pointee.needsSlowPath && admitsForPlainSession(command, arguments, session)
+    }
+
+    @inline(__always)
+    mutating func admitsForPlainSession(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
+    ) -> Bool {
+        node.admitsPlainly(command.pointee.flags) && session.pointee.access?.denial(command, arguments) == nil
             && !keyspaces.isStrong(command, arguments, session, on: node)
     }
 }

@@ -67,6 +67,8 @@ final class ForwardedBatch {
     private(set) var mayBlock = false
     /// No further command may join.
     private(set) var isComplete = false
+    /// The session needed no slow path when the batch began.
+    let isOfPlainSession: Bool
     /// The session's database after the batch.
     var database: Int
     var hasOverflowed = false
@@ -74,19 +76,24 @@ final class ForwardedBatch {
     var hasFailedWatch = false
     private var items: [Item] = []
     private var scan: Scan?
-    private var body = ByteBuffer()
-    private var replies = ByteBuffer()
+    private var body = ByteBuffer(capacity: 1000)
+    private var replies = ByteBuffer(capacity: 1000)
     /// The place in the client's output where the batch began.
     private let start: (mark: ReplyWriter.Mark, outputBytes: Int)
 
     private static let piecesMax = 1024
     private static let bytesMax = 1 << 20
+    /// Spares a short pipeline the growth of its arrays.
+    static let usualCount = 16
 
     init(
         _ session: borrowing Session, user: [UInt8], _ consistency: Consistency,
         _ reply: UnsafeMutablePointer<ReplyWriter>
     ) {
-        database = session.database
+        (database, isOfPlainSession) = (session.database, !session.needsSlowPath)
+        pieces.reserveCapacity(Self.usualCount)
+        items.reserveCapacity(Self.usualCount)
+        plan.items.reserveCapacity(Self.usualCount)
         start = (reply.pointee.mark, reply.pointee.outputBytes)
         template.consistency = consistency
         (template.database, template.protocolVersion) = (session.database, reply.pointee.protocolVersion)
@@ -96,7 +103,7 @@ final class ForwardedBatch {
 
     /// For a client that has disconnected: pushes back the element that was popped for it.
     init(restitution words: [[UInt8]], after batch: ForwardedBatch) {
-        (database, start) = (batch.database, batch.start)
+        (database, start, isOfPlainSession) = (batch.database, batch.start, false)
         template.database = batch.template.database
         body.append(ItemFlags().rawValue)
         body.append(words: words)
@@ -146,11 +153,27 @@ final class ForwardedBatch {
         }
         // CLIENT CACHING applies to one command or transaction.
         session.pointee.tracking?.hasException = false
+        note(item, mayWrite: mayWrite, isAnswered: session.pointee.replyMode == .on, reply)
+    }
+
+    /// `append` for a command with one key that cannot block, in a plain session.
+    @inline(__always)
+    func appendPlain(
+        _ command: Command.Reference, _ arguments: Arguments, _ reply: UnsafeMutablePointer<ReplyWriter>
+    ) {
+        let (slot, mayWrite) = (Slots.slot(of: arguments[command.pointee.firstKey]), command.pointee.flags.mayWrite)
+        pieces.append(
+            Piece(bytes: encode([]) { $0.append(command: arguments) }, target: .slot(slot), mayWrite: mayWrite))
+        note(Item(firstPiece: pieces.count - 1, merge: .single), mayWrite: mayWrite, isAnswered: true, reply)
+    }
+
+    @inline(__always)
+    private func note(_ item: Item, mayWrite: Bool, isAnswered: Bool, _ reply: UnsafeMutablePointer<ReplyWriter>) {
         items.append(item)
         plan.items.append(
             ReplyPlan.Item(
                 localEnd: reply.pointee.outputBytes - start.outputBytes, bodyEnd: body.count, mayWrite: mayWrite,
-                isAnswered: session.pointee.replyMode == .on))
+                isAnswered: isAnswered))
         if pieces.count >= Self.piecesMax || body.count >= Self.bytesMax { isComplete = true }
     }
 
@@ -256,9 +279,16 @@ final class ForwardedBatch {
         var request = template
         (request.scope, request.needsScope) = (scope, scope != nil && !mayBlock)
         request.slots.reserveCapacity(indexes.count)
-        request.body.reserveCapacity(indexes.reduce(0) { $0 + pieces[$1].bytes.count })
+        let byteCount = indexes.reduce(0) { $0 + pieces[$1].bytes.count }
+        request.body = Array(unsafeUninitializedCapacity: byteCount) { bytes, count in
+            guard let first = bytes.baseAddress else { return }
+            for index in indexes {
+                let range = pieces[index].bytes
+                (first + count).update(from: body.view.start + range.lowerBound, count: range.count)
+                count += range.count
+            }
+        }
         for index in indexes {
-            request.body += body.view.slice(pieces[index].bytes.lowerBound, pieces[index].bytes.count).raw
             switch pieces[index].target {
             case .slot(let slot), .shared(let slot): request.slots.append(UInt16(slot))
             case .partitions, .scan, .link: request.slots.append(0)
@@ -333,7 +363,7 @@ final class ForwardedBatch {
     private func output(of plan: ReplyPlan, _ random: inout SeededRandom) -> [UInt8] {
         var merged = ByteBuffer(capacity: 16)
         var next = 0
-        return plan.output { _ in
+        return plan.output(expectedBytes: replies.count) { _ in
             let item = items[next]
             next += 1
             if case .single = item.merge { return reply(to: pieces[item.firstPiece]) }

@@ -124,7 +124,7 @@ public struct ForwardedMessage {
     }
 
     public var encoded: [UInt8] {
-        var bytes = ByteBuffer()
+        var bytes = ByteBuffer(capacity: 1000)
         func begin(_ kind: Kind) {
             bytes.append(kind.rawValue)
             bytes.append(varint: loop)

@@ -82,6 +82,22 @@ public final class Forwarder {
         return batch.isComplete
     }
 
+    /// The fast path for a valid command with one key: it joins the session's open batch only where `Admission` would
+    /// forward it. Returns nil if it has not joined, and otherwise whether `send` has to follow at once.
+    @inline(__always)
+    public func appendPlainly(
+        _ command: Command.Reference, _ arguments: Arguments, session: UnsafeMutablePointer<Session>,
+        reply: UnsafeMutablePointer<ReplyWriter>, _ executor: inout Executor<some PartitionLocking>
+    ) -> Bool? {
+        guard let batch = openBatch, batch.isOfPlainSession, session.pointee.transaction == nil,
+            !session.pointee.isWatching, !command.pointee.flags.contains(.blocking),
+            !SpreadAdmission.hasOtherRoutes(session, node, routes),
+            executor.admitsForPlainSession(command, arguments, session)
+        else { return nil }
+        batch.appendPlain(command, arguments, reply)
+        return batch.isComplete
+    }
+
     /// Sends the session's open batch. The client runs nothing more until that has completed.
     public func send(session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, now: Int64) {
         guard let batch = openBatch.take() else { preconditionFailure("no batch is open") }
@@ -185,11 +201,11 @@ public final class Forwarder {
     }
 
     private func assign(_ index: Int, of batch: ForwardedBatch, _ client: ForwardingClient) {
-        switch (client.interruption, batch.plan.blockingCommand) {
-        case (.error(let error), _): return fail(index, of: batch, with: error)
-        case (.timeout, _?): return batch.answer(index, with: batch.nullArray)
-        case (.timeout, nil): return batch.answer(index, with: Array(":0\r\n".utf8))
-        case (nil, _): break
+        switch client.interruption {
+        case .error(let error): return fail(index, of: batch, with: error)
+        case .timeout:
+            return batch.answer(index, with: batch.plan.blockingCommand == nil ? Array(":0\r\n".utf8) : batch.nullArray)
+        case nil: break
         }
         switch batch.pieces[index].target {
         case .slot(let slot):
@@ -256,7 +272,10 @@ public final class Forwarder {
         } else {
             // Only the home of the first unfinished command can bring the replies that are held closer to the client.
             if batch.hasLargeReplies, !client.parts.isEmpty { return }
-            client.parts.append(ForwardingClient.Part(link: link, pieces: [index], scope: scope))
+            var part = ForwardingClient.Part(link: link, pieces: [], scope: scope)
+            part.pieces.reserveCapacity(ForwardedBatch.usualCount)
+            part.pieces.append(index)
+            client.parts.append(part)
         }
         batch.pieces[index].state = .sent
     }

@@ -98,7 +98,7 @@ public final class HostedSession {
 
     private func isServed(_ request: ForwardedRequest, _ served: PartitionSet) -> Bool {
         if let scope = request.scope { return !request.needsScope || scope.isSubset(of: served) }
-        return partition.map(served.contains) ?? false
+        return served.contains(Int(request.slots[replyEnds.count]) / Slots.perPartition)
     }
 
     private func startItem(_ request: ForwardedRequest, _ host: some CommandHost) -> Bool {
@@ -187,10 +187,12 @@ public final class HostedSession {
         if reply.pointee.hasOverflowed || output.count > BodyReader.bytesMax / 2 {
             answer.ending = .overflowed
         } else {
-            var counted = ByteBuffer(capacity: output.count + 5 * replyEnds.count)
+            var counted = ByteBuffer(capacity: output.count + 5 * replyEnds.count + 16)
             output.withView { output in
-                for (start, end) in zip([0] + replyEnds, replyEnds) {
+                var start = 0
+                for end in replyEnds {
                     counted.appendCounted(output.slice(start, end - start))
+                    start = end
                 }
             }
             answer.replies = counted.array

@@ -53,7 +53,8 @@ public final class RouteTable {
     private var changedMilliseconds: [Int64] = []
     /// The partitions whose home has been the same for long enough to send clients there.
     private var steady = PartitionSet()
-    private var links: [UInt8: LinkEnd] = [:]
+    /// By node.
+    private var links = [LinkEnd?](repeating: nil, count: 256)
     /// Linked nodes that are shutting down.
     private var stopping: Set<UInt8> = []
     private var handovers: [Handover] = []
@@ -74,9 +75,9 @@ public final class RouteTable {
         return wanted[partition] == 0 ? .unreachable : link(to: homes[partition]).map(Destination.link) ?? .unreachable
     }
 
-    func isOpen(_ link: LinkEnd) -> Bool { link == .loopback || links[link.node] == link }
+    func isOpen(_ link: LinkEnd) -> Bool { link == .loopback || links[Int(link.node)] == link }
 
-    private func link(to node: UInt8) -> LinkEnd? { node == view.own ? .loopback : links[node] }
+    private func link(to node: UInt8) -> LinkEnd? { node == view.own ? .loopback : links[Int(node)] }
 
     // MARK: Changes
 
@@ -96,13 +97,13 @@ public final class RouteTable {
     }
 
     func linkOpened(_ link: LinkEnd, now: Int64) {
-        links[link.node] = link
+        links[Int(link.node)] = link
         chooseHomes(now: now)
     }
 
     func linkClosed(_ link: LinkEnd, now: Int64) {
         guard isOpen(link) else { return }
-        links[link.node] = nil
+        links[Int(link.node)] = nil
         stopping.remove(link.node)
         if isActive { hasLostTracking = true }
         chooseHomes(now: now)
@@ -114,7 +115,7 @@ public final class RouteTable {
 
     private func chooseHomes(now: Int64) {
         guard isActive else { return }
-        let chosen = view.homes { links[$0] != nil && !stopping.contains($0) }
+        let chosen = view.homes { links[Int($0)] != nil && !stopping.contains($0) }
         for partition in chosen.indices where chosen[partition] != wanted[partition] {
             changedMilliseconds[partition] = now
         }

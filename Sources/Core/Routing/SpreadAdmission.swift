@@ -50,12 +50,17 @@ struct SpreadAdmission {
         if text == CommandError.clusterDown.text { node.cluster.routing.clusterDownErrors.add(1, ordering: .relaxed) }
     }
 
+    /// Whether the session's commands may get MOVED or CLUSTERDOWN, or run elsewhere than at their home.
+    @inline(__always)
+    static func hasOtherRoutes(_ session: UnsafeMutablePointer<Session>, _ node: Node, _ routes: RouteTable) -> Bool {
+        !session.pointee.spread.seesWholeKeyspace && node.cluster.routing.redirects
+            || session.pointee.spread.readsAtAnyHolder || !routes.down.isEmpty
+    }
+
     /// Commands for this node's own partitions join too, so that the parts of a pipeline run side by side.
     private func joinBatch(_ placement: SlotPlacement) -> Route? {
         if CommandReach(command) == .multi { return nil }
-        let hasOtherRoutes =
-            mayRedirect && node.cluster.routing.redirects || session.pointee.spread.readsAtAnyHolder
-            || SlotPlacement.describesCopy(command) || !routes.down.isEmpty
+        let hasOtherRoutes = Self.hasOtherRoutes(session, node, routes) || SlotPlacement.describesCopy(command)
         switch placement {
         case .slot, .shared, .split:
             return hasOtherRoutes || CommandReach.mayBlock(command, arguments)

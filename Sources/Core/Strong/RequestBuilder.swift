@@ -43,10 +43,11 @@ struct ReplyPlan {
     }
 
     /// Merges the replies of the items, which `next` yields in order, with the local ones.
-    func output(_ next: (Item) -> ByteView) -> [UInt8] {
+    func output(expectedBytes: Int = 0, _ next: (Item) -> ByteView) -> [UInt8] {
         var (output, localStart) = ([UInt8](), 0)
+        output.reserveCapacity(expectedBytes + localReplies.count)
         for item in items {
-            output += localReplies[localStart..<item.localEnd]
+            if localStart < item.localEnd { output += localReplies[localStart..<item.localEnd] }
             localStart = item.localEnd
             let reply = next(item)
             if item.isAnswered { output += reply.raw }

@@ -61,17 +61,28 @@ final class SpreadClients {
 
     // MARK: The loop's own clients
 
-    /// The fast path for a command with one key, whose partition has its home here.
+    /// The fast paths for a command with one key: its partition has its home here, or it joins an open batch.
     @inline(never)
     func runAtHome(
         _ item: Batch.Prepared, _ arguments: NodeState.Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>,
         _ loop: EventLoop
     ) -> Bool {
-        guard !wasLoading, let command = item.command, item.partition >= 0, routes.atHome.contains(item.partition),
-            SlotPlacement.followsKey(command), connection.pointee.refusal == nil,
-            runPlainly(command, arguments, item.partition, item.hash, slot, connection, loop)
+        guard !wasLoading, let command = item.command, item.partition >= 0, SlotPlacement.followsKey(command),
+            connection.pointee.refusal == nil
         else { return loop.runSlowPath(item.command, arguments, slot, connection) }
+        if connection.session.pointee.spread.isBatchOpen, item.partition != StoredCode.partition, !loop.isWatched,
+            let isFull = forwarder.appendPlainly(
+                command, arguments, session: connection.session, reply: connection.reply, &loop.executor)
+        {
+            connection.pointee.lastCommand = command
+            connection.pointee.commandCount &+= 1
+            if isFull { send(slot, connection, loop) }
+            return true
+        }
+        guard routes.atHome.contains(item.partition),
+            runPlainly(command, arguments, item.partition, item.hash, slot, connection, loop)
+        else { return loop.runSlowPath(command, arguments, slot, connection) }
         if command.pointee.flags.mayWrite { connection.session.pointee.spread.written.insert(item.partition) }
         return true
     }
@@ -345,6 +356,7 @@ final class SpreadClients {
     }
 
     private func exchangeParcels(_ loop: EventLoop) {
+        guard !parcels.isEmpty || forwarder.hasOutputs else { return }
         let all = exchange(&parcels, with: []) + forwarder.takeParcels()
         let remote = all.filter { $0.link != .loopback }
         if !remote.isEmpty { shared.voting.mailbox.post(.forward(remote)) }
