@@ -129,6 +129,18 @@
             #expect(scenario.read(2, Self.key) == 1)
         }
 
+        @Test("A node whose plan still has one copy waits for the second, which already reads alone")
+        func growingRegion() throws {
+            let scenario = Scenario([[], [0]], seed: 7) { ($0.copies, $0.timing.planDelayMilliseconds) = (2, 600_000) }
+            try #require(
+                scenario.passes(60_000) { scenario.phase(1, Self.key) == .confirmed && scenario.serves(1, Self.key) })
+            scenario.pass(500)
+            #expect(scenario.increment(0, Self.key) == true)
+            scenario.part(0, 1)
+            #expect(scenario.increment(0, Self.key, catchesUp: false) == false)
+            #expect(scenario.read(1, Self.key) == 1)
+        }
+
         @Test("Holders that a reader does not know yet do not acknowledge a write", arguments: [true, false])
         func unconfirmedHolders(hasRule: Bool) throws {
             let key = Self.key

@@ -10,6 +10,8 @@ struct QuorumRegion {
     private(set) var hasFormerRun = false
     /// Nodes that run on a new directory while the cut has not passed the end of their former one.
     private var replacements: Set<UInt8> = []
+    /// The highest `copies` of the region; nil if none is set.
+    private var statedCopies: UInt8?
     private var tableVersion: UInt64?
 
     mutating func update(_ network: PeerNetwork) {
@@ -19,6 +21,8 @@ struct QuorumRegion {
         let present = table.present.filter { $0.region == network.settings.region && $0.replica.node != own }
         peers = present.map(\.replica)
         nodes = Set(peers.map(\.node)).sorted()
+        statedCopies = table.present.filter { $0.region == network.settings.region }.compactMap(\.placement.copies)
+            .max()
         hasFormerRun = table.entries.contains { $0.replica.node == own && $0.incarnation != network.incarnation }
         let unsettled = table.currents.filter { $0.status.isGone && !$0.isClosed }
         replacements = Set(
@@ -30,9 +34,17 @@ struct QuorumRegion {
             }.map(\.replica.node))
     }
 
+    /// A region with fewer nodes than `copies` plans fewer, and the nodes follow a change of that at different times.
+    /// Another holder may already, or still, rely on the higher number.
     func copies(of partition: Int, _ network: PeerNetwork) -> Int {
         guard let plan = network.plan, partition != Placement.sharedPartition else { return nodes.count + 1 }
-        return plan.copies
+        let wanted = statedCopies.map(Int.init) ?? nodes.count + 1
+        guard plan.copies < wanted else { return plan.copies }
+        func stays(_ holding: Holding?) -> Bool {
+            holding.map { $0[partition].isHeld && $0[partition] != .leaving } == true
+        }
+        let others = nodes.count { node in peers.contains { $0.node == node && stays(network.holdings[$0]) } }
+        return max(plan.copies, min(wanted, others + (stays(network.holdings.own) ? 1 : 0)))
     }
 
     /// Every other node that may have acknowledged a write to the partition: in any phase, or with an unknown holding.

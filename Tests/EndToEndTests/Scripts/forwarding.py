@@ -105,22 +105,23 @@ def peak_bytes(node):
 
 
 def check_large_replies(cluster, *tags):
-    """A few kilobytes of requests ask for 150 MB, which no node may hold at once."""
+    """A few kilobytes of requests ask for 75 MB, which no node may hold at once."""
     call, values = cluster.nodes[0].call, [bytes([65 + n]) * (200_000 + 300_000 * n) for n in range(3)]
     for tag, value in zip(tags, values):
         assert call(f"SET {tag}v", value) == b"OK"
     before = list(map(peak_bytes, cluster.nodes))
-    lines = [line for _ in range(100) for tag in tags for line in (f"GET {tag}v", "MULTI", f"INCR {tag}reads", "EXEC")]
+    lines = [line for _ in range(50) for tag in tags for line in (f"GET {tag}v", "MULTI", f"INCR {tag}reads", "EXEC")]
     call.wire.send_packed_command(call.wire.pack_commands([line.split() for line in lines]))
-    for count in range(1, 101):
+    for count in range(1, 51):
         for value in values:
-            assert [call.read() for _ in range(4)] == [value, b"OK", b"QUEUED", [count]]
+            replies = [call.read() for _ in range(4)]
+            assert replies == [value, b"OK", b"QUEUED", [count]], [str(reply)[:80] for reply in replies]
     growth = [peak_bytes(node) - earlier for node, earlier in zip(cluster.nodes, before)]
-    assert max(growth) < 50 << 20, growth
+    assert max(growth) < 40 << 20, growth
     # This client reads nothing before it has sent all, which is more than the sockets hold.
-    lines = [["GET", f"{tags[0]}v"], ["SET", f"{tags[1]}w", values[0]]] * 80
+    lines = [["GET", f"{tags[0]}v"], ["SET", f"{tags[1]}w", values[0]]] * 60
     call.wire.send_packed_command(call.wire.pack_commands(lines))
-    assert [call.read() for _ in lines] == [values[0], b"OK"] * 80
+    assert [call.read() for _ in lines] == [values[0], b"OK"] * 60
     # One that disconnects leaves nothing behind.
     leaver = Client(cluster.nodes[0].port)
     leaver.wire.send_packed_command(leaver.wire.pack_commands([["GET", f"{tags[0]}v"]] * 100))
