@@ -114,10 +114,15 @@ extension SharedBox {
         return shared?.moveListeners(to: settings, because: option)
     }
 
-    /// Every node needs the ledger of a quota, so on spread data it has to be in the partition that all hold.
     fileprivate func objectionToCopies() -> ChangeError? {
-        guard let shared, shared.node.quotas.isUsed.load(ordering: .relaxed), !shared.node.cluster.holdings.isSpread
-        else { return nil }
+        guard let shared, !shared.node.cluster.holdings.isSpread else { return nil }
+        guard shared.node.cluster.source.report.order == nil else {
+            return .refused(
+                Option.copies.name,
+                reason: "the cluster follows a Redis server: finish a2 migrate, or run REPLICAOF NO ONE")
+        }
+        // Every node needs the ledger of a quota, so on spread data it has to be in the partition that all hold.
+        guard shared.node.quotas.isUsed.load(ordering: .relaxed) else { return nil }
         for partition in 0..<Slots.partitionCount where partition != StoredCode.partition {
             // The caller may be a transaction that holds the lock itself.
             guard (0..<10_000).contains(where: { _ in shared.locks.tryAcquire(partition) }) else {
