@@ -31,6 +31,9 @@ extension Guide {
             without stopping writes. a2 cluster remove moves them away from a node before it leaves. A running cluster
             becomes spread with CONFIG SET copies on each node, and CONFIG REWRITE.
 
+            a2 migrate needs a node with all keys, so set copies after the switch. Data that does not fit into one
+            node is copied with a2 snapshot import-rdb --into, while the source's clients are stopped.
+
             # Size it
 
             Memory: a node holds the data times copies, divided by the number of nodes in its region. 60 GB with 3
@@ -51,8 +54,9 @@ extension Guide {
 
             # When a node is down
 
-            The other holders of its partitions take over within seconds. A write that was on its way gets UNCERTAIN
-            and is never repeated. After --replace-after, 15 minutes by default, other nodes make new copies. Until
+            The other holders of its partitions take over: at once if its connections end, and after three seconds
+            if it is silent. A write that was on its way gets UNCERTAIN and is never repeated. A SCAN may repeat the
+            keys of one partition. After --replace-after, 15 minutes by default, other nodes make new copies. Until
             the node returns or is removed, no node discards merge metadata or drops a partition, so memory grows.
             The alert A2CopiesMissing, a2 cluster status and :placement report missing copies. A2.PLACEMENT shows one
             partition's holders, and what its move waits for.

@@ -38,7 +38,8 @@ enum DigestVerb {
         }
         guard names.count > 1 else { return }
         let shared = Slots.partitionCount - tree.uncomparedCount
-        let scope = tree.isSpread ? " in the \(shared) partitions that several of them hold" : ""
+        let scope =
+            tree.isSpread ? " where several of them hold a partition (\(shared) of \(Slots.partitionCount))" : ""
         tool.note(tree.isEqual ? "equal" + scope : "the nodes differ")
     }
 
