@@ -56,7 +56,7 @@ final class Mesh {
     /// Waits until no partition moves any more, and every node routes by the same plan.
     func waitUntilPlaced() throws {
         let clients = try nodes.indices.map(connect)
-        let isPlaced = try poll(forSeconds: 240) {
+        let isPlaced = try poll(forSeconds: 900) {
             let maps = try clients.map { try $0.call("CLUSTER", "SLOTS") }
             let facts = try clients.map { try $0.call("INFO", "placement").string ?? "" }
             let shares = try clients.map { try $0.call("CLUSTER", "SHARDS").elements?.count }

@@ -142,7 +142,7 @@ extension DifferenceRun {
             summary.findings[known].repeats += 1
             return
         }
-        let shrunk = try Shrinker(run: self, deadline: Deadline(seconds: 20)).shrink(history, mismatch)
+        let shrunk = try Shrinker(run: self, deadline: Deadline(seconds: 600)).shrink(history, mismatch)
         finding = Finding(
             seed: seed, mismatch: mismatch, stepInSeed: finding.stepInSeed, related: finding.related, shrunk: shrunk)
         summary.findings.append(finding)

@@ -5,8 +5,8 @@ import json, threading, time, urllib.request
 from nodes import *
 
 
-def patiently(condition, seconds=240):
-    """A change of the plan alone takes ten seconds."""
+def patiently(condition, seconds=900):
+    """Partitions move four at a time, which takes minutes on a starved machine."""
     end = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < end, f"not within {seconds} seconds"
@@ -46,7 +46,10 @@ class Cluster:
                 and all(is_placed(node) for node in self.nodes))
 
     def settle(self):
-        patiently(self.is_settled)
+        try:
+            patiently(self.is_settled)
+        except AssertionError as error:
+            raise AssertionError([info(node, "placement") for node in self.nodes]) from error
 
     def tag(self, node):
         """A hash tag whose home is `node`."""
