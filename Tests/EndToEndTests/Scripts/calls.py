@@ -258,7 +258,9 @@ def durable_responses():
             until(lambda: b"blocked_clients:1\r" in node.call("INFO clients"))
             write("still", "")
             node.call.send("CLIENT UNPAUSE")
-        until(lambda: key.encode() in log())
+        # The log may be stuck in an earlier sync, and then does not write the key.
+        end = time.monotonic() + 3
+        until(lambda: key.encode() in log() or time.monotonic() > end)
         with contextlib.suppress(grpc.FutureTimeoutError):
             assert not call.result(0.2), "answered before the sync"
         os.remove("still")
