@@ -67,33 +67,62 @@ import Testing
         #expect(try disk.list(directory + "/strong") == [])
     }
 
-    @Test("The previous snapshot and its log are kept for undo, also across a restart, and nothing older")
-    func history() throws {
+    @Test("Older snapshots and their log are kept as the options say, also across restarts") func history() throws {
         let disk = MemoryDisk()
         let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
-        for round in 0..<4 {
-            let store = StrongStore(in: "/", on: disk, segmentBytes: 4096, keepsHistory: true)
+        func start() throws -> StrongStore<MemoryDisk> {
+            let store = StrongStore(in: "/", on: disk, segmentBytes: 4096)
+            try store.maintain(SnapshotRetention(count: 2, reachUnixMilliseconds: 0))
             _ = try open(store, as: 1)
-            let indices = 20 * round + 1...20 * round + 20
+            return store
+        }
+        for round in 1...5 {
+            let (store, indices) = (try start(), 20 * round - 19...20 * round)
             let mark = SnapshotMark(
                 first: LogPosition(index: indices.upperBound, ballot: ballot), lastIndex: indices.upperBound,
                 configuration: Configuration(voters, scope: .global, founder: 1), byteCount: 1)
             let entries = indices.map { LogChange.entry(LogItem(ballot: ballot, .payload(payload($0))), index: $0) }
-            _ = try perform(
-                [
-                    .write(entries + [.commit(indices.upperBound)]), .writeDraft(draft: 0, chunks: [[UInt8(round)]]),
-                    .write([.snapshot(mark, keepsLog: true)]),
-                ], store)
+            let operations: [DiskOperation] = [
+                .write(entries + [.commit(indices.upperBound)]), .writeDraft(draft: 0, chunks: [[UInt8(round)]]),
+                .write([.snapshot(mark, keepsLog: true)]),
+            ]
+            _ = try store.perform(operations.map { DiskRequest(keyspace, $0) }, unixMilliseconds: Int64(1000 * round))
             try store.close()
+        }
+        let store = try start()
+        for (count, reach, oldest) in [(2, 999, 0), (2, 2500, 2), (3, .max, 3), (2, .max, 4), (1, .max, 5)] {
+            for _ in 0..<5 { try store.maintain(SnapshotRetention(count: count, reachUnixMilliseconds: Int64(reach))) }
+            let earlier = try StrongFolder.earlierCheckpoints(of: keyspace, in: "/", on: disk)
             var (chunks, payloads): ([[UInt8]], [[UInt8]]) = ([], [])
-            try StrongFolder(keyspace, in: "/", fromEarlier: true, on: disk).replay { order in
+            try StrongFolder(keyspace, in: "/", from: earlier.first, on: disk).replay { order in
                 if case .load(let chunk) = order { chunks.append(chunk) }
                 if case .apply(let more, _) = order { payloads += more }
             }
-            #expect(chunks == (round == 0 ? [] : [[UInt8(round - 1)]]) && payloads == indices.map(payload))
-            #expect(try disk.list("/strong/\(keyspace)/snapshot").count <= 2)
-            #expect(try disk.list("/strong/\(keyspace)/log").count <= 7)
+            #expect(chunks == (oldest == 0 ? [] : [[UInt8(oldest)]]))
+            #expect(payloads == (1...100).dropFirst(20 * oldest).map(payload))
+            #expect(try disk.list("/strong/\(keyspace)/snapshot").count == 6 - max(oldest, 1))
+            #expect(try disk.list("/strong/\(keyspace)/log").count <= 4 * (5 - oldest) + 3)
         }
+    }
+
+    @Test("Zeros in the place of synced entries are damage, also after a crash", arguments: [false, true])
+    func zeroedTail(losesPower: Bool) throws {
+        let disk = SimDisk(seed: 1)
+        var store: StrongStore? = StrongStore(in: "/", on: disk, segmentBytes: 1 << 16)
+        _ = try open(#require(store), as: 1)
+        for index in 1...3 {
+            let entry = LogChange.entry(LogItem(ballot: ballot, .payload(payload(index))), index: index)
+            _ = try perform([.write([entry])], #require(store))
+        }
+        if losesPower { try store?.maintain(nil) }
+        store = nil
+        if losesPower { disk.crash() } else { disk.kill() }
+        let path = try #require(disk.paths.last { $0.hasSuffix(".a2l") })
+        var bytes = try #require(disk.bytes(of: path))
+        for index in 1200..<2000 { bytes[index] = 0 }
+        disk.setBytes(bytes, of: path)
+        let (voter, hasWarning) = try open(StrongStore(in: "/", on: disk, segmentBytes: 1 << 16), as: 2)
+        #expect(voter.id.rawValue == 2 && hasWarning)
     }
 
     @Test("A last segment that is cut within a batch is damage, also after a crash") func truncation() throws {

@@ -14,11 +14,14 @@ import Storage
 struct KeyspaceHistory {
     let id: KeyspaceID
     let definition: KeyspaceDefinition
-    private let folder: StrongFolder<SystemDisk>
+    private let directory: String
+    private var folder: StrongFolder<SystemDisk>
 
     /// A running node records a commit within a tenth of a second, and replaces files while they are opened.
     private static let attemptsMax = 20
     private static let pauseMilliseconds: UInt32 = 100
+    /// Between this node's clock, which dates a snapshot, and the owner's, which dates the entries.
+    private static let skewMillisecondsMax: Int64 = 120_000
 
     /// The keyspaces of which the directory has a copy, and that may have selected keys.
     static func all(in directory: String, _ isSelected: (KeyspaceDefinition) -> Bool) throws -> [KeyspaceHistory] {
@@ -31,15 +34,17 @@ struct KeyspaceHistory {
             else { return nil }
             let folder = try open(id, in: directory)
             guard folder.isConsistent, folder.commit > 0 else { return nil }
-            return KeyspaceHistory(id: id, definition: definition, folder: folder)
+            return KeyspaceHistory(id: id, definition: definition, directory: directory, folder: folder)
         }
     }
 
     /// The mistake may be milliseconds old, so this waits a moment for the commit of the entries that are there.
     private static func open(_ id: KeyspaceID, in directory: String) throws -> StrongFolder<SystemDisk> {
         func read() throws -> StrongFolder<SystemDisk> {
-            try (try? StrongFolder(id, in: directory, fromEarlier: true, on: SystemDisk()))
-                ?? StrongFolder(id, in: directory, on: SystemDisk())
+            for earlier in try StrongFolder.earlierCheckpoints(of: id, in: directory, on: SystemDisk()) {
+                if let folder = try? StrongFolder(id, in: directory, from: earlier, on: SystemDisk()) { return folder }
+            }
+            return try StrongFolder(id, in: directory, on: SystemDisk())
         }
         var wanted: Int?
         for _ in 1..<attemptsMax {
@@ -50,6 +55,19 @@ struct KeyspaceHistory {
             MachineFacts.pause(milliseconds: pauseMilliseconds)
         }
         return try read()
+    }
+
+    /// The same history from the newest snapshot that was complete before this time, so that less has to be replayed.
+    fileprivate func starting(before unixMilliseconds: Int64) -> KeyspaceHistory {
+        let all = (try? StrongFolder.earlierCheckpoints(of: id, in: directory, on: SystemDisk())) ?? []
+        let skipped = all.prefix { $0.replacedUnixMilliseconds < unixMilliseconds - Self.skewMillisecondsMax }.count
+        guard skipped > 0,
+            let later = try? StrongFolder(id, in: directory, from: all.dropFirst(skipped).first, on: SystemDisk()),
+            later.isConsistent
+        else { return self }
+        var shorter = self
+        shorter.folder = later
+        return shorter
     }
 
     struct Frame {
@@ -132,7 +150,9 @@ struct PastStrongKeys {
     init(_ histories: [KeyspaceHistory], _ moment: UndoMoment, _ selection: KeySelection) throws {
         for history in histories where selection.overlaps(history.definition) {
             var later = LaterWrites()
-            let state = try history.state(at: moment) { later.note($0.header.stamp, $0.records, of: selection) }
+            let state = try history.starting(before: moment.end.unixMilliseconds).state(at: moment) {
+                later.note($0.header.stamp, $0.records, of: selection)
+            }
             guard let state else { continue }
             try keys.add(keyspace: state)
             keyspaces.append((history.definition, later))

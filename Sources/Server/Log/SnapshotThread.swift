@@ -46,18 +46,13 @@ final class SnapshotThread {
     /// Deletes the oldest snapshot and its log if the settings no longer retain them. One at a time, because the log
     /// stalls while it deletes segments, and the free space shows only afterwards.
     private func dropOldest() {
-        let settings = shared.node.settings
-        let hours = Int64(settings.integer(.snapshotKeepHours))
-        let isCrowded =
-            store.diskUsedPercent >= settings.integer(.snapshotKeepDiskPercent)
-            || shared.node.persistence.withLock { $0.diskIsFull }
-        let reach = hours == 0 || isCrowded ? .max : SystemClock.wallMilliseconds - hours * 3_600_000
-        guard let shorter = store.kept.withoutOldest(keeping: settings.integer(.snapshotKeep), reaching: reach) else {
-            return
-        }
+        let (retention, isCutShort) = SnapshotRetention.current(shared.node, diskUsedPercent: store.diskUsedPercent)
+        guard
+            let shorter = store.kept.withoutOldest(keeping: retention.count, reaching: retention.reachUnixMilliseconds)
+        else { return }
         do throws(StorageError) {
             try store.shorten(to: shorter)
-            if isCrowded, hours > 0 {
+            if isCutShort {
                 shared.logger.notice(
                     "disk usage exceeds snapshot-keep-disk-percent: the oldest snapshot was deleted early, which shortens the undo history; free disk space to keep more"
                 )
@@ -174,5 +169,20 @@ final class SnapshotThread {
             _ = poller.wait(timeoutMilliseconds: 5)
         }
         return log.snapshots.isEnding ? nil : log.durableEnd.load(ordering: .acquiring)
+    }
+}
+
+extension SnapshotRetention {
+    /// `isCutShort`: the disk has no room for snapshot-keep-hours.
+    static func current(_ node: Node, diskUsedPercent: Int) -> (retention: SnapshotRetention, isCutShort: Bool) {
+        let settings = node.settings
+        let hours = Int64(settings.integer(.snapshotKeepHours))
+        let isCrowded =
+            diskUsedPercent >= settings.integer(.snapshotKeepDiskPercent) || node.persistence.withLock { $0.diskIsFull }
+        let reach = hours == 0 || isCrowded ? .max : SystemClock.wallMilliseconds - hours * 3_600_000
+        return (
+            SnapshotRetention(count: settings.integer(.snapshotKeep), reachUnixMilliseconds: reach),
+            isCrowded && hours > 0
+        )
     }
 }

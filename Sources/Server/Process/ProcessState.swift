@@ -6,6 +6,7 @@ import Migration
 import NodeState
 import OS
 import Options
+import Storage
 import Synchronization
 
 /// The connection settings that an operator may change at run time.
@@ -77,6 +78,7 @@ final class ProcessState: Sendable {
             VotingControl.Host(
                 identity: { (node.replica.node, node.settings.text(.region)) },
                 conditions: { (node.cluster.keyspaces.electionMilliseconds, node[gate: .clock] != nil) },
+                retention: { SnapshotRetention.current(node, diskUsedPercent: $0).retention },
                 directory: directory,
                 peers: peers,
                 logger: logger))

@@ -26,6 +26,7 @@ final class VotingControl: Sendable {
         /// This node's id and region. They are read when the threads start, after the node has joined its cluster.
         let identity: @Sendable () -> (node: UInt8, region: String)
         let conditions: @Sendable () -> (electionMilliseconds: Int64, isClockAhead: Bool)
+        let retention: @Sendable (_ diskUsedPercent: Int) -> SnapshotRetention
         /// Nil on a node without a disk.
         let directory: String?
         let peers: PeerControl
@@ -101,7 +102,7 @@ final class VotingControl: Sendable {
     private func runDisk() {
         do throws(StorageError) {
             if let directory = host.directory {
-                try serve(StrongStore(in: directory, on: SystemDisk(), keepsHistory: true))
+                try serve(StrongStore(in: directory, on: SystemDisk()))
             } else {
                 try serve(StrongStore(in: "/", on: MemoryDisk(), segmentBytes: 1 << 20))
             }
@@ -111,8 +112,13 @@ final class VotingControl: Sendable {
 
     /// The requests that arrive during one sync share the next.
     private func serve<D: Disk>(_ store: StrongStore<D>) throws(StorageError) {
+        var maintenanceMilliseconds = Int64.min
         while true {
-            diskMailbox.wakeUp.wait(timeoutMilliseconds: store.isWaiting ? 250 : -1)
+            if case let now = SystemClock.monotonicMilliseconds, now >= maintenanceMilliseconds {
+                maintenanceMilliseconds = now + 1000
+                try store.maintain(host.directory.map { host.retention(MachineFacts.diskUsedPercent($0) ?? 0) })
+            }
+            diskMailbox.wakeUp.wait(timeoutMilliseconds: store.isWaiting ? 250 : 1000)
             var requests: [DiskRequest] = []
             var isEnding = false
             for message in diskMailbox.takeAll() {

@@ -35,7 +35,7 @@ public struct LogFiles: Sendable {
     /// undid their removal. An unreadable one counts as starting at 0.
     let older: [OlderSegment]
 
-    /// `mayChange`: a process may be writing the log.
+    /// `mayChange`: a process may be writing the last segment, which is then copied instead of mapped.
     public init<D: Disk>(
         _ directory: borrowing DataDirectory<D>, from position: UInt64, mayChange: Bool = false
     ) throws(StorageError) {
@@ -49,7 +49,8 @@ public struct LogFiles: Sendable {
             index -= 1
             do throws(StorageError) {
                 let segment = try LogSegment.open(
-                    numbers[index], in: directory.logPath, on: directory.disk, mayChange: mayChange)
+                    numbers[index], in: directory.logPath, on: directory.disk,
+                    mayChange: mayChange && index == numbers.count - 1)
                 pieces.append(.segment(segment))
                 isReached = segment.header.position <= position
             } catch {

@@ -63,22 +63,30 @@ public struct StrongFolder<D: Disk> {
         try StrongCheckpoint(StrongPaths(keyspace, in: directory).checkpoint, on: disk).label
     }
 
+    /// The starts of the history before the current snapshot, the oldest first.
+    public static func earlierCheckpoints(of keyspace: KeyspaceID, in directory: String, on disk: D)
+        throws(StorageError) -> [EarlierCheckpoint]
+    {
+        try EarlierCheckpoint.list(StrongPaths(keyspace, in: directory), on: disk)
+    }
+
     /// While a node serves from the directory, this or `replay` may fail because a file has just been replaced.
-    /// `fromEarlier`: start at the previous snapshot, which fails if that has not been kept.
-    public init(_ keyspace: KeyspaceID, in directory: String, fromEarlier: Bool = false, on disk: D)
+    public init(_ keyspace: KeyspaceID, in directory: String, from earlier: EarlierCheckpoint? = nil, on disk: D)
         throws(StorageError)
     {
         try self.init(
-            StrongPaths(keyspace, in: directory), fromEarlier: fromEarlier, on: disk, mayChange: true, faults: [])
+            StrongPaths(keyspace, in: directory), from: earlier, on: disk, mayChange: true, faults: [])
     }
 
-    init(_ paths: StrongPaths, fromEarlier: Bool = false, on disk: D, mayChange: Bool, faults: StorageFaults)
+    init(
+        _ paths: StrongPaths, from earlier: EarlierCheckpoint? = nil, on disk: D, mayChange: Bool, faults: StorageFaults
+    )
         throws(StorageError)
     {
         self.paths = paths
         self.disk = disk
         (voter, isCopy) = try VoterFile.read(paths, on: disk)
-        checkpoint = try StrongCheckpoint(fromEarlier ? paths.earlier : paths.checkpoint, on: disk)
+        checkpoint = try StrongCheckpoint(earlier.map(paths.earlier) ?? paths.checkpoint, on: disk)
         (promised, commit) = (checkpoint.promised, checkpoint.commit)
         outline = LogOutline(after: checkpoint.snapshot?.mark)
         let directory = DataDirectory(folder: paths.folder, on: disk)

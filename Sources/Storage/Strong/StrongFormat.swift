@@ -3,7 +3,8 @@
 ///     voter        preamble(16) voter id(8) home(8) crc(4)
 ///     checkpoint   preamble(16) promise, commit, log start, durable, last segment, label, restored length,
 ///                  snapshot number [snapshot mark, file length], crc(4)
-///     earlier      the checkpoint of the previous snapshot, which is kept with its log for undo
+///     synced       position(8) crc(4): the end of the log at its last sync
+///     earlier-N-T  the checkpoint of snapshot N, replaced at Unix time T; kept with its log for undo
 ///     log/         segments as in `LogFormat`, whose entries are records:
 ///                  promise: ballot   entry: index, entry   commit: index
 ///     snapshot/    preamble(16), then chunks: length(8) crc(4) bytes
@@ -28,13 +29,14 @@ struct StrongPaths {
     var root: String { FileNames.parent(of: folder) }
     var voter: String { FileNames.join(folder, "voter") }
     var checkpoint: String { FileNames.join(folder, "checkpoint") }
-    var earlier: String { FileNames.join(folder, "earlier") }
+    var synced: String { FileNames.join(folder, "synced") }
     var restored: String { FileNames.join(folder, "restored") }
     var log: String { FileNames.join(folder, FileNames.log) }
     var snapshots: String { FileNames.join(folder, FileNames.snapshot) }
     /// A folder has this name while it is created or removed.
     var unfinished: StrongPaths { StrongPaths(folder: folder + FileNames.besideSuffix) }
 
+    func earlier(_ checkpoint: EarlierCheckpoint) -> String { FileNames.join(folder, checkpoint.name) }
     func snapshot(_ number: UInt64) -> String { FileNames.join(snapshots, FileNames.snapshot(number)) }
     func segment(_ number: UInt64) -> String { FileNames.join(log, FileNames.segment(number)) }
 }
@@ -130,7 +132,7 @@ struct StrongCheckpoint {
         guard isValid else { throw StorageError(.damaged, path, "malformed contents") }
     }
 
-    func write(_ paths: StrongPaths, asEarlier: Bool = false, on disk: some Disk) throws(StorageError) {
+    func write(_ paths: StrongPaths, as earlier: EarlierCheckpoint? = nil, on disk: some Disk) throws(StorageError) {
         var out = ByteBuffer()
         Preamble.append(Self.magic, version: formatVersion, to: &out)
         out.append(promised)
@@ -143,7 +145,7 @@ struct StrongCheckpoint {
             out.append(varint: snapshot.fileBytes)
         }
         out.append(littleEndian: checksum(out.view))
-        try disk.replace(asEarlier ? paths.earlier : paths.checkpoint, in: paths.folder, with: out.view)
+        try disk.replace(earlier.map(paths.earlier) ?? paths.checkpoint, in: paths.folder, with: out.view)
     }
 }
 

@@ -22,17 +22,13 @@ public final class StrongStore<D: Disk> {
     private let disk: D
     private let directory: String
     private let segmentBytes: Int
-    private let keepsHistory: Bool
     private let faults: StorageFaults
     private var slots: [Slot] = []
     private var replies: [DiskReply] = []
+    private var retention: SnapshotRetention?
 
-    /// `directory` is the node's data directory. `keepsHistory`: keep the previous snapshot and its log, for undo.
-    public init(
-        in directory: String, on disk: D, segmentBytes: Int = 8 << 20, keepsHistory: Bool = false,
-        faults: StorageFaults = []
-    ) {
-        self.keepsHistory = keepsHistory
+    /// `directory` is the node's data directory.
+    public init(in directory: String, on disk: D, segmentBytes: Int = 8 << 20, faults: StorageFaults = []) {
         self.directory = directory
         self.disk = disk
         self.segmentBytes = segmentBytes
@@ -62,6 +58,17 @@ public final class StrongStore<D: Disk> {
         }
         slots.removeAll { $0.writer == nil && $0.operations.isEmpty }
         return exchange(&replies, with: [])
+    }
+
+    /// Call about once a second. Older snapshots are kept, for undo, from the first call with a `retention` on.
+    public func maintain(_ retention: SnapshotRetention?) throws(StorageError) {
+        self.retention = retention
+        // History gives way to a full disk.
+        if retention != nil, isWaiting { self.retention = SnapshotRetention(count: 1, reachUnixMilliseconds: .max) }
+        for slot in slots {
+            slot.writer?.retention = self.retention
+            try slot.writer?.maintain()
+        }
     }
 
     /// For an orderly stop. A log on a full disk is left as after a crash.
@@ -144,7 +151,8 @@ public final class StrongStore<D: Disk> {
             try VoterFile.write(newVoter, paths, on: disk)
             reply(slot, .warning("\(paths.folder) is a copy, so this node continues as another voter. \(Self.advice)"))
         }
-        let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes, keepsHistory: keepsHistory)
+        let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes)
+        writer.retention = retention
         if let label { try writer.setLabel(label) }
         slot.writer = writer
         var stored = StoredVoter(
@@ -169,6 +177,13 @@ public final class StrongStore<D: Disk> {
                     last.contents.view.count < segmentBytes
                 {
                     throw StorageError(.damaged, last.path, at: last.contents.view.count, "the file is truncated")
+                }
+                // The mark of a copy may have been read later than its log.
+                if !folder.isCopy, !faults.contains(.durableIgnored),
+                    case let synced = try SyncMark.read(paths, on: disk), folder.log.end < synced
+                {
+                    let reason = "the log ends at position \(folder.log.end), but was synced up to \(synced)"
+                    throw StorageError(.damaged, paths.log, reason)
                 }
                 return folder
             } catch {

@@ -16,11 +16,11 @@ final class StrongWriter<D: Disk> {
     private let paths: StrongPaths
     private let segmentBytes: Int
     private var checkpoint: StrongCheckpoint
-    private let keepsHistory: Bool
-    private var earlier: StrongCheckpoint?
+    private var history: SnapshotHistory<D>
     /// Opened by the first write, because it allocates two segments, and most nodes never write.
     private var writer: LogWriter<D>?
     private var unopenedLog: RecoveredLog?
+    private var syncMark: SyncMark<D>?
     private var promised: Ballot
     private var commit: Int
     /// Of the entries after the snapshot. The last `unplacedCount` are still in `batch`, and hold their offset in it.
@@ -31,6 +31,8 @@ final class StrongWriter<D: Disk> {
     private var record = ByteBuffer()
     private var draft: Draft?
     var unixMilliseconds: Int64 = 0
+    /// Nil keeps no history.
+    var retention: SnapshotRetention?
 
     private static var batchBytesMax: Int { 1 << 20 }
     /// Syncing a draft in steps keeps its final sync from delaying the log.
@@ -38,10 +40,9 @@ final class StrongWriter<D: Disk> {
     private static var owner: LogOwner { LogOwner(node: 0, generation: 0, incarnation: 0) }
 
     /// Afterwards everything that `folder` has read is durable.
-    init(_ folder: StrongFolder<D>, on disk: D, segmentBytes: Int, keepsHistory: Bool = false) throws(StorageError) {
+    init(_ folder: StrongFolder<D>, on disk: D, segmentBytes: Int) throws(StorageError) {
         self.disk = disk
-        self.keepsHistory = keepsHistory
-        earlier = keepsHistory ? try? StrongCheckpoint(folder.paths.earlier, on: disk) : nil
+        history = try SnapshotHistory(folder.paths, on: disk)
         self.segmentBytes = segmentBytes
         (paths, checkpoint, places) = (folder.paths, folder.checkpoint, folder.places)
         (promised, commit) = (folder.promised, folder.commit)
@@ -60,10 +61,14 @@ final class StrongWriter<D: Disk> {
     private func openLog() throws(StorageError) {
         guard let log = unopenedLog else { return }
         let directory = DataDirectory(folder: paths.folder, on: disk)
+        if syncMark == nil { syncMark = try SyncMark(paths, on: disk) }
         writer = try LogWriter.open(continuing: log, in: directory, owner: Self.owner, segmentBytes: segmentBytes)
         writer?.writesAhead = true
         unopenedLog = nil
+        try markSynced()
     }
+
+    private func markSynced() throws(StorageError) { try syncMark?.advance(to: writer?.durablePosition ?? 0) }
 
     /// A full disk is final once it has failed a write or a sync, rather than an allocation.
     private func stopping(_ error: StorageError) -> StorageError {
@@ -127,6 +132,7 @@ final class StrongWriter<D: Disk> {
     func sync() throws(StorageError) {
         try appendBatch()
         do { try writer?.sync() } catch { throw stopping(error) }
+        try markSynced()
         // Otherwise the loss of the newest segment could not be noticed.
         if writer?.segmentNumber ?? 0 != checkpoint.lastSegment { try writeCheckpoint { _ in } }
         if checkpoint.restoredBytes > 0, !places.isEmpty || checkpoint.snapshot != nil {
@@ -235,33 +241,46 @@ final class StrongWriter<D: Disk> {
         let kept = keepsLog ? Array(places.dropFirst(mark.first.index - snapshotIndex)) : []
         let start = kept.first?.position ?? writer?.endPosition ?? 0
         let committed = max(commit, mark.first.index)
-        if keepsHistory { try keepAsEarlier(keepsLog: keepsLog) }
+        // The entries after a snapshot from another node do not continue the old log.
+        while !keepsLog, !history.kept.isEmpty { try history.removeOldest() }
+        if keepsLog, retention != nil { try history.add(checkpoint, unixMilliseconds: unixMilliseconds) }
         try writeCheckpoint {
             ($0.snapshot, $0.logStart, $0.commit) = ((number, mark, draft.byteCount), start, committed)
         }
         (places, commit, self.draft) = (kept, committed, nil)
         disk.close(draft.file)
         do {
-            try removeOtherSnapshots()
-            _ = try writer?.removeSegments(endingBefore: earlier?.logStart ?? start)
+            if try !shortenHistory() { try removeUnneededFiles() }
         } catch { throw stopping(error) }
     }
 
-    /// The entries after a snapshot from another node do not continue the old log. History gives way to a full disk.
-    private func keepAsEarlier(keepsLog: Bool) throws(StorageError) {
-        earlier = nil
+    /// Call about once a second.
+    func maintain() throws(StorageError) {
         do throws(StorageError) {
-            if keepsLog {
-                try checkpoint.write(paths, asEarlier: true, on: disk)
-                return earlier = checkpoint
-            }
-        } catch { if !error.isFull { throw error } }
-        do { try disk.remove(paths.earlier) } catch { if error.errno != StorageError.noEntry { throw error } }
+            try syncMark?.sync()
+            try shortenHistory()
+        } catch { throw stopping(error) }
+    }
+
+    /// Removes one snapshot at a time, because the log waits meanwhile. Returns whether it has.
+    @discardableResult
+    private func shortenHistory() throws(StorageError) -> Bool {
+        guard let retention, history.exceeds(retention) else { return false }
+        try history.removeOldest()
+        try removeUnneededFiles()
+        return true
+    }
+
+    private func removeUnneededFiles() throws(StorageError) {
+        try removeOtherSnapshots()
+        _ = try writer?.removeSegments(endingBefore: history.logStart ?? checkpoint.logStart)
     }
 
     private func removeOtherSnapshots() throws(StorageError) {
-        let kept = [checkpoint, earlier].compactMap { $0?.snapshot }.map { FileNames.snapshot($0.number) }
+        let kept = Set(
+            (history.kept.map(\.snapshotNumber) + [checkpoint.snapshot?.number ?? 0]).map(FileNames.snapshot))
         for name in try disk.list(paths.snapshots).sorted() where !kept.contains(name) {
+            if draft != nil, name == FileNames.snapshot(draftNumber) { continue }
             try disk.remove(FileNames.join(paths.snapshots, name))
         }
     }

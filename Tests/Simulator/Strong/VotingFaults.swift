@@ -117,16 +117,17 @@ final class VotingFaults {
         world.after(upTo(milliseconds: 30)) { [unowned self] in if world.hasFaults { steal(thief) } }
     }
 
-    /// After an orderly stop, because damage to the last write before a crash cannot be told from a torn write.
+    /// Not after a power loss, which may also take the record of how far the log was synced.
     private func damage(_ machine: VotingMachine) {
         machine.disk.capacityBytes = .max
-        machine.stop(.orderly)
+        machine.stop(chance(50) ? .orderly : .kill)
         let paths = machine.disk.paths.filter { !$0.hasSuffix("/next") }
         let segments = paths.filter { $0.hasSuffix(".a2l") }
         guard let path = chance(70) ? segments.last : paths.isEmpty ? nil : pick(paths),
             var bytes = machine.disk.bytes(of: path), let last = bytes.lastIndex(where: { $0 != 0 })
         else { return }
-        bytes[world.random.below(last + 1)] ^= 0x10
+        let offset = world.random.below(last + 1)
+        if chance(50) { bytes[offset] ^= 0x10 } else { for index in offset...last { bytes[index] = 0 } }
         machine.disk.setBytes(chance(10) ? nil : bytes, of: path)
     }
 }

@@ -1,0 +1,75 @@
+/// The older snapshots of a strong keyspace, which are kept with their log so that an undo can start from them.
+import Base
+
+/// The options snapshot-keep and snapshot-keep-hours at one moment.
+public struct SnapshotRetention: Sendable {
+    public var count: Int
+    /// An undo has to reach back to this time.
+    public var reachUnixMilliseconds: Int64
+
+    public init(count: Int, reachUnixMilliseconds: Int64) {
+        (self.count, self.reachUnixMilliseconds) = (count, reachUnixMilliseconds)
+    }
+}
+
+public struct EarlierCheckpoint: Equatable, Sendable {
+    /// 0 for the empty state before the first snapshot.
+    let snapshotNumber: UInt64
+    /// When the next snapshot began to count.
+    public let replacedUnixMilliseconds: Int64
+
+    var name: String { "earlier-\(snapshotNumber)-\(replacedUnixMilliseconds)" }
+
+    /// The oldest first.
+    static func list(_ paths: StrongPaths, on disk: some Disk) throws(StorageError) -> [EarlierCheckpoint] {
+        try disk.list(paths.folder).sorted().compactMap { name in
+            let parts = name.split(separator: "-")
+            guard parts.count == 3, parts[0] == "earlier", let number = UInt64(parts[1]), let time = Int64(parts[2])
+            else { return nil }
+            return EarlierCheckpoint(snapshotNumber: number, replacedUnixMilliseconds: time)
+        }
+        .sorted { $0.snapshotNumber < $1.snapshotNumber }
+    }
+}
+
+struct SnapshotHistory<D: Disk> {
+    private let disk: D
+    private let paths: StrongPaths
+    private(set) var kept: [EarlierCheckpoint]
+
+    init(_ paths: StrongPaths, on disk: D) throws(StorageError) {
+        (self.paths, self.disk) = (paths, disk)
+        kept = try EarlierCheckpoint.list(paths, on: disk)
+    }
+
+    /// The position from which the log is needed. Nil without a readable history.
+    var logStart: UInt64? {
+        kept.lazy.compactMap { try? StrongCheckpoint(paths.earlier($0), on: disk) }.first?.logStart
+    }
+
+    /// On a full disk the checkpoint is not kept. An undo then starts from an older one.
+    mutating func add(_ checkpoint: StrongCheckpoint, unixMilliseconds: Int64) throws(StorageError) {
+        let number = checkpoint.snapshot?.number ?? 0
+        guard kept.last?.snapshotNumber != number else { return }
+        let earlier = EarlierCheckpoint(snapshotNumber: number, replacedUnixMilliseconds: max(unixMilliseconds, 0))
+        do throws(StorageError) {
+            try checkpoint.write(paths, as: earlier, on: disk)
+            kept.append(earlier)
+        } catch {
+            guard error.isFull else { throw error }
+            try? disk.remove(paths.earlier(earlier) + FileNames.besideSuffix)
+        }
+    }
+
+    /// Whether the oldest is no longer needed. The rule is that of `Manifest.withoutOldest`.
+    func exceeds(_ retention: SnapshotRetention) -> Bool {
+        guard let oldest = kept.first, oldest.snapshotNumber == 0 || kept.count >= retention.count else { return false }
+        return oldest.replacedUnixMilliseconds <= retention.reachUnixMilliseconds
+    }
+
+    mutating func removeOldest() throws(StorageError) {
+        do { try disk.remove(paths.earlier(kept[0])) } catch { if error.errno != StorageError.noEntry { throw error } }
+        try disk.syncDirectory(paths.folder)
+        kept.removeFirst()
+    }
+}
