@@ -49,11 +49,15 @@ import Testing
             .change(.owner(3), configurationIndex: number(), ticket: .max),
             .change(.voters([1, 2]), configurationIndex: 0, ticket: 1), .changeRefused(ticket: 2, reason: "why"),
         ]
+        let contents: [RelayedMessage.Content] = [
+            .inquiry, .offer, .message(number: number(), .voting(keyspace, .owner(report))), .closed,
+        ]
         return [
             .ping(sentMilliseconds: Int64(number())), .pong(sentMilliseconds: Int64(number())), .parcel([]),
             .parcel([3]),
         ]
             + messages.map { .voting(keyspace, $0) }
+            + contents.map { .relayed(RelayedMessage(source: 3, target: 1, link: 9, content: $0)) }
     }
 
     private func encoded(_ message: DirectMessage) -> [UInt8] {
@@ -95,6 +99,7 @@ import Testing
             .voting(
                 Self.keyspace, .accept(Accept(ballot: ballot, previous: .start, items: items, commit: 3, round: 4))),
             .voting(Self.keyspace, .snapshotPiece(ballot, piece)), .parcel([1]),
+            .relayed(RelayedMessage(source: 1, target: 2, link: 3, content: .message(number: 4, .parcel(large)))),
         ]
         var (sender, received) = (MessageSender(), [DirectMessage]())
         var receiver = MessageReceiver()
@@ -120,6 +125,7 @@ import Testing
             DiskReply(
                 Self.keyspace,
                 .opened(StoredVoter(id: own, promised: .zero, commit: 0, outline: LogOutline(after: nil)))))
+        node.take(.members([1, 2, 3].map { ClusterMember(node: $0, region: "r0") }))
         node.linkOpened(LinkEnd(node: 2, link: 1))
         for step in 0..<Int64(8) {
             node.begin(nowMilliseconds: step * 300)

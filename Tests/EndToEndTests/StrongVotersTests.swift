@@ -132,6 +132,16 @@ private final class CountingCluster {
         }
     }
 
+    @Test("Clients see no error when only their node's link to the owner is cut, and when it returns")
+    func cutLink() throws {
+        let cluster = try CountingCluster(nodes: 3)
+        try cluster.wait("the pinned owner") { try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok }
+        for state in ["DOWN", "UP"] {
+            #expect(try cluster.call(1, "A2.LINK", "2", state) == .ok)
+            for _ in 0..<2 { try cluster.load() }
+        }
+    }
+
     @Test("A voter whose folder is lost or damaged is replaced, and a leaving owner hands over first")
     func replacement() throws {
         let cluster = try CountingCluster(nodes: 3)

@@ -13,7 +13,7 @@ import Base
 
 enum DirectMessageKind: UInt8 {
     case ping = 1
-    case pong, parcel, piece, lastPiece
+    case pong, parcel, piece, lastPiece, relayed
     case probe = 16
     case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
     case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
@@ -65,6 +65,10 @@ extension DirectMessage {
             out.append(littleEndian: keyspace.rawValue)
             let kind = out.append(message)
             out.patch(littleEndian: kind.rawValue, at: kindOffset)
+        case .relayed(let relayed):
+            out.append([Kind.relayed.rawValue, relayed.source, relayed.target])
+            out.append(littleEndian: relayed.link)
+            relayed.content.append(to: &out)
         }
     }
 
@@ -89,9 +93,40 @@ extension DirectMessage {
             case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
             case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
             case .parcel: .parcel(reader.view(reader.remaining).array)
+            case .relayed: .relayed(try RelayedMessage(reading: &reader))
             case let kind?: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
             }
         guard reader.isValid, reader.isAtEnd else { throw Malformed() }
+    }
+}
+
+extension RelayedMessage.Content {
+    fileprivate func append(to out: inout ByteBuffer) {
+        switch self {
+        case .inquiry: out.append(UInt8(0))
+        case .offer: out.append(UInt8(1))
+        case .closed: out.append(UInt8(2))
+        case .message(let number, let message):
+            out.append(UInt8(3))
+            out.append(varint: number)
+            message.appendBody(to: &out)
+        }
+    }
+}
+
+extension RelayedMessage {
+    fileprivate init(reading reader: inout ByteReader) throws(DirectMessage.Malformed) {
+        (source, target, link) = (reader.byte(), reader.byte(), reader.littleEndian(UInt64.self))
+        switch reader.byte() {
+        case 0: content = .inquiry
+        case 1: content = .offer
+        case 2: content = .closed
+        case 3:
+            let (number, body) = (reader.boundedNumber(), reader.view(reader.remaining))
+            guard body.raw.first != Kind.relayed.rawValue else { throw DirectMessage.Malformed() }
+            content = .message(number: number, try DirectMessage(body: body))
+        default: throw DirectMessage.Malformed()
+        }
     }
 }
 
@@ -220,7 +255,7 @@ extension ByteBuffer {
 extension ByteReader {
     fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
         switch kind {
-        case .probe, .ping, .pong, .parcel, .piece, .lastPiece: .probe
+        case .probe, .ping, .pong, .parcel, .piece, .lastPiece, .relayed: .probe
         case .probeReply: .probeReply(voterID(), promised: ballot())
         case .prepare: .prepare(ballot())
         case .promise:

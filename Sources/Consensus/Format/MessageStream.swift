@@ -105,6 +105,7 @@ extension DirectMessage {
         case .voting(_, .accept(let accept)): accept.items.last?.payload
         case .voting(_, .entries(_, _, let items)): items.last?.payload
         case .voting(_, .snapshotPiece(_, let piece)): piece.chunks.last
+        case .relayed(let relayed): if case .message(_, let message) = relayed.content { message.tail } else { nil }
         default: nil
         }
     }
@@ -120,6 +121,10 @@ extension DirectMessage {
         case .voting(let keyspace, .snapshotPiece(let ballot, var piece)):
             piece.chunks[piece.chunks.count - 1] = tail
             return .voting(keyspace, .snapshotPiece(ballot, piece))
+        case .relayed(var relayed):
+            guard case .message(let number, let message) = relayed.content else { return self }
+            relayed.content = .message(number: number, message.with(tail: tail))
+            return .relayed(relayed)
         default: return .parcel(tail)
         }
     }

@@ -51,7 +51,7 @@ public enum ConsensusEvent: Sendable {
     case changed(ticket: UInt64, failure: String?)
     case received([UInt8], from: LinkEnd)
     case route(KeyspaceID, KeyspaceRoute)
-    /// Parcels to this node can be sent from now on.
+    /// A direct link has opened. Links through a relay are not announced.
     case linkOpened(LinkEnd)
     /// Parcels in either direction may have been lost.
     case linkClosed(LinkEnd)

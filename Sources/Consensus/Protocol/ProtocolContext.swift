@@ -6,6 +6,8 @@ public struct ConsensusOutput: Sendable {
     public var events: [ConsensusEvent] = []
     public var diskRequests: [DiskRequest] = []
     public var messages: [(message: DirectMessage, node: UInt8)] = []
+    /// Direct links that have fallen silent, and that the driver has to close because a relay has replaced them.
+    public var abandonedLinks: [LinkEnd] = []
 }
 
 final class ProtocolContext {
@@ -13,6 +15,8 @@ final class ProtocolContext {
         let end: LinkEnd
         var heardMilliseconds: Int64
         var roundTripMilliseconds: Int64?
+        /// Nil for a direct link.
+        var relay: Relay?
     }
 
     let node: UInt8
@@ -78,7 +82,15 @@ final class ProtocolContext {
     }
 
     func send(_ message: DirectMessage, to node: UInt8) {
-        if isLinked(node) { output.messages.append((message, node)) }
+        guard isLinked(node) else { return }
+        guard let relay = links[Int(node)]?.relay else { return output.messages.append((message, node)) }
+        links[Int(node)]?.relay?.sentCount += 1
+        send(.message(number: relay.sentCount, message), to: node, through: relay)
+    }
+
+    func send(_ content: RelayedMessage.Content, to target: UInt8, through relay: Relay) {
+        let relayed = RelayedMessage(source: node, target: target, link: relay.link, content: content)
+        output.messages.append((.relayed(relayed), relay.node))
     }
 
     func deliver(_ parcel: Parcel) {

@@ -93,8 +93,8 @@ extension Guide {
             A voter that lags behind the connection cannot answer it, and an owner that has just lost its quorum answers
             once it has stepped down, after five times --strong-election-timeout.
 
-            A node needs a direct link to the owner: while only that link is down, its clients get NOQUORUM. A node whose
-            clock is ahead of its peers' votes, but owns no keyspace.
+            A node that has lost only its link to the owner reaches it through another node, after a pause of a few
+            seconds. A node whose clock is ahead of its peers' votes, but owns no keyspace.
 
             If the node that runs CREATE fails meanwhile, the keys get TRYAGAIN until it returns or is expelled.
 
@@ -142,7 +142,8 @@ extension Guide {
 
             a2 snapshot save includes strong keys, and undo restores them from the directory of a voter. After a restore into a new data directory the old voters are gone,
             so run RECOVER on the restored node. A damaged keyspace folder needs no action while a quorum is intact:
-            the node moves it aside and returns as a new voter.
+            the node moves it aside and returns as a new voter. It also notices that synced writes are missing from the
+            end of its log, except those of the last second before a power failure. So the disk must honour a sync.
             """#,
         seeAlso: ["a2-commands(7)", "a2-bench(1)", "a2-console(1)", "a2-guide-backup(7)", "a2-undo(7)"])
 }

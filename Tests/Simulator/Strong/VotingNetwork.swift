@@ -71,8 +71,9 @@ final class VotingNetwork {
         }
     }
 
-    /// Each end hears of it by itself. Messages on their way arrive up to a random point.
-    func reset(_ one: VotingMachine, _ other: VotingMachine) {
+    /// Each end hears of it by itself. Messages on their way arrive up to a random point. The next connection
+    /// opens even where messages are lost, unless it `needsHandshake`.
+    func reset(_ one: VotingMachine, _ other: VotingMachine, needsHandshake: Bool = false) {
         guard let connection = connections.removeValue(forKey: pair(one.node, other.node)) else { return }
         connection.isOpen = false
         for (from, to) in [(one, other), (other, one)] {
@@ -82,7 +83,14 @@ final class VotingNetwork {
                 to.drive { $0.linkClosed(from.node) }
             }
         }
-        world.after(1000 + world.delay(20_000)) { [unowned self] in connect(one, other) }
+        reconnect(one, other, needsHandshake: needsHandshake)
+    }
+
+    private func reconnect(_ one: VotingMachine, _ other: VotingMachine, needsHandshake: Bool) {
+        world.after(1000 + world.delay(20_000)) { [unowned self] in
+            let isBlocked = !blocked.isDisjoint(with: [Self.key(one.node, other.node), Self.key(other.node, one.node)])
+            if needsHandshake, isBlocked { reconnect(one, other, needsHandshake: true) } else { connect(one, other) }
+        }
     }
 
     func send(_ message: DirectMessage, from: VotingMachine, to node: UInt8) {

@@ -80,6 +80,11 @@ public final class VotingWorld {
             nodes.flatMap { node in others.flatMap { [VotingNetwork.key(node, $0), VotingNetwork.key($0, node)] } })
     }
 
+    /// Loses all messages between these two nodes, until the next `isolate`.
+    public func cut(_ one: UInt8, _ other: UInt8) {
+        network.blocked.formUnion([VotingNetwork.key(one, other), VotingNetwork.key(other, one)])
+    }
+
     func isBlocked(from: UInt8, to: UInt8) -> Bool { network.blocked.contains(VotingNetwork.key(from, to)) }
 
     public func fail(_ text: String) { failures.append("at \(now / 1000) ms: \(text)") }
