@@ -44,7 +44,7 @@ struct OrderSearchTests {
             call(0, .compareAndSwap(from: 0, to: 1), 0, 9, 1), call(1, .compareAndSwap(from: 0, to: 2), 0, 9, 1),
         ]
         #expect(isLinearizable(.lock, holders) == false)
-        let push = call(0, .push(7), 0, 1, 1)
+        let push = call(0, .push(7), 0, 1, 7)
         #expect(isLinearizable(.queue, [push, call(0, .pop, 2, 9, 7), call(1, .pop, 2, 9, 7)]) == false)
         #expect(isLinearizable(.queue, [push, call(1, .pop, 2, 9)]) == false)
         let transfer = call(0, .transfer(from: 0, to: 1, amount: 5, allowsDebt: true), 0, 9, -5, 5, 0)
@@ -53,10 +53,53 @@ struct OrderSearchTests {
 
     @Test("A job that was popped for a disconnected client may return, once")
     func putBack() {
-        let calls = [call(0, .push(7), 0, 1, 1), unknown(1, .pop, 2), call(0, .pop, 3, 4), call(0, .pop, 5, 6, 7)]
+        let calls = [call(0, .push(7), 0, 1, 7), unknown(1, .pop, 2), call(0, .pop, 3, 4), call(0, .pop, 5, 6, 7)]
         #expect(isLinearizable(.queue, calls) == false)
         #expect(isLinearizable(.queue, calls + [unknown(1, .putBack, 2)]) == true)
         #expect(isLinearizable(.queue, calls + [unknown(1, .putBack, 2), call(0, .pop, 7, 8, 7)]) == false)
+    }
+
+    @Test("A push with an unknown outcome explains an element, once") func unknownPush() {
+        let calls = [unknown(0, .push(7), 0), unknown(1, .push(8), 0), call(2, .push(9), 1, 2, 7, 9)]
+        #expect(isLinearizable(.queue, calls) == true)
+        #expect(isLinearizable(.queue, calls + [call(2, .read, 3, 4, 7, 9, 7)]) == false)
+    }
+
+    @Test("Many clients with many unknown outcomes get a verdict", arguments: [ObjectKind.queue, .accounts, .register])
+    func crowd(kind: ObjectKind) {
+        var random = SeededRandom(seed: 1)
+        let recorder = HistoryRecorder()
+        var states: [ObjectID: ObjectState] = [:]
+        var running: [Int: (object: ObjectID, call: Call)] = [:]
+        // A call takes effect at its start, but the search tries the calls in the order of their ends.
+        for time in Int64(1)...1500 {
+            let client = random.below(27)
+            if let (object, begun) = running.removeValue(forKey: client) {
+                let outcome =
+                    random.below(30) == 0 ? Call.Outcome.unknown : .replied(begun.reply ?? [], atNanoseconds: time)
+                let call = Call(
+                    client: client, operation: begun.operation, startNanoseconds: begun.startNanoseconds,
+                    outcome: outcome)
+                recorder.record(call, on: object)
+                recorder.end(on: object)
+            } else {
+                let object = recorder.begin(kind)
+                let transfer = Operation.transfer(
+                    from: client % 3, to: (client + 1) % 3, amount: 1 + time % 5, allowsDebt: true)
+                let write = kind == .queue ? Operation.push(time) : kind == .accounts ? transfer : .write(time)
+                let operation = random.below(2) == 0 ? write : kind == .queue ? .pop : .read
+                let reply = states[object, default: ObjectState(kind)].apply(operation)
+                let outcome = Call.Outcome.replied(reply, atNanoseconds: 1501)
+                running[client] = (
+                    object, Call(client: client, operation: operation, startNanoseconds: time, outcome: outcome)
+                )
+            }
+        }
+        for (object, call) in running.values { recorder.record(call, on: object) }
+        for (object, calls) in recorder.contents.calls {
+            #expect(isLinearizable(kind, calls) == true, "\(object)")
+            #expect(isLinearizable(kind, calls + [call(0, .read, 2000, 2001, -1)]) == false, "\(object)")
+        }
     }
 
     @Test("A long concurrent history passes, and fails with one reply changed", arguments: 1...3 as ClosedRange<UInt64>)

@@ -46,12 +46,23 @@ final class CheckedClient {
 
     func makeRandomCall() {
         if let (object, token) = held, random.below(2) == 0 {
-            if call(.compareAndSwap(from: token, to: 0), on: object) { held = nil }
+            switch setup.recorder.begin(on: object) {
+            case .admitted: if callAndEnd(.compareAndSwap(from: token, to: 0), on: object) { held = nil }
+            case .retired: held = nil
+            case .busy: break
+            }
             return
         }
-        let object = setup.recorder.current(ObjectKind.allCases[random.below(ObjectKind.allCases.count)])
+        let object = setup.recorder.begin(ObjectKind.allCases[random.below(ObjectKind.allCases.count)])
+        _ = callAndEnd(randomOperation(on: object), on: object)
+    }
+
+    private func callAndEnd(_ operation: Operation, on object: ObjectID) -> Bool {
+        let isAnswered = call(operation, on: object)
+        setup.recorder.end(on: object)
         // The pause keeps a client of a dead node from spinning.
-        if !call(randomOperation(on: object), on: object) { MachineFacts.pause(milliseconds: 50) }
+        if !isAnswered { MachineFacts.pause(milliseconds: 50) }
+        return isAnswered
     }
 
     private func randomOperation(on object: ObjectID) -> Operation {
@@ -123,7 +134,7 @@ final class CheckedClient {
         case .compareAndSwap(0, let new) where new != 0: return [["SET", key, "\(new)", "NX"]]
         case .compareAndSwap(let old, let new): return [["EVAL", Self.swapScript, "1", key, "\(old)", "\(new)"]]
         case .increment: return [["INCR", key]]
-        case .push(let value): return [["RPUSH", key, "\(value)"]]
+        case .push(let value): return [["MULTI"], ["RPUSH", key, "\(value)"], ["LRANGE", key, "0", "-1"], ["EXEC"]]
         case .pop: return [["BLPOP", key, "0.05"]]
         case .putBack: preconditionFailure("only the server puts an element back")
         case .transfer(let from, let to, let amount, allowsDebt: true):
@@ -147,14 +158,14 @@ final class CheckedClient {
             note(value: numbers[0], version: isVersioned ? numbers[1] : 0, of: object)
             return [numbers[0]]
         case .read, .transfer(_, _, _, allowsDebt: false): return Self.numbers(in: reply)
-        case .transfer: return reply.elements?.last.flatMap(Self.numbers)
+        case .transfer, .push: return reply.elements?.last.flatMap(Self.numbers)
         case .write: return []
         case .compareAndSwap(_, let new) where isVersioned && new != 0:
             guard let version = reply.integer, version > seen?.version ?? 0 else { return nil }
             note(value: new, version: version, of: object)
             return [1]
         case .compareAndSwap: return reply.isNull ? [0] : reply.text == "OK" ? [1] : reply.integer.map { [$0] }
-        case .increment, .push: return reply.integer.map { [$0] }
+        case .increment: return reply.integer.map { [$0] }
         case .pop: return reply.isNull ? [] : reply.elements?.last?.integer.map { [$0] }
         case .putBack: return nil
         }

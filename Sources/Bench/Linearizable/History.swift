@@ -15,7 +15,7 @@ enum Operation: Hashable, Sendable {
     case compareAndSwap(from: Int64, to: Int64)
     /// Returns the new value.
     case increment
-    /// Returns the new length.
+    /// Returns the whole queue. With only its length, the order of pushes would stay open until their pops.
     case push(Int64)
     /// Returns the element, or nothing after the timeout.
     case pop
@@ -40,6 +40,16 @@ struct Call: Sendable {
 
     var endNanoseconds: Int64 { if case .replied(_, let time) = outcome { time } else { .max } }
     var reply: [Int64]? { if case .replied(let values, _) = outcome { values } else { nil } }
+
+    /// Its reply shows that it has changed nothing.
+    var isObservation: Bool {
+        switch operation {
+        case .read: reply != nil
+        case .compareAndSwap: reply == [0]
+        case .pop: reply == []
+        default: false
+        }
+    }
 }
 
 struct ObjectState: Hashable, Sendable {
@@ -72,7 +82,7 @@ struct ObjectState: Hashable, Sendable {
         return next == self ? [] : [next]
     }
 
-    private mutating func apply(_ operation: Operation) -> [Int64] {
+    mutating func apply(_ operation: Operation) -> [Int64] {
         switch operation {
         case .read: return values
         case .write(let value):
@@ -87,7 +97,7 @@ struct ObjectState: Hashable, Sendable {
             return values
         case .push(let value):
             values.append(value)
-            return [Int64(values.count)]
+            return values
         case .pop: return values.isEmpty ? [] : [values.removeFirst()]
         case .putBack: preconditionFailure("putBack has several successors")
         case .transfer(let from, let to, let amount, let allowsDebt):

@@ -1,4 +1,7 @@
 /// Collects the calls of all clients, and tells them which object of each kind to use.
+///
+/// The search for an order takes time exponential in the calls that are open at once, and a call with an unknown outcome
+/// stays open for ever. So an object has a few places for open calls, and further clients get another object.
 import Base
 import Synchronization
 
@@ -16,15 +19,19 @@ final class HistoryRecorder: Sendable {
         var refusals: [String: Int] = [:]
         /// Replies that no correct server sends, and how often.
         var unexpected: [String: Int] = [:]
-        fileprivate var numbers: [ObjectKind: Int] = [:]
-        fileprivate var unknownCounts: [ObjectID: Int] = [:]
+        fileprivate var objectCounts: [ObjectKind: Int] = [:]
+        /// The objects that still get calls, the oldest first.
+        fileprivate var live: [(object: ObjectID, running: Int, unknown: Int)] = []
         /// The version that each value of a register was seen with.
         fileprivate var versions: [Int64: Int64] = [:]
     }
 
-    /// The search takes time exponential in an object's unknown calls, so clients move on to a new object early.
-    private static let unknownCallsMax = 4
-    private static let callsMax = 2000
+    enum Admission { case admitted, busy, retired }
+
+    static let openCallsMax = 6
+    /// An object with this many gets no more.
+    private static let unknownCallsMax = 3
+    private static let callsMax = 1000
 
     private let shared = Guarded(Contents())
     private let lastValue = Atomic<Int64>(0)
@@ -33,19 +40,49 @@ final class HistoryRecorder: Sendable {
 
     func uniqueValue() -> Int64 { lastValue.add(1, ordering: .relaxed).newValue }
 
-    func current(_ kind: ObjectKind) -> ObjectID {
-        ObjectID(kind: kind, number: shared.withLock { $0.numbers[kind, default: 0] })
+    /// Takes a place at an object of this kind, until `end`.
+    func begin(_ kind: ObjectKind) -> ObjectID {
+        shared.withLock { contents in
+            let free = contents.live.firstIndex {
+                $0.object.kind == kind && $0.running + $0.unknown < Self.openCallsMax
+            }
+            if let free {
+                contents.live[free].running += 1
+                return contents.live[free].object
+            }
+            let object = ObjectID(kind: kind, number: contents.objectCounts[kind, default: 0])
+            contents.objectCounts[kind] = object.number + 1
+            contents.live.append((object, 1, 0))
+            return object
+        }
+    }
+
+    func begin(on object: ObjectID) -> Admission {
+        shared.withLock { contents in
+            guard let index = contents.live.firstIndex(where: { $0.object == object }) else { return .retired }
+            guard contents.live[index].running + contents.live[index].unknown < Self.openCallsMax else { return .busy }
+            contents.live[index].running += 1
+            return .admitted
+        }
+    }
+
+    func end(on object: ObjectID) {
+        shared.withLock { contents in
+            if let index = contents.live.firstIndex(where: { $0.object == object }) {
+                contents.live[index].running -= 1
+            }
+        }
     }
 
     func record(_ call: Call, on object: ObjectID) {
         shared.withLock { contents in
             contents.calls[object, default: []].append(call)
-            if call.outcome == .unknown, call.operation != .read { contents.unknownCounts[object, default: 0] += 1 }
-            let isFull =
-                contents.unknownCounts[object, default: 0] >= Self.unknownCallsMax
+            guard let index = contents.live.firstIndex(where: { $0.object == object }) else { return }
+            if call.outcome == .unknown, call.operation != .read { contents.live[index].unknown += 1 }
+            if contents.live[index].unknown >= Self.unknownCallsMax
                 || contents.calls[object, default: []].count >= Self.callsMax
-            if isFull, contents.numbers[object.kind, default: 0] == object.number {
-                contents.numbers[object.kind] = object.number + 1
+            {
+                contents.live.remove(at: index)
             }
         }
     }

@@ -24,11 +24,14 @@ struct LinearizableReport {
 
     init(
         _ history: HistoryRecorder.Contents, faults: [FaultInjector.Event], unread: Int, startNanoseconds: Int64,
-        nodeIDs: [Int], seed: UInt64
-    ) {
+        nodeIDs: [Int], seed: UInt64, checkInterruption: () throws(BenchFailure) -> Void
+    ) throws(BenchFailure) {
         (self.history, self.faults, self.unread) = (history, faults, unread)
         (self.startNanoseconds, self.nodeIDs, self.seed) = (startNanoseconds, nodeIDs, seed)
-        for (object, calls) in history.calls.sorted(by: { $0.key.number < $1.key.number }) { check(object, calls) }
+        for (object, calls) in history.calls.sorted(by: { $0.key.number < $1.key.number }) {
+            try checkInterruption()
+            check(object, calls)
+        }
         measurePauses()
     }
 
@@ -72,7 +75,7 @@ struct LinearizableReport {
         let (violated, undecided) = totals.values.reduce((0, 0)) { ($0.0 + $1.violated, $0.1 + $1.undecided) }
         if violated > 0 { failures.append("not linearizable: no order explains the replies for \(violated) objects") }
         if undecided > 0 {
-            failures.append("undecided: \(undecided) objects have too many concurrent calls; use fewer connections")
+            failures.append("undecided: \(undecided) objects have too many possible orders")
         }
         if unread > 0 { failures.append("unavailable: \(unread) final reads got no reply within --drain-timeout") }
         if totals.values.allSatisfy({ $0.answered == 0 }) { failures.append("unavailable: no call got a reply") }

@@ -38,11 +38,11 @@ struct LinearizableVerb {
         let start = SystemClock.monotonicNanoseconds
         let signal = try withClients(targets, setup) { () throws(BenchFailure) in try injectFaults(injector, cluster) }
         if signal != 0 { return 128 + signal }
-        let unread = readEveryObject(targets, setup)
+        let unread = try readEveryObject(targets, setup)
         try cluster?.checkRunning()
-        let report = LinearizableReport(
+        let report = try LinearizableReport(
             setup.recorder.contents, faults: injector.events, unread: unread, startNanoseconds: start,
-            nodeIDs: nodes.map(\.id), seed: options.seed)
+            nodeIDs: nodes.map(\.id), seed: options.seed, checkInterruption: checkInterruption)
         if let path = options.jsonPath { try BenchFiles.write(report.json.indentedText, to: path) }
         options.show(report.text)
         return report.isPassed ? 0 : 1
@@ -118,12 +118,18 @@ struct LinearizableVerb {
         return 0
     }
 
+    /// The failure, unlike an exit, stops the local nodes and drops the keyspace.
+    private func checkInterruption() throws(BenchFailure) {
+        guard let signal = interruption?.next(), signal != 0 else { return }
+        throw BenchFailure(description: "interrupted before the verdict", exitStatus: 128 + signal)
+    }
+
     private func waitUntilReady(_ cluster: LocalCluster?) throws(BenchFailure) {
         let end = SystemClock.monotonicMilliseconds + Int64(options.drainSeconds * 1000)
         for target in cluster?.targets ?? [] {
             while case let reply = try? ControlConnection(target).call("A2.READY"), reply?.text != "OK" {
                 try cluster?.checkRunning()
-                interruption?.endIfAsked()
+                try checkInterruption()
                 guard SystemClock.monotonicMilliseconds < end else {
                     throw BenchFailure(
                         description: "\(target.name) is not ready: \(reply?.text ?? "it does not answer")",
@@ -136,7 +142,7 @@ struct LinearizableVerb {
 
     /// Reads each object through each node, which reveals a lost write that no client looked for. Returns the number
     /// of reads that got no reply in time.
-    private func readEveryObject(_ targets: [LoadTarget], _ setup: CheckedClient.Setup) -> Int {
+    private func readEveryObject(_ targets: [LoadTarget], _ setup: CheckedClient.Setup) throws(BenchFailure) -> Int {
         let end = SystemClock.monotonicMilliseconds + Int64(options.drainSeconds * 1000)
         let objects = setup.recorder.contents.calls.keys
         var unread = 0
@@ -145,6 +151,7 @@ struct LinearizableVerb {
             for object in objects {
                 var isRead = false
                 while !isRead, SystemClock.monotonicMilliseconds < end {
+                    try checkInterruption()
                     isRead = client.call(.read, on: object)
                     if !isRead { MachineFacts.pause(milliseconds: 50) }
                 }

@@ -29,10 +29,16 @@ struct OrderSearch {
         self.kind = kind
         answered = Dictionary(grouping: sorted.filter { $0.reply != nil }, by: \.client)
             .sorted { $0.key < $1.key }.map(\.value)
-        unknown = sorted.filter { $0.reply == nil && $0.operation != .read }
+        // An element that no reply contains may as well never have been pushed.
+        let seen = kind == .queue ? Set(sorted.compactMap(\.reply).joined()) : []
+        unknown = sorted.filter { call in
+            guard call.reply == nil, call.operation != .read else { return false }
+            if case .push(let value) = call.operation { return seen.contains(value) }
+            return true
+        }
     }
 
-    func run(configurationsMax: Int = 2_000_000) -> Verdict {
+    func run(configurationsMax: Int = 500_000) -> Verdict {
         let total = answered.reduce(0) { $0 + $1.count }
         let first = Configuration(
             orderedCounts: answered.map { _ in 0 }, usesUnknown: unknown.map { _ in false }, state: ObjectState(kind))
@@ -44,6 +50,14 @@ struct OrderSearch {
             if ordered > longest.ordered { longest = (configuration, ordered) }
             guard visited.count <= configurationsMax else { return .undecided }
             let next = nextCalls(of: configuration)
+            // An observation that fits now loses nothing by coming first, so no other order has to be tried.
+            let fitting = next.last { $0.call.isObservation && !configuration.state.successors(after: $0.call).isEmpty }
+            if let fitting {
+                var successor = configuration
+                successor.orderedCounts[fitting.client] += 1
+                if visited.insert(successor).inserted { stack.append((successor, ordered + 1)) }
+                continue
+            }
             // The stack tries the last one first: the answered call that ended first, and unknown calls only at need.
             for successor in unknownSteps(from: configuration, before: next.last?.call.endNanoseconds ?? .max)
             where visited.insert(successor).inserted {
