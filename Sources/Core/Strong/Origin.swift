@@ -406,6 +406,9 @@ public final class Origin {
                 return reader.isValid ? output : nil
             }
         case .cancelled:
+            if unblocked != nil {
+                plan.blockingCommand?.forEach { command, _ in statistics.countFailure(command.pointee.index) }
+            }
             let reply = unblocked.map { errorReply($0.text) } ?? Array((version == 3 ? "_\r\n" : "*-1\r\n").utf8)
             completion.output = repeating(reply, reply)
         case .refused(let error):

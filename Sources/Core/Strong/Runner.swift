@@ -84,10 +84,10 @@ public final class Runner {
             for keyspace in keyspaces where keyspace.owner != nil { keyspace.report(.resign) }
         }
         let trusted = Moment(unixMilliseconds: clock.unixMilliseconds, monotonicMilliseconds: now.monotonicMilliseconds)
+        executor.node.memory.refresh(&executor.context.pointee.access)
         for keyspace in keyspaces { keyspace.step(trusted, isClockUsable: !clock.isUnusable) }
         guard now.monotonicMilliseconds >= nextTickMilliseconds else { return }
         nextTickMilliseconds = now.monotonicMilliseconds + 100
-        executor.node.memory.refresh(&executor.context.pointee.access)
         executor.executor.publishCounters()
         executor.executor.lookAfterScripts()
         executor.shrinkBuffers()
