@@ -62,6 +62,14 @@ public final class Connection {
         try handshake.run(self)
     }
 
+    /// Takes over a connected socket, without a handshake. `name` appears in errors.
+    public init(socket: Int32, name: String) {
+        var endpoint = Endpoint(port: 0)
+        endpoint.socketPath = name
+        (self.endpoint, isGivenUp) = (endpoint, { false })
+        transport = Transport(endpoint, connected: socket)
+    }
+
     public var isOpen: Bool { transport.isOpen }
 
     public var isEncrypted: Bool { transport.tls != nil }

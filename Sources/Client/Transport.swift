@@ -52,6 +52,11 @@ public final class Transport {
         } catch { throw .unreachable(error) }
     }
 
+    init(_ endpoint: Endpoint, connected socket: Int32) {
+        (self.endpoint, self.socket, state) = (endpoint, socket, .open)
+        parser = ReplyParser(bulkBytesMax: Int(Int32.max))
+    }
+
     deinit { close() }
 
     public func close() {

@@ -33,14 +33,17 @@ public struct MigrationHost: Sendable {
     let announceWrites: @Sendable () -> Void
     /// Returns when every event loop has finished the commands that it had admitted.
     let awaitLoops: @Sendable () -> Void
+    /// Makes a socket a client of this node that may read all keys.
+    let adoptReader: @Sendable (Int32) -> Void
 
     public init(
         _ node: Node, locking: HostLocking, clients: ReplicationClients, nextClientID: @escaping @Sendable () -> UInt64,
         spoolDirectory: String, mayWrite: @escaping @Sendable (Int64) -> Bool,
-        announceWrites: @escaping @Sendable () -> Void, awaitLoops: @escaping @Sendable () -> Void
+        announceWrites: @escaping @Sendable () -> Void, awaitLoops: @escaping @Sendable () -> Void,
+        adoptReader: @escaping @Sendable (Int32) -> Void
     ) {
         (self.node, self.locking, self.spoolDirectory) = (node, locking, spoolDirectory)
-        (self.clients, self.nextClientID) = (clients, nextClientID)
+        (self.clients, self.nextClientID, self.adoptReader) = (clients, nextClientID, adoptReader)
         (self.mayWrite, self.announceWrites, self.awaitLoops) = (mayWrite, announceWrites, awaitLoops)
     }
 

@@ -54,6 +54,14 @@ public enum Socket {
         Descriptor(owning: try check(a2_connect_unix(path), "connect to \(path)"))
     }
 
+    /// Two connected Unix sockets, which the caller owns.
+    public static func pair() throws(SystemError) -> (Int32, Int32) {
+        var ends: [Int32] = [-1, -1]
+        let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
+        guard socketpair(AF_UNIX, type, 0, &ends) == 0 else { throw SystemError(operation: "socketpair", errno: errno) }
+        return (ends[0], ends[1])
+    }
+
     /// The port that the socket is bound to.
     public static func localPort(_ socket: Int32) -> UInt16 {
         let address = localAddress(socket)

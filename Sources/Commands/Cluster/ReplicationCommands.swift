@@ -53,7 +53,7 @@ private func follow(_ call: inout Invocation) throws(CommandError) {
         guard SourceOrder.isHost(arguments[1].raw) else {
             throw .fixed("ERR Invalid master host: give a name or an IP address, and a password as masterauth")
         }
-        if let obstacle = node.obstacleToRedisReplication { throw .built("ERR \(obstacle)") }
+        if let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .built("ERR \(obstacle)") }
         order = SourceOrder(
             id: call.randomWord(), node: node.replica.node, isForced: isForced, host: arguments[1].string, port: port)
     }
@@ -112,7 +112,7 @@ private final class OrderWalk: Walk {
 private func synchronize(_ call: inout Invocation) throws(CommandError) {
     if call.arguments.count > 3 { throw .fixed("ERR PSYNC FAILOVER is not supported: every node is a primary") }
     if call.arguments.count == 3 { _ = try call.arguments.integer(2) }
-    if let obstacle = call.node.obstacleToRedisReplication { throw .built("ERR \(obstacle)") }
+    if let obstacle = call.node.obstacleToRedisReplication(as: .primary) { throw .built("ERR \(obstacle)") }
     guard call.node.listeners.replicas.reports.count < RedisReplicas.countMax else {
         throw .built("ERR This node already serves \(RedisReplicas.countMax) Redis replicas")
     }

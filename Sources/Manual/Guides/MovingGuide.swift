@@ -20,7 +20,7 @@ extension Guide {
                 a2 has every command and type that was seen
 
             ACL users and cached scripts do not travel: create the users before the switch. Functions do. A cluster
-            with a strong keyspace can neither follow Redis nor be followed by it.
+            with a strong keyspace cannot follow Redis, so create the keyspace after the switch.
 
             # Copy, follow and verify
 
@@ -74,6 +74,9 @@ extension Guide {
             The replica gets the writes of all regions as values, key by key, so it may show part of a transaction.
             It loads a new dump after a broken link or a flush. A large list or stream that changes in the middle is
             sent whole. Before Redis 7.4 and Valkey 9, a replica logs an error for each TTL of a hash field.
+
+            A strong key is always sent whole, after its commit. The replica loads a new dump when a keyspace is
+            created or dropped or changes its owner, and gets nothing while a keyspace has no quorum.
 
             To go back, stop the writers and wait until a2 snapshot diff finds no difference. Then run REPLICAOF NO ONE
             and CONFIG SET min-replicas-to-write 0 on the old server. For a file, use redis-cli --rdb.

@@ -55,7 +55,7 @@ final class ShardWriter {
     private func awaitTurn() throws(FollowFailure) {
         while true {
             guard run.isActive else { throw .cancelled }
-            if let obstacle = node.obstacleToRedisReplication { throw .stop(obstacle) }
+            if let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .stop(obstacle) }
             let now = SystemClock.wallMilliseconds
             if node.systemGate == nil, run.host.mayWrite(now), node.scripts.long.withLock({ $0 == nil }) {
                 return client.setClock(now)

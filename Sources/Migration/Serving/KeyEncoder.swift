@@ -1,7 +1,8 @@
 /// Encodes the visible value of a key for a Redis replica: in its dump, or as commands that replace what it has.
 ///
 /// A small key is always sent whole. For a large collection the encoder remembers an `Outline` of what the replica has,
-/// and sends only the elements that have changed. Every method needs the key's partition locked.
+/// and sends only the elements that have changed. A CRDT key's partition must be locked. A strong key
+/// comes as the reply to DUMP, and is always sent whole.
 import Base
 import CRDT
 import Commands
@@ -23,6 +24,7 @@ final class KeyEncoder {
     private var hasReadLargeKey = false
 
     private static let largeCountMin = 129
+    private static let largeBytesMin = 16 << 10
 
     init(_ node: Node, _ feed: ChangeFeed) { (self.node, self.feed) = (node, feed) }
 
@@ -89,6 +91,79 @@ final class KeyEncoder {
         }
     }
 
+    // MARK: Strong keys
+
+    func dump(_ key: WaitedKey, _ dump: KeyFetcher.Dump, isFinal: Bool, to output: inout ByteBuffer)
+        throws(ReplicaFailure)
+    {
+        let deadlines = try encode(dump, of: key, keepsFieldDeadlines: isFinal)
+        key.name.withView {
+            layout.append(key: $0, value.view, database: key.database, deadline: dump.deadline, to: &output)
+        }
+        if isFinal, !deadlines.isEmpty { hasDumpedFieldDeadlines = true }
+        if !isFinal { send(deadlines, of: key) }
+    }
+
+    /// `dump` is nil for a key that does not exist.
+    func send(_ key: WaitedKey, _ dump: KeyFetcher.Dump?) throws(ReplicaFailure) {
+        commands.select(key.database)
+        guard let dump else { return commands.append("DEL", key.name) }
+        if dump.payload.count >= Self.largeBytesMin { hasReadLargeKey = true }
+        let deadlines = try encode(dump, of: key, keepsFieldDeadlines: false)
+        restore(key, deadline: dump.deadline)
+        send(deadlines, of: key)
+    }
+
+    private func send(_ deadlines: [[UInt8]: Int64], of key: WaitedKey) {
+        for (field, deadline) in deadlines {
+            commands.select(key.database)
+            commands.expire(field, of: key.name, at: deadline)
+        }
+    }
+
+    /// Sets `value`, in the oldest format if DUMP has used a later one. Returns the deadlines of a hash's fields.
+    private func encode(_ dump: KeyFetcher.Dump, of key: WaitedKey, keepsFieldDeadlines: Bool) throws(ReplicaFailure)
+        -> [[UInt8]: Int64]
+    {
+        value.removeAll()
+        let bodyBytes = dump.payload.count - DumpPayload.footerBytes
+        if bodyBytes > 0, dump.payload[bodyBytes] == DumpPayload.versionWritten {
+            dump.payload.withView { value.append($0.slice(0, bodyBytes)) }
+            return [:]
+        }
+        let read = dump.payload.withView { payload in
+            key.name.withView { try? RDBReader.read(payload: payload, of: $0) }
+        }
+        guard let (item, reader) = read, case .collection(let type, let partsPerElement) = item else {
+            throw ReplicaFailure("the reply to DUMP of a strong key is unreadable")
+        }
+        var (parts, deadlines, count) = ([[UInt8]](), [[UInt8]: Int64](), 0)
+        NameList.forEach(in: reader.value) { part in
+            count += 1
+            guard partsPerElement == 3, count % 3 == 0 else { return parts.append(part.array) }
+            if let deadline = part.canonicalInteger, deadline > 0 { deadlines[parts[parts.count - 2]] = deadline }
+        }
+        withExtendedLifetime(reader) {}
+        if keepsFieldDeadlines, !deadlines.isEmpty {
+            RDBCollectionForm.append(fields: parts, deadlines, to: &value)
+        } else {
+            RDBCollectionForm.append(type, parts: parts.count, to: &value) { show in
+                for part in parts { part.withView(show) }
+            }
+        }
+        return deadlines
+    }
+
+    // MARK: Values
+
+    /// Sends `value`.
+    private func restore(_ key: WaitedKey, deadline: Int64?) {
+        DumpPayload.finish(&value)
+        commands.append("RESTORE", key.name, Array("\(deadline ?? 0)".utf8), value.array, then: ["REPLACE", "ABSTTL"])
+        value.removeAll()
+        value.shrink(to: 1 << 20)
+    }
+
     /// Redis has no quotas, so it gets the remaining amount.
     private func string(of key: KeyHandle) -> [UInt8]? {
         if let quota = QuotaHandle(key, node.quotas, steadyMilliseconds: SystemClock.monotonicMilliseconds) {
@@ -124,10 +199,7 @@ final class KeyEncoder {
         if collection.count >= Self.largeCountMin { hasReadLargeKey = true }
         value.removeAll()
         encode(collection)
-        DumpPayload.finish(&value)
-        commands.append("RESTORE", key.name, Array((deadline ?? "0").utf8), value.array, then: ["REPLACE", "ABSTTL"])
-        value.removeAll()
-        value.shrink(to: 1 << 20)
+        restore(key, deadline: handle.deadlineMilliseconds)
         guard collection.hasFieldDeadlines else { return }
         collection.forEach { commands.expire($0.name.array, of: key.name, at: $0.deadlineMilliseconds) }
     }

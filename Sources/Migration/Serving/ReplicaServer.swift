@@ -21,6 +21,8 @@ public final class ReplicaServer {
     private let feed: ChangeFeed
     private let client: DirectClient<HostLocking>
     private let encoder: KeyEncoder
+    /// Nil if only functions are wanted.
+    private let strongKeys: StrongKeyReader?
     private var nextCheckMilliseconds: Int64 = 0
     private var nextPingMilliseconds: Int64 = 0
     private var isPreparingDump = true
@@ -52,10 +54,14 @@ public final class ReplicaServer {
         }
     }
 
-    private init(_ host: MigrationHost, _ link: ReplicaLink, _ request: SyncRequest, _ feed: ChangeFeed) {
+    private init(_ host: MigrationHost, _ link: ReplicaLink, _ request: SyncRequest, _ feed: ChangeFeed)
+        throws(ReplicaFailure)
+    {
         (self.host, self.link, self.request, self.feed) = (host, link, request, feed)
         client = host.client(replaysPrimary: false)
         encoder = KeyEncoder(host.node, feed)
+        strongKeys =
+            request.scope == .functions ? nil : try StrongKeyReader(host, tracksChanges: request.scope == .stream)
     }
 
     private func serve() throws(ReplicaFailure) {
@@ -65,6 +71,7 @@ public final class ReplicaServer {
         try send(try prepareDump())
         guard request.scope == .stream else { return link.awaitClose() }
         feed.update { $0.isOnline = true }
+        try flush()
         while true {
             let start = SystemClock.monotonicMilliseconds
             let hasSent = try sendChanges()
@@ -82,8 +89,9 @@ public final class ReplicaServer {
         if request.scope == .stream, let reason = feed.breakReason {
             throw ReplicaFailure("\(reason); it needs a new dump")
         }
-        if let obstacle = node.obstacleToRedisReplication { throw ReplicaFailure(obstacle) }
+        if let obstacle = node.obstacleToRedisReplication(as: .primary) { throw ReplicaFailure(obstacle) }
         if node.isLoading { throw ReplicaFailure("this node is loading its data") }
+        try strongKeys?.check()
         try link.receive(expectsOffsets: request.hasOffsets && !isPreparingDump)
         feed.update { ($0.acknowledgedOffset, $0.silentSeconds) = (link.acknowledgedOffset, link.silentSeconds) }
         guard now >= nextCheckMilliseconds else { return }
@@ -108,6 +116,13 @@ public final class ReplicaServer {
     private func prepareDump() throws(ReplicaFailure) -> SpoolFile {
         let file = try ReplicaFailure.wrapping { try SpoolFile(in: host.spoolDirectory) }
         var output = ByteBuffer(capacity: Self.chunkBytes)
+        func spoolIfFull() throws(ReplicaFailure) {
+            guard output.count >= Self.chunkBytes else { return }
+            try ReplicaFailure.wrapping { try file.append(output.view) }
+            output.removeAll()
+            client.setClock(SystemClock.wallMilliseconds)
+            try check()
+        }
         for text in client.visit(StoredCode.partition, encoder.libraries) {
             text.withView { RDBLayout.append(library: $0, to: &output) }
         }
@@ -117,13 +132,13 @@ public final class ReplicaServer {
                 var cursor: UInt64? = 0
                 while let at = cursor {
                     cursor = client.visit(partition) { dumpSlice(database, from: at, $0, &output) }
-                    guard output.count >= Self.chunkBytes else { continue }
-                    try ReplicaFailure.wrapping { try file.append(output.view) }
-                    output.removeAll()
-                    client.setClock(SystemClock.wallMilliseconds)
-                    try check()
+                    try spoolIfFull()
                 }
             }
+        }
+        try strongKeys?.forEachKey { (key, dump) throws(ReplicaFailure) in
+            if let dump { try encoder.dump(key, dump, isFinal: request.scope != .stream, to: &output) }
+            try spoolIfFull()
         }
         output.append(RDBLayout.endMarker)
         try ReplicaFailure.wrapping { try file.append(output.view) }
@@ -158,6 +173,7 @@ public final class ReplicaServer {
             if offset == file.count { chunk.append(littleEndian: checksum) }
             try link.send(chunk.view)
             chunk.removeAll()
+            if request.scope == .stream { try strongKeys?.check() }
         }
         isPreparingDump = false
         link.client.noteInput()
@@ -167,7 +183,7 @@ public final class ReplicaServer {
 
     private func sendChanges() throws(ReplicaFailure) -> Bool {
         encoder.noteDueKeys(at: SystemClock.wallMilliseconds)
-        guard feed.report.pendingKeys > 0 else { return false }
+        guard feed.report.pendingKeys > 0 || strongKeys?.hasChanges == true else { return false }
         for partition in 0..<Slots.partitionCount {
             for key in feed.changedKeys(in: partition) {
                 client.visit(partition) { visit in
@@ -175,14 +191,22 @@ public final class ReplicaServer {
                     client.setClock(SystemClock.wallMilliseconds)
                     encoder.send(key, visit)
                 }
-                guard encoder.commands.bytes.count >= Self.chunkBytes else { continue }
-                try flush()
-                try check()
+                try flushIfFull()
             }
+        }
+        try strongKeys?.forEachChanged { (key, dump) throws(ReplicaFailure) in
+            try encoder.send(key, dump)
+            try flushIfFull()
         }
         try flush()
         host.announceWrites()
         return true
+    }
+
+    private func flushIfFull() throws(ReplicaFailure) {
+        guard encoder.commands.bytes.count >= Self.chunkBytes else { return }
+        try flush()
+        try check()
     }
 
     private func flush() throws(ReplicaFailure) {

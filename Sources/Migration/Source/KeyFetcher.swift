@@ -41,9 +41,12 @@ public final class KeyFetcher {
     }
 
     /// Start with the cursor "0"; it is nil after the last names. A name may be returned twice.
-    public func scan(_ database: Int, _ cursor: inout String?) throws(ClientError) -> [[UInt8]] {
+    public func scan(_ database: Int, _ cursor: inout String?, matching pattern: [UInt8]? = nil) throws(ClientError)
+        -> [[UInt8]]
+    {
         try select(database)
-        let reply = try connection.reply(to: .init(words: "SCAN", cursor ?? "0", "COUNT", "256"))
+        let match = pattern.map { [Array("MATCH".utf8), $0] } ?? []
+        let reply = try connection.reply(to: [[UInt8]](words: "SCAN", cursor ?? "0", "COUNT", "256") + match)
         guard let parts = reply.elements, parts.count == 2, let next = parts[0].text,
             let names = parts[1].elements?.compactMap(\.bytes)
         else { throw .malformedReply("\(connection.endpoint): unexpected reply to SCAN") }

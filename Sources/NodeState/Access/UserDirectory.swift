@@ -21,6 +21,8 @@ public final class UserDirectory: Sendable {
     public let log = Guarded(AccessLog())
     /// The user of HTTP requests that need no password. It cannot be looked up or edited.
     public let observer: User
+    /// The same for the connection on which this node reads strong keys for a Redis replica.
+    public let replicaReader: User
 
     public init(_ table: CommandTable) {
         self.table = table
@@ -28,6 +30,10 @@ public final class UserDirectory: Sendable {
         var rules = UserRules(table, allChannels: false)
         try? rules.apply(all: Array("+a2.metrics +a2.ready".utf8).words, allChannels: false)
         observer = User(Array("(observer)".utf8), rules)
+        rules = UserRules(table, allChannels: false)
+        let reading = "~* +hello +client +ping +select +scan +dump +pexpiretime +pttl"
+        try? rules.apply(all: Array(reading.utf8).words, allChannels: false)
+        replicaReader = User(Array("(replica)".utf8), rules)
     }
 
     /// Changes with every edit, so that event loops know when to refresh their sessions' users.

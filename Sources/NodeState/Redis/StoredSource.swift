@@ -136,10 +136,12 @@ public final class SourceStatus: Sendable {
     }
 }
 
+public enum RedisRole { case primary, replica }
+
 extension Node {
-    /// Why this cluster can neither follow a Redis server nor be followed by one; nil if it can.
-    public var obstacleToRedisReplication: String? {
-        cluster.keyspaces.isInUse
-            ? "this cluster has a strong keyspace, whose keys Redis' replication protocol would miss" : nil
+    /// Why this cluster cannot have that role toward a Redis server; nil if it can.
+    public func obstacleToRedisReplication(as role: RedisRole) -> String? {
+        role == .replica && cluster.keyspaces.isInUse
+            ? "this cluster has a strong keyspace, which cannot follow a Redis server" : nil
     }
 }

@@ -82,6 +82,7 @@ extension EventLoop {
         for message in messages {
             switch message {
             case .adopt(let descriptor, let client): adopt(descriptor, client)
+            case .adoptReader(let descriptor, let client): adopt(descriptor, client, as: node.users.replicaReader)
             case .query(let query): answer(query)
             case .reply(let pending, let bytes, let closes): complete(pending, with: bytes, closes: closes)
             case .monitorLine(let line): for slot in monitors.slots { push(to: slot) { $0.buffer.append(line) } }

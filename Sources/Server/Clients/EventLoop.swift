@@ -271,7 +271,7 @@ final class EventLoop {
         connection.pointee.countMemory(on: node)
     }
 
-    func adopt(_ descriptor: Int32, _ client: UInt64) {
+    func adopt(_ descriptor: Int32, _ client: UInt64, as user: User? = nil) {
         Socket.setNoDelay(descriptor)
         if Socket.peerIsLoopback(descriptor) { Socket.expectNoCongestion(descriptor) }
         if limits.keepAliveSeconds > 0 { Socket.setKeepAlive(descriptor, seconds: limits.keepAliveSeconds) }
@@ -282,6 +282,7 @@ final class EventLoop {
         func isOn(_ port: Int) -> Bool { port != 0 && localAddress.hasSuffix(":\(port)") }
         let isSentinel = isOn(limits.sentinelPort)
         if isSentinel { session.user = node.users.observer } else { session.begin(on: node) }
+        if let user { session.logIn(as: user, on: node) }
         session.address = Array(address.utf8)
         session.localAddress = localAddress
         let slot = connections.insert(

@@ -6,6 +6,8 @@ import NodeState
 enum LoopMessage: Sendable {
     /// A connection that another loop has accepted.
     case adopt(descriptor: Int32, client: UInt64)
+    /// A connection from this process, for `UserDirectory.replicaReader`.
+    case adoptReader(descriptor: Int32, client: UInt64)
     /// Add this loop's clients to the answer.
     case query(ClientQuery)
     /// See `PendingReply.complete`.

@@ -36,6 +36,11 @@ extension MigrationHost {
                         MigrationHost.sleep(milliseconds: 1)
                     }
                 }
+            },
+            adoptReader: { socket in
+                shared.clientCount.add(1, ordering: .relaxed)
+                let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
+                shared.mailboxes[0].post(.adoptReader(descriptor: socket, client: client))
             })
     }
 }

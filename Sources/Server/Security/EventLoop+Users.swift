@@ -30,7 +30,7 @@ extension EventLoop {
     func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
         let (former, slot) = (session.pointee.user, session.pointee.place.slot)
-        if former === node.users.observer { return }
+        if former === node.users.observer || former === node.users.replicaReader { return }
         guard let user = node.users[former.name], user.continues(former),
             user.admitsAll || !session.pointee.isOnProbation
         else { return expel(slot, connection) }

@@ -114,7 +114,7 @@ extension EndToEnd {
             try eventually("both links work again") { try replica.connect().texts("GET k") == ["w"] }
         }
 
-        @Test("Conditions are linearizable in a strong keyspace, which excludes Redis' replication") func strong()
+        @Test("Conditions are linearizable in a strong keyspace, which cannot follow Redis") func strong()
             throws
         {
             let mesh = try Mesh(3, settings: [("strong-timeout", "35000")], isDurable: true)
@@ -128,9 +128,7 @@ extension EndToEnd {
             for client in clients {
                 try eventually("all know it") { try client.run("A2.KEYSPACE OF s:") == .text("s") }
             }
-            for line in ["REPLICAOF 127.0.0.1 1 FORCE", "SYNC", "PSYNC ? -1"] {
-                #expect(try clients[1].texts(line).joined().contains("has a strong keyspace"), "\(line)")
-            }
+            #expect(try clients[1].texts("REPLICAOF 127.0.0.1 1 FORCE").joined().contains("has a strong keyspace"))
             let digest = try clients[0].texts("SET plain 0") + clients[0].texts("DIGEST plain")
             let races: [(line: String, win: Reply)] = [
                 ("SET s:k 1 IFEQ 0", .ok), ("SET s:k 1 IFNE 1", .ok), ("SET s:k 1 IFDEQ \(digest[1])", .ok),

@@ -55,6 +55,31 @@ extension EndToEnd {
             }
         }
 
+        @Test("A replica of any node gets strong keys, also after a hand-over and a flush") func strongKeys() throws {
+            let (mesh, replica) = (try DurableMesh(2), try RedisServer())
+            for node in 0..<2 { try mesh.waitUntilWritable(node) }
+            let (writer, redis) = (try mesh.connect(0), try replica.connect())
+            func run(_ lines: String...) throws {
+                for line in lines { try eventually(line) { try !writer.run(line).isError } }
+            }
+            func expect(_ line: String, _ texts: String...) throws {
+                try eventually(line, { replica.log }) { (try? replica.connect().texts(line)) == texts }
+            }
+            try run("A2.KEYSPACE CREATE s PREFIX s[:", "SET plain 1", "SET s[:a 1", "SADD s[:set x", "SET s[:gone 1")
+            try run("HSET s[:h f 1", "HEXPIRE s[:h 9000 FIELDS 1 f", "A2.KEYSPACE OWNER s 1")
+            try redis.texts("REPLICAOF " + mesh.address(1).replacing(":", with: " "))
+            try expect("HGET s[:h f", "1")
+            try run("SET s[:a 2 PXAT 99999999999999", "SADD s[:set y", "PEXPIRE s[:gone 1", "HSET s[:h g 2")
+            try expect("PEXPIRETIME s[:a", "99999999999999")
+            try expect("HGET s[:h g", "2")
+            // Four, and one from the wait for each node.
+            try expect("DBSIZE", "6")
+            try run("A2.KEYSPACE OWNER s 2", "SADD s[:set z")
+            try expect("SCARD s[:set", "3")
+            try run("FLUSHALL", "SET s[:b 1")
+            try expect("KEYS s*", "s[:b")
+        }
+
         @Test("A change to a large collection is sent alone, and an expired key is deleted") func elements() throws {
             let (server, replica) = (try ServerProcess.start(.a2), try RedisServer())
             let (node, redis) = (try server.connect(), try replica.connect())
