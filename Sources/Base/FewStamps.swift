@@ -1,10 +1,9 @@
 /// A list of stamps that is stored inline while it is short. Holds a frame's dependencies.
 
 public struct FewStamps: Sendable {
-    private static let inlineMax = 4
-
-    private var first = InlineArray<4, Stamp>(repeating: .zero)
-    private var others: [Stamp] = []
+    // With an `InlineArray` here, every copy of a frame's header would go through the runtime.
+    private var first: (Stamp, Stamp, Stamp, Stamp) = (.zero, .zero, .zero, .zero)
+    private var others: [Stamp]?
     public private(set) var count = 0
 
     @inline(__always)
@@ -16,13 +15,26 @@ public struct FewStamps: Sendable {
 
     @inline(__always)
     public mutating func append(_ stamp: Stamp) {
-        if count < Self.inlineMax { first[count] = stamp } else { others.append(stamp) }
+        switch count {
+        case 0: first.0 = stamp
+        case 1: first.1 = stamp
+        case 2: first.2 = stamp
+        case 3: first.3 = stamp
+        case 4: others = [stamp]
+        default: others?.append(stamp)
+        }
         count += 1
     }
 
     @inline(__always)
     public subscript(index: Int) -> Stamp {
-        index < Self.inlineMax ? first[index] : others[index - Self.inlineMax]
+        switch index {
+        case 0: first.0
+        case 1: first.1
+        case 2: first.2
+        case 3: first.3
+        default: (others ?? [])[index - 4]
+        }
     }
 
     /// Not for the hot path.

@@ -67,41 +67,6 @@ public enum Slots {
     }
 }
 
-/// CRC16-CCITT (XMODEM), as Redis Cluster uses it, four bytes a step.
-@inline(__always)
-public func crc16(_ bytes: ByteView) -> UInt16 {
-    let tables = crc16Tables
-    var crc: UInt16 = 0
-    var at = 0
-    let count = bytes.count
-    while at &+ 4 <= count {
-        let first = Int(UInt8(truncatingIfNeeded: crc >> 8) ^ bytes.start[at])
-        let second = Int(UInt8(truncatingIfNeeded: crc) ^ bytes.start[at &+ 1])
-        crc =
-            tables[768 + first] ^ tables[512 + second] ^ tables[256 + Int(bytes.start[at &+ 2])]
-            ^ tables[Int(bytes.start[at &+ 3])]
-        at &+= 4
-    }
-    while at < count {
-        crc = crc << 8 ^ tables[Int(UInt8(truncatingIfNeeded: crc >> 8) ^ bytes.start[at])]
-        at += 1
-    }
-    return crc
-}
-
-/// Table k holds the CRC of a byte followed by k zero bytes. Immutable after initialization and never freed.
-private nonisolated(unsafe) let crc16Tables: UnsafePointer<UInt16> = {
-    let tables = UnsafeMutablePointer<UInt16>.allocate(capacity: 4 * 256)
-    for byte in 0..<256 {
-        var crc = UInt16(byte) << 8
-        for _ in 0..<8 { crc = crc & 0x8000 != 0 ? crc << 1 ^ 0x1021 : crc << 1 }
-        tables[byte] = crc
-    }
-    for slice in 1..<4 {
-        for byte in 0..<256 {
-            let previous = tables[(slice - 1) * 256 + byte]
-            tables[slice * 256 + byte] = previous << 8 ^ tables[Int(previous >> 8)]
-        }
-    }
-    return UnsafePointer(tables)
-}()
+/// CRC16-CCITT (XMODEM), as Redis Cluster uses it.
+@inlinable
+public func crc16(_ bytes: ByteView) -> UInt16 { a2_crc16(bytes.start, bytes.count) }

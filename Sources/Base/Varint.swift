@@ -96,19 +96,27 @@ public struct ByteReader {
         return bytes.start[offset]
     }
 
+    @inline(__always)
     public mutating func varint() -> UInt64 {
-        var value: UInt64 = 0
-        var shift: UInt64 = 0
-        while true {
-            let next = byte()
-            guard isValid else { return 0 }
-            let payload = UInt64(next & 0x7F)
+        guard offset < bytes.count, case let first = bytes.start[offset], first < 0x80 else { return longVarint() }
+        offset &+= 1
+        return UInt64(first)
+    }
+
+    @inline(never)
+    private mutating func longVarint() -> UInt64 {
+        var (value, shift, at) = (0 as UInt64, 0 as UInt64, offset)
+        while at < bytes.count {
+            let next = bytes.start[at]
+            at &+= 1
             // The tenth byte may carry only one bit, and the encoding must be canonical: no trailing zero byte.
-            if shift == 63, payload > 1 || next & 0x80 != 0 || payload == 0 { break }
-            if shift > 0, next == 0 { break }
-            value |= payload << shift
-            if next & 0x80 == 0 { return value }
-            shift += 7
+            if shift == 63 && next != 1 || shift > 0 && next == 0 { break }
+            value |= UInt64(next & 0x7F) &<< shift
+            if next < 0x80 {
+                offset = at
+                return value
+            }
+            shift &+= 7
         }
         fail()
         return 0
@@ -161,8 +169,8 @@ public struct ByteReader {
             fail()
             return .empty
         }
-        defer { offset += length }
-        return bytes.slice(offset, length)
+        defer { offset &+= length }
+        return ByteView(start: bytes.start + offset, count: length)
     }
 
     /// A varint length and that many bytes.

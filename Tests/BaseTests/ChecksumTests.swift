@@ -12,6 +12,18 @@ import Testing
         #expect([UInt8](repeating: 0, count: 32).withView { crc32c($0) } == 0x8A91_36AA)
     }
 
+    @Test("CRC16 is the same by tables and bit by bit, at every length")
+    func slotLengths() {
+        var random = SeededRandom(seed: 4)
+        var (bytes, expected) = ([UInt8](), 0 as UInt16)
+        for _ in 0..<40 {
+            #expect(bytes.withView { crc16($0) } == expected, "\(bytes.count) bytes")
+            bytes.append(UInt8(truncatingIfNeeded: random.next()))
+            expected ^= UInt16(bytes[bytes.count - 1]) << 8
+            for _ in 0..<8 { expected = expected << 1 ^ (expected & 0x8000 == 0 ? 0 : 0x1021) }
+        }
+    }
+
     @Test("CRC32C is the same by instruction and by tables, whole and in parts, at every length")
     func lengths() {
         var random = SeededRandom(seed: 4)

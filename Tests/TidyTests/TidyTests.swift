@@ -73,7 +73,6 @@ import Testing
         let exemptions = Exemptions([
             "Sources/RDB/Crc64.swift": "a table that is complete before anybody reads it",
             "Sources/Base/Guarded.swift": "an address that only ThreadSanitizer's build has, and nobody reads behind",
-            "Sources/Base/Hashing.swift": "a table that is complete before anybody reads it",
             "Sources/Commands/Dispatch/Rows.swift": "rows that are complete before anybody reads them",
             "Sources/NodeState/Requests/CommandSpec.swift": "rows that are complete before anybody reads them",
             "Sources/NodeState/Requests/CommandTable.swift": "rows that are complete before anybody reads them",

@@ -59,6 +59,9 @@ uint32_t a2_crc32c(uint32_t crc, const void *_Nonnull bytes, size_t count);
 // The table version, so that a test can compare the two.
 uint32_t a2_crc32c_portable(uint32_t crc, const void *_Nonnull bytes, size_t count);
 
+// CRC16-CCITT (XMODEM) of `count` bytes.
+uint16_t a2_crc16(const void *_Nonnull bytes, size_t count);
+
 // ThreadSanitizer annotations for locks that it cannot see. Linked only in its build.
 extern void __tsan_acquire(void *_Nonnull address);
 extern void __tsan_release(void *_Nonnull address);
