@@ -213,7 +213,8 @@ extension KeyHandle {
     ) -> Bool {
         let settleCut = partition.pointee.settleCut
         if let entry = position?.entry, entry.hasDeadline, partition.pointee.hasSettledPast(entry) { return false }
-        guard !isKeptUnsettled, var counter = counter(under: record, author, position) else { return false }
+        var counter = CompactCounter()
+        guard !isKeptUnsettled, load(&counter, under: record, author, position) else { return false }
         counter.modified = max(counter.modified, stamp)
         if record.clears {
             let author = copy author
@@ -244,24 +245,24 @@ extension KeyHandle {
         return true
     }
 
-    /// The entry as a counter; nil if it cannot be one and this record does not remove it.
-    private func counter<Author: Observation>(
-        under record: PlainRecord, _ author: borrowing Author, _ position: SlotPosition?
-    ) -> CompactCounter? {
-        guard let entry = position?.entry else { return CompactCounter() }
+    /// Loads the entry into a blank counter. Returns false if it cannot be one and this record does not remove it.
+    private func load<Author: Observation>(
+        _ counter: inout CompactCounter, under record: PlainRecord, _ author: borrowing Author,
+        _ position: SlotPosition?
+    ) -> Bool {
+        guard let entry = position?.entry else { return true }
         let settleCut = partition.pointee.settleCut
         if entry.kind == .counter {
-            var counter = CompactCounter(entry)
+            counter.take(entry)
             // It may have settled completely since it was last accessed.
-            return counter.modified > settleCut || counter.settle(settleCut) ? counter : nil
+            return counter.modified > settleCut || counter.settle(settleCut)
         }
         if record.replaces(entry.stamp, .distantFuture, author, partition) {
-            var counter = CompactCounter()
             counter.modified = entry.stamp
-            return counter
+            return true
         }
         let isSettled = partition.pointee.isStandalone || entry.stamp <= partition.pointee.settleCut
-        return entry.kind == .shared ? nil : CompactCounter(plain: entry, isSettled: isSettled)
+        return entry.kind != .shared && counter.take(plain: entry, isSettled: isSettled)
     }
 }
 

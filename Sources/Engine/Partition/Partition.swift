@@ -5,16 +5,22 @@
 /// clock, is applied, and leaves its record in the execution context. After the command, Core encodes the records as a
 /// frame, the unit of logging and replication, and closes the draft.
 import Base
+import CIntrinsics
 import CRDT
 
 public struct Partition: ~Copyable {
     public let index: Int
     let hashSeed: UInt64
-    let pages: PageSource
-
     /// One per logical database.
     let tables: UnsafeMutablePointer<Table>
     public let databaseCount: Int
+    /// Whether clients are blocked on, or tracking, keys of this partition. Core maintains both.
+    public var hasWaiters = false
+    public var hasTrackers = false
+    /// Keys that a client watches, and whether they were written since.
+    var watches: WatchList
+
+    let pages: PageSource
     var arena: Arena
 
     public var causal: CausalState
@@ -44,12 +50,6 @@ public struct Partition: ~Copyable {
     private var reportedBytes = 0
     /// Bytes of all tables' bucket arrays.
     var tableBytes = 0
-
-    /// Keys that a client watches, and whether they were written since.
-    var watches: WatchList
-    /// Whether clients are blocked on, or tracking, keys of this partition. Core maintains both.
-    public var hasWaiters = false
-    public var hasTrackers = false
 
     /// No key here expires earlier, so the sweep can skip the partition until then.
     public internal(set) var earliestDeadlineMilliseconds = Int64.max
@@ -305,6 +305,14 @@ public struct PartitionArray: @unchecked Sendable {
 
 /// Prefetch hints, also usable without the lock. They take pointers because a borrowing call copies the partition.
 extension UnsafeMutablePointer<Partition> {
+    /// The lock and the fields that every write uses. The partitions together exceed a core's fastest caches.
+    @inline(__always)
+    public func prefetchState() {
+        a2_prefetch_write(self)
+        withUnsafeMutablePointer(to: &pointee.causal) { a2_prefetch_write($0) }
+        withUnsafeMutablePointer(to: &pointee.collections) { a2_prefetch_read($0) }
+    }
+
     public func prefetchBucket(database: Int, hash: UInt64) { pointee.tables[database].prefetchBucket(hash) }
 
     /// The table must not be replaced meanwhile. A small entry usually spans two cache lines, and an unsettled counter

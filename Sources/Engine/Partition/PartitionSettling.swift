@@ -41,7 +41,7 @@ extension Partition {
         let leavesAccessAlone = exchange(&context.leavesAccessAlone, with: true)
         defer { context.leavesAccessAlone = leavesAccessAlone }
         for step in 0..<waitingCounters.slice {
-            if step % 8 == 0 { waitingCounters.prefetch(upTo: cut, tables) }
+            if step % 8 == 0 { waitingCounters.prefetch(upTo: cut, isFirst: step == 0, tables) }
             guard let place = waitingCounters.next(cut) else { return }
             place.settle(upTo: cut, &self, &context)
         }

@@ -4,7 +4,7 @@
 /// replicas; `state` and `init(_: KeyState)` convert losslessly. Other values, patches, many lifetime marks and sums
 /// beyond Int64 need the general form.
 ///
-///     value    shown(8) base's dot(8) base(8) settled sum(8) flags(1) parts(1), then parts of 24 bytes:
+///     value    shown(8) flags(1) parts(1), parts of 24 bytes, [base's dot(8) base(8)] [settled sum(8)]
 ///     part     start(8, all ones for a reset) last(8) sum(8)
 ///     then, where there are lifetime marks: [the base's deadline(8)] marks (see `CompactLifetime`)
 import Base
@@ -22,7 +22,7 @@ struct CompactCounter {
     }
 
     static let partsMax = 8
-    static let headBytes = 34
+    static let headBytes = 10
     static let partBytes = 24
 
     var modified = Stamp.zero
@@ -37,15 +37,6 @@ struct CompactCounter {
     private var parts = InlineArray<8, Part>(repeating: Part(start: .zero, last: .zero, sum: 0))
 
     init() {}
-
-    /// A plain integer.
-    init(plain value: Int64, stamp: Stamp, deadline: Int64?, isSettled: Bool) {
-        modified = stamp
-        baseDot = stamp
-        base = value
-        baseDeadline = deadline
-        isBaseSettled = isSettled
-    }
 
     subscript(index: Int) -> Part { parts[index] }
 
@@ -276,65 +267,78 @@ extension CompactCounter {
 extension CompactCounter {
     private static let flagBaseSettled: UInt8 = 1
     private static let flagSettledSum: UInt8 = 2
-    private static let flagExists: UInt8 = 4
+    fileprivate static let flagExists: UInt8 = 4
     private static let flagMarks: UInt8 = 8
     private static let flagBaseDeadline: UInt8 = 16
     fileprivate static let flagDeadlineMarks: UInt8 = 32
+    private static let flagBase: UInt8 = 64
 
-    init(_ entry: Entry) {
-        let place = entry.valueAddress
+    init(_ entry: Entry) { take(entry) }
+
+    /// Makes a blank counter the entry's. The value is large, so this saves copies where it matters.
+    mutating func take(_ entry: Entry) {
         modified = entry.stamp
-        baseDot = Stamp(rawValue: place.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
-        base = place.loadUnaligned(fromByteOffset: 16, as: Int64.self)
-        let flags = place.load(fromByteOffset: 32, as: UInt8.self)
-        isBaseSettled = flags & Self.flagBaseSettled != 0
-        if flags & Self.flagSettledSum != 0 { settledSum = place.loadUnaligned(fromByteOffset: 24, as: Int64.self) }
         count = entry.counterPartCount
         for index in 0..<count { parts[index] = entry.counterPart(index) }
+        let flags = entry.counterFlags
+        var tail = entry.valueAddress + Self.headBytes + count * Self.partBytes
+        func word() -> Int64 {
+            defer { tail += 8 }
+            return tail.loadUnaligned(as: Int64.self)
+        }
+        if flags & Self.flagBase != 0 {
+            baseDot = Stamp(rawValue: UInt64(bitPattern: word()))
+            base = word()
+        }
+        isBaseSettled = flags & Self.flagBaseSettled != 0
+        if flags & Self.flagSettledSum != 0 { settledSum = word() }
         guard flags & Self.flagMarks != 0 else {
             if entry.hasDeadline { baseDeadline = entry.deadlineMilliseconds }
             return
         }
-        var tail = place + Self.headBytes + count * Self.partBytes
-        if flags & Self.flagBaseDeadline != 0 {
-            baseDeadline = tail.loadUnaligned(as: Int64.self)
-            tail += 8
-        }
+        if flags & Self.flagBaseDeadline != 0 { baseDeadline = word() }
         marks.read(from: tail)
     }
 
     var bytesNeeded: Int {
-        Self.headBytes + count * Self.partBytes
-            + (marks.isBlank ? 0 : marks.storedBytes + (baseDeadline == nil ? 0 : 8))
+        let valueBytes = count * Self.partBytes + (baseDot.isZero ? 0 : 16) + (settledSum == nil ? 0 : 8)
+        return Self.headBytes + valueBytes + (marks.isBlank ? 0 : marks.storedBytes + (baseDeadline == nil ? 0 : 8))
     }
 
     /// Writes everything but the stamp and the deadline, which are in the entry's header.
     func write(to entry: Entry, shown: Int64) {
         let place = entry.valueAddress
-        place.storeBytes(of: shown, as: Int64.self)
-        place.storeBytes(of: baseDot.rawValue, toByteOffset: 8, as: UInt64.self)
-        place.storeBytes(of: base, toByteOffset: 16, as: Int64.self)
-        place.storeBytes(of: settledSum ?? 0, toByteOffset: 24, as: Int64.self)
-        let flags =
-            (isBaseSettled ? Self.flagBaseSettled : 0) | (settledSum != nil ? Self.flagSettledSum : 0)
-            | (exists ? Self.flagExists : 0) | (marks.isBlank ? 0 : writeMarks(to: place))
-        place.storeBytes(of: flags, toByteOffset: 32, as: UInt8.self)
-        place.storeBytes(of: UInt8(truncatingIfNeeded: count), toByteOffset: 33, as: UInt8.self)
-        for index in 0..<count {
-            let at = place + Self.headBytes + index * Self.partBytes
-            at.storeBytes(of: parts[index].start.rawValue, as: UInt64.self)
-            at.storeBytes(of: parts[index].last.rawValue, toByteOffset: 8, as: UInt64.self)
-            at.storeBytes(of: parts[index].sum, toByteOffset: 16, as: Int64.self)
+        var tail = place + Self.headBytes
+        func append<Word: BitwiseCopyable>(_ word: Word) {
+            tail.storeBytes(of: word, as: Word.self)
+            tail += 8
         }
-    }
-
-    /// Returns the flags for the marks.
-    private func writeMarks(to place: UnsafeMutableRawPointer) -> UInt8 {
-        let tail = place + Self.headBytes + count * Self.partBytes
-        if let baseDeadline { tail.storeBytes(of: baseDeadline, as: Int64.self) }
-        marks.write(to: baseDeadline == nil ? tail : tail + 8)
-        return Self.flagMarks | (baseDeadline == nil ? 0 : Self.flagBaseDeadline)
-            | (marks.hasDeadlines ? Self.flagDeadlineMarks : 0)
+        for index in 0..<count {
+            append(parts[index].start.rawValue)
+            append(parts[index].last.rawValue)
+            append(parts[index].sum)
+        }
+        var flags = (isBaseSettled ? Self.flagBaseSettled : 0) | (exists ? Self.flagExists : 0)
+        if !baseDot.isZero {
+            flags |= Self.flagBase
+            append(baseDot.rawValue)
+            append(base)
+        }
+        if let settledSum {
+            flags |= Self.flagSettledSum
+            append(settledSum)
+        }
+        if !marks.isBlank {
+            flags |= Self.flagMarks | (marks.hasDeadlines ? Self.flagDeadlineMarks : 0)
+            if let baseDeadline {
+                flags |= Self.flagBaseDeadline
+                append(baseDeadline)
+            }
+            marks.write(to: tail)
+        }
+        place.storeBytes(of: shown, as: Int64.self)
+        place.storeBytes(of: flags, toByteOffset: 8, as: UInt8.self)
+        place.storeBytes(of: UInt8(truncatingIfNeeded: count), toByteOffset: 9, as: UInt8.self)
     }
 }
 
@@ -359,18 +363,19 @@ extension Entry {
         nonmutating set { valueAddress.storeBytes(of: newValue, as: Int64.self) }
     }
 
+    @inline(__always)
+    fileprivate var counterFlags: UInt8 { valueAddress.load(fromByteOffset: 8, as: UInt8.self) }
+
     /// False for a deleted counter, of which only resets are left.
     @inline(__always)
-    var counterExists: Bool { valueAddress.load(fromByteOffset: 32, as: UInt8.self) & 4 != 0 }
+    var counterExists: Bool { counterFlags & CompactCounter.flagExists != 0 }
 
     /// Whether it has EXPIREs or kept deadlines, in force or not.
     @inline(__always)
-    var counterHasDeadlineMarks: Bool {
-        valueAddress.load(fromByteOffset: 32, as: UInt8.self) & CompactCounter.flagDeadlineMarks != 0
-    }
+    var counterHasDeadlineMarks: Bool { counterFlags & CompactCounter.flagDeadlineMarks != 0 }
 
     @inline(__always)
-    var counterPartCount: Int { Int(valueAddress.load(fromByteOffset: 33, as: UInt8.self)) }
+    var counterPartCount: Int { Int(valueAddress.load(fromByteOffset: 9, as: UInt8.self)) }
 
     @inline(__always)
     private func partAddress(_ index: Int) -> UnsafeMutableRawPointer {

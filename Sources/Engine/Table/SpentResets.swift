@@ -53,7 +53,7 @@ struct SpentResets {
 
 extension SpentResets.Reset {
     func drop(hasAllOwnWrites: Bool, _ partition: inout Partition, _ context: inout ExecutionContext) {
-        guard let table = cell.table(in: partition),
+        guard let table = cell.table(in: partition.tables),
             let position = table.pointee.find(
                 cell.hash,
                 where: { $0.isUnsettled && partition.hash(of: $0.key) == cell.hash && $0.spentResets.contains(dot) })

@@ -48,17 +48,17 @@ struct WaitingCounters {
         compact()
         var counters: [Entry] = []
         line.removeAll { place in
-            if let owner = place.owner(in: partition), owner.isClosed {
+            if let owner = place.owner(in: partition.tables), owner.isClosed {
                 // Its entry has the flag of the marks.
                 guard owner.waits, place.hash == partition.tables[0].deadlineHash else { return true }
                 owner.waits = false
                 counters.append(owner)
                 return false
             }
-            guard let table = place.table(in: partition) else { return true }
+            guard let table = place.table(in: partition.tables) else { return true }
             let before = counters.count
             // With its flag cleared, the counter is not found again from a later place.
-            while let entry = place.waitingSlot(table, partition)?.entry {
+            while let entry = place.waitingSlot(table)?.entry {
                 entry.waits = false
                 if entry.kind == .counter || entry.kind == .marked { counters.append(entry) }
             }
@@ -87,15 +87,16 @@ struct WaitingCounters {
         return place
     }
 
-    /// Visits the first items, for prefetching.
-    @inline(__always)
-    func peek(_ countMax: Int, _ cut: Stamp, _ body: (Place) -> Void) {
-        for place in line[head..<min(head + countMax, line.count)] where place.tick <= cut.tick { body(place) }
-    }
-
-    func prefetch(upTo cut: Stamp, _ tables: UnsafeMutablePointer<Table>) {
-        peek(8, cut) { if $0.type == .string { tables[Int($0.database)].prefetchBucket($0.hash) } }
-        peek(8, cut) { if $0.type == .string { tables[Int($0.database)].prefetchEntry($0.hash, secondLineOffset: 64) } }
+    /// Prefetches the entries of the next eight items, and the buckets of the eight after them.
+    func prefetch(upTo cut: Stamp, isFirst: Bool, _ tables: UnsafeMutablePointer<Table>) {
+        func isDue(_ index: Int) -> Bool { line[index].tick <= cut.tick && line[index].type == .string }
+        let (middle, end) = (min(head + 8, line.count), min(head + 16, line.count))
+        for index in (isFirst ? head : middle)..<end where isDue(index) {
+            tables[Int(line[index].database)].prefetchBucket(line[index].hash)
+        }
+        for index in head..<middle where isDue(index) {
+            tables[Int(line[index].database)].prefetchEntry(line[index].hash, secondLineOffset: 64)
+        }
     }
 }
 
@@ -106,9 +107,17 @@ extension KeyHandle {
             var value = MarkedValue(position.entry)
             return value.settleAndStore(at: position, for: self)
         }
-        var counter = CompactCounter(position.entry)
-        let cut = partition.pointee.isStandalone ? counter.modified : partition.pointee.settleCut
-        return !isKeptUnsettled && counter.settle(cut) && counter.store(at: position, for: self)
+        let entry = position.entry
+        let cut = partition.pointee.isStandalone ? entry.stamp : partition.pointee.settleCut
+        if isKeptUnsettled { return false }
+        // The usual case needs no decoding: only the visible value is left.
+        if entry.stamp <= cut, entry.counterExists, !entry.hasDeadline, !entry.counterHasDeadlineMarks {
+            let shown = entry.counterShown
+            shape(position, kind: .integer, valueLength: 8, deadline: nil, stamp: entry.stamp).integer = shown
+            return true
+        }
+        var counter = CompactCounter(entry)
+        return counter.settle(cut) && counter.store(at: position, for: self)
     }
 }
 
@@ -122,37 +131,37 @@ extension WaitingCounters.Place {
             keyHash: collection.map { handle.partition.pointee.hash(of: $0.pointee.owner.key) } ?? 0)
     }
 
-    /// The entry of the cell's collection, if that still exists.
-    fileprivate func owner(in partition: borrowing Partition) -> Entry? {
+    /// The entry of the cell's collection, if that still exists. `tables` are the partition's; borrowing the partition
+    /// itself would copy it.
+    fileprivate func owner(in tables: UnsafeMutablePointer<Table>) -> Entry? {
         if type == .string { return nil }
-        return partition.tables[Int(database)].find(keyHash) {
-            $0.valueType == type && partition.hash(of: $0.key) == keyHash
+        let table = tables + Int(database)
+        return table.pointee.find(keyHash) {
+            $0.valueType == type && Base.keyHash($0.key, seed: table.pointee.hashSeed) == keyHash
         }?.entry
     }
 
     /// Nil if the cell's collection no longer exists, or is closed.
-    func table(in partition: borrowing Partition) -> UnsafeMutablePointer<Table>? {
-        if type == .string { return partition.changeableTable(Int(database)) }
-        return owner(in: partition).flatMap { $0.isClosed ? nil : $0.collection.looseCells }
+    func table(in tables: UnsafeMutablePointer<Table>) -> UnsafeMutablePointer<Table>? {
+        if type == .string { return tables + Int(database) }
+        return owner(in: tables).flatMap { $0.isClosed ? nil : $0.collection.looseCells }
     }
 
-    fileprivate func waitingSlot(_ table: UnsafeMutablePointer<Table>, _ partition: borrowing Partition)
-        -> SlotPosition?
-    {
+    fileprivate func waitingSlot(_ table: UnsafeMutablePointer<Table>) -> SlotPosition? {
         // The cell of a collection's deadline has no name. Its tag differs from that of an element with an empty name.
         let isDeadline = type != .string && hash == table.pointee.deadlineHash
         return table.pointee.find(hash) {
-            $0.waits && (isDeadline ? $0.keyLength == 0 : partition.hash(of: $0.key) == hash)
+            $0.waits && (isDeadline ? $0.keyLength == 0 : Base.keyHash($0.key, seed: table.pointee.hashSeed) == hash)
         }
     }
 
     /// Settles the cells that wait here. One that was written after the cut goes to the end of the queue.
     func settle(upTo cut: Stamp, _ partition: inout Partition, _ context: inout ExecutionContext) {
-        if let owner = owner(in: partition), owner.waits {
+        if let owner = owner(in: partition.tables), owner.waits {
             _ = owner.openCollection(database: Int(database), &partition)
         }
-        guard let table = table(in: partition) else { return }
-        while let position = waitingSlot(table, partition) {
+        guard let table = table(in: partition.tables) else { return }
+        while let position = waitingSlot(table) {
             position.entry.waits = false
             guard position.entry.kind == .counter || position.entry.kind == .marked else { continue }
             guard position.entry.stamp <= cut else {
@@ -195,12 +204,15 @@ extension WaitingCounters.Place {
 }
 
 extension CompactCounter {
-    /// A plain number as a counter without increments; nil if the value is not a number.
-    init?(plain entry: Entry, isSettled: Bool) {
+    /// Makes a blank counter the entry's plain number. Returns false if the value is not a number.
+    mutating func take(plain entry: Entry, isSettled: Bool) -> Bool {
         guard let number = entry.kind == .integer ? entry.integer : entry.inlineBytes.canonicalInteger else {
-            return nil
+            return false
         }
-        self.init(plain: number, stamp: entry.stamp, deadline: entry.effectiveDeadline, isSettled: isSettled)
+        modified = entry.stamp
+        setBase(number, dot: entry.stamp, deadline: entry.effectiveDeadline)
+        isBaseSettled = isSettled
+        return true
     }
 
     /// Stores this as the key's state, in the most compact lossless form.
