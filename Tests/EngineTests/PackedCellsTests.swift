@@ -219,7 +219,10 @@ private struct Fuzzer: ~Copyable {
         guard type != .sortedSet else { return }
         if type == .list {
             var texts: [[UInt8]] = []
-            cells.sequence.visitTexts(start..<model.count) { texts.append($0.array) }
+            cells.sequence.visitTexts(start..<model.count, reversed: false) {
+                texts.append($0.array)
+                return true
+            }
             try #require(texts == model[start...].map(\.text))
         }
         let absent = newCell().name

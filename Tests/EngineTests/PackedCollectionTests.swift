@@ -95,6 +95,46 @@ extension PartitionBench {
         #expect(directCount > 50 && benches[0].partition.wrongMemory == nil, "seed \(seed)")
     }
 
+    @Test("HINCRBY and HSETNX in a block leave the records and cells that they leave in entries", arguments: 0..<4)
+    func directWrites(seed: Int) throws {
+        let benches = Packing.allCases.map { packing in
+            let bench = PartitionBench()
+            bench.partition.pointee.setPacking(packing)
+            if seed == 3 { bench.partition.pointee.startCounting() }
+            return bench
+        }
+        var random = SeededRandom(seed: UInt64(seed))
+        for step in 0..<300 {
+            let name = Array("f\(random.below(20))".utf8)
+            let text = Array(
+                ["7", "-0", "x", "\(Int64.max - 1)", String(repeating: "y", count: 45)][random.below(5)].utf8)
+            let (action, amount) = (random.below(5), [1, -3, .min][random.below(3)] as Int64)
+            let results = benches.map { bench -> [String] in
+                let reply: String? = bench.with([107]) { key in
+                    guard let hash = key.makeCollection(.hash) else { return nil }
+                    return name.withView { name in
+                        switch action {
+                        case 0: text.withView { text in "\(hash.setIfMissing(name) { .bytes(text) })" }
+                        case 1: "\(hash.remove(name))"
+                        case 2: text.withView { "\(hash.set(name, to: .bytes($0)))" }
+                        default: "\(Result { try hash.increment(name, by: amount) })"
+                        }
+                    }
+                }
+                var result = ["\(reply ?? "") \(bench.commit()?.records ?? [])"]
+                if step % 8 == 0 { bench.settleAll() }
+                guard step % 20 == 0 else { return result }
+                bench.owner?.forEachCell(database: 0) { place, entry in
+                    result.append(
+                        "\(place.element.string) \(entry.kind) \(entry.stamp) \(entry.isUnsettled ? [] : entry.text)")
+                }
+                return result.sorted()
+            }
+            try #require(results.allSatisfy { $0 == results[0] }, "seed \(seed), step \(step)")
+        }
+        #expect(benches.allSatisfy { $0.partition.wrongMemory == nil }, "seed \(seed)")
+    }
+
     @Test("A field keeps its place while it is a counter, and moves to the end once it was removed")
     func fieldOrder() {
         let bench = PartitionBench()

@@ -46,7 +46,8 @@ private struct Trio {
             "ZADD {a}z \(index) \(random.below(4))", "ZINCRBY {a}z 1.5 \(random.below(3))", "ZPOPMIN {a}z",
             "ZREVRANGE {a}z 0 -1 WITHSCORES", "ZRANK {a}z \(random.below(3))", "XADD {a}x * f \(value)",
             "XADD {a}x MAXLEN 12 * g 1 h \(value)", "XREVRANGE {a}x + - COUNT 6", "XGROUP CREATE {a}x g 0",
-            "XREADGROUP GROUP g c COUNT 2 STREAMS {a}x >",
+            "XREADGROUP GROUP g c COUNT 2 STREAMS {a}x >", "HSETNX {a}h \(name) \(value)", "LTRIM {a}l 1 -1",
+            "LPOS {a}l 7 RANK -1", "ZPOPMAX {a}z", "ZREM {a}z \(random.below(4))",
         ])
     }
 

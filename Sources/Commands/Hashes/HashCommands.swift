@@ -98,8 +98,8 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
 @Sendable
 private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
     let hash = try call.collectionToFill(1, .hash)
-    if hash.element(call.arguments[2]).exists { return call.reply.integer(0) }
-    hash.set(call.arguments[2], to: call.arguments.value(3))
+    let arguments = call.arguments
+    guard hash.setIfMissing(arguments[2], to: { arguments.value(3) }) else { return call.reply.integer(0) }
     call.notify(.hash, "hset")
     call.reply.integer(1)
 }
@@ -147,9 +147,9 @@ private func length(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func increment(_ call: inout Invocation) throws(CommandError) {
     let amount = try call.arguments.integer(3)
-    let field = try call.collectionToFill(1, .hash).elementToChange(call.arguments[2])
+    let hash = try call.collectionToFill(1, .hash)
     do {
-        call.reply.integer(try field.increment(by: amount))
+        call.reply.integer(try hash.increment(call.arguments[2], by: amount))
         call.notify(.hash, "hincrby")
     } catch {
         switch error {

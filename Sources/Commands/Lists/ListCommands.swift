@@ -142,8 +142,8 @@ extension Invocation {
     func pop(_ count: Int, _ end: ListEnd, from list: CollectionHandle) {
         let places = end == .left ? 0..<count : list.count - count..<list.count
         reply.array(count)
-        list.visit(places, reversed: end == .right) { element in
-            replyValue(element.value)
+        list.visitValues(places, reversed: end == .right) {
+            replyValue($0)
             return true
         }
         list.remove(places)
@@ -175,7 +175,10 @@ private func range(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collection(1, .list) else { return call.reply.array(0) }
     let places = Range(from: start, through: stop, of: list.count)
     call.reply.array(places.count)
-    list.visitValues(places) { call.replyValue($0) }
+    list.visitValues(places) {
+        call.replyValue($0)
+        return true
+    }
 }
 
 @Sendable

@@ -25,10 +25,10 @@ extension CollectionHandle {
         var places: [Int] = []
         var (seen, skipped) = (0, 0)
         let count = count
-        visit(0..<count, reversed: reversed) { element in
+        visitValues(0..<count, reversed: reversed) { element in
             if seen == looksAt { return false }
             seen += 1
-            guard element.value == value else { return true }
+            guard element == value else { return true }
             if skipped < skipping {
                 skipped += 1
                 return true

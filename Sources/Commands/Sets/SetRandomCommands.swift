@@ -49,9 +49,7 @@ private func popOne(_ call: inout Invocation) throws(CommandError) {
         return call.reply.null()
     }
     call.reply.bulk(element.name)
-    var name = NameList()
-    name.append(element.name)
-    name.forEach { _ = set.remove($0) }
+    set.remove(element)
     set.notify("spop")
 }
 

@@ -132,7 +132,8 @@ private func add(_ call: inout Invocation) throws(CommandError) {
     }
     let (tip, arguments) = (stream.tip, call.arguments)
     let id = try options.wanted.id(above: tip.id, in: stream)
-    stream.add(id, writesMore: options.bound != nil || names != nil) { value in
+    let mayTrim = options.mayTrim(afterAddingTo: stream)
+    stream.add(id, writesMore: mayTrim || names != nil) { value in
         value.reserve(bytes + 16)
         StreamEntry.begin(number: tip.ownNumber &+ 1, partCount: parts.count, in: &value)
         var out = value.writable
@@ -143,7 +144,7 @@ private func add(_ call: inout Invocation) throws(CommandError) {
         call.idempotence(of: stream).record(IdempotentAdd(producer: producer, idempotentID: idempotentID, entry: id))
     }
     stream.cells.notify("xadd")
-    _ = options.apply(to: stream, call.node)
+    if mayTrim { _ = options.apply(to: stream, call.node) }
     call.reply.id(id)
 }
 

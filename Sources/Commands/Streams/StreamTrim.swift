@@ -97,6 +97,11 @@ struct StreamTrim {
         bound = .length(Int(length))
     }
 
+    /// Whether anything may have to be removed after one more entry.
+    func mayTrim(afterAddingTo stream: StreamHandle) -> Bool {
+        if case .length(let length) = bound { stream.length >= length } else { bound != nil }
+    }
+
     /// Returns how many entries it has removed.
     func apply(to stream: StreamHandle, _ node: Node) -> Int {
         var (ids, excess) = (StreamID.zero...StreamID.max, 0)

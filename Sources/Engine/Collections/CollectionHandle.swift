@@ -41,9 +41,7 @@ public struct CollectionElement {
         case .bytes(let view): body(view)
         case .shared(let block): body(block.view)
         case .integer(let number):
-            var text = ByteBuffer(capacity: 24)
-            text.append(decimal: number)
-            body(text.view)
+            PackedCell.withScratch { body(ByteView(start: $0, count: writeDecimal(number, to: $0))) }
         }
     }
 }
@@ -147,6 +145,7 @@ public struct CollectionHandle {
             if packed.write(nil, key.context) { return true }
         }
         let element = element(name)
+        if collection.pointee.storage.packed.layout == .none, removePlainEntry(element) { return true }
         guard element.exists else { return false }
         if collection.count == 1, !collection.emptiesCellByCell {
             key.partitionDraft.flush(collection)
@@ -155,6 +154,30 @@ public struct CollectionHandle {
             element.delete()
         }
         return true
+    }
+
+    /// Removes a member of a large sorted set with one search of its table. Returns false, and changes no cell, in all
+    /// but the simplest case.
+    private func removePlainEntry(_ element: KeyHandle) -> Bool {
+        guard type == .sortedSet, !key.drafts, collection.pointee.flaggedHorizon == 0, count > 1,
+            let slot = element.slot, !slot.entry.mayBeHidden
+        else { return false }
+        // If the write fails, the caller's `willChange` lists the cell to be ordered again.
+        collection.unorder(slot.entry, &key.partition.pointee.ownedBytes)
+        collection.noteWritten(element.hash)
+        var record = PlainRecord(collection.place(ofElement: element.name))
+        record.clears = true
+        return element.write(record, slot)
+    }
+
+    /// Removes an element that a read has just returned.
+    public func remove(_ element: CollectionElement) { _ = remove(detached(element.name)) }
+
+    /// A write frees or moves the bytes that hold a name. The copy lasts until the next one.
+    func detached(_ name: ByteView) -> ByteView {
+        key.context.pointee.elementText.removeAll()
+        key.context.pointee.elementText.append(name)
+        return key.context.pointee.elementText.view
     }
 
     /// Visits all elements. The fields of a small hash are in the order of their arrival at this node.

@@ -80,6 +80,19 @@ struct CollectionStorage: ~Copyable {
 
     // MARK: both forms
 
+    @inline(__always)
+    func prefetchBucket(_ hash: UInt64) {
+        if table.count > 0 { table.prefetchBucket(hash) }
+        packed.named.prefetchBucket(hash)
+    }
+
+    /// The bucket should be in the cache by now.
+    @inline(__always)
+    func prefetchCell(_ hash: UInt64) {
+        if table.count > 0 { table.prefetchEntry(hash, secondLineOffset: 48) }
+        packed.named.prefetchBlock(hash)
+    }
+
     /// Returns the new entries, which the caller takes into the collection's indexes.
     mutating func unpackAll(where matches: (Stamp) -> Bool, _ partition: inout Partition) -> [Entry] {
         var entries: [Entry] = []

@@ -63,9 +63,14 @@ extension UnsafeMutablePointer<Collection> {
     /// Call before this entry changes.
     func leaveOrder(_ entry: Entry, _ hash: UInt64, _ ownedBytes: inout Int) {
         if pointee.order == nil, pointee.type.isOrdered { makeOrder(&ownedBytes) }
-        guard let order = pointee.order else { return }
-        order.pointee.changed.append(hash)
-        guard entry.isOrdered else { return }
+        pointee.order?.pointee.changed.append(hash)
+        unorder(entry, &ownedBytes)
+    }
+
+    /// The same for an entry that is about to be freed.
+    @inline(__always)
+    func unorder(_ entry: Entry, _ ownedBytes: inout Int) {
+        guard let order = pointee.order, entry.isOrdered else { return }
         if order.pointee.isKnown {
             let before = order.pointee.tree.footprintBytes
             let isFound = order.pointee.tree.remove(order.pointee.tree.firstItem(ifOf: entry) ?? item(entry))

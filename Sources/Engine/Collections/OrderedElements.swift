@@ -127,15 +127,10 @@ extension CollectionHandle {
         set(key.context.pointee.elementText.view, to: value)
     }
 
-    /// Visits the values at these positions. Unlike `visit`, it spells no name.
-    public func visitValues(_ places: Range<Int>, _ body: (StringValue) -> Void) {
-        guard type == .list, ranks.looseCount == 0 else {
-            return visit(places) {
-                body($0.value)
-                return true
-            }
-        }
-        collection.pointee.storage.packed.sequence.visitTexts(places) { body(.bytes($0)) }
+    /// Like `visit`, but it spells no name.
+    public func visitValues(_ places: Range<Int>, reversed: Bool = false, _ body: (StringValue) -> Bool) {
+        guard type == .list, ranks.looseCount == 0 else { return visit(places, reversed: reversed) { body($0.value) } }
+        collection.pointee.storage.packed.sequence.visitTexts(places, reversed: reversed) { body(.bytes($0)) }
     }
 
     public func push(_ value: NewValue, _ end: ListEnd) {
@@ -166,27 +161,21 @@ extension CollectionHandle {
         if places.isEmpty { return }
         let count = count
         if places.count == count, count > 1 { return key.partitionDraft.flush(collection) }
-        if places.count == 1, count > 1, places.lowerBound == 0 || places.upperBound == count,
-            PackedEnds(self)?.pop(places.lowerBound == 0 ? .left : .right) == true
-        {
-            return
-        }
+        let isPop = places.count == 1 && count > 1 && (places.lowerBound == 0 || places.upperBound == count)
+        if isPop, PackedEnds(self)?.pop(places.lowerBound == 0 ? .left : .right) == true { return }
         for _ in batch(places) { withName(at: places.lowerBound) { _ = remove($0) } }
+        if isPop, type == .sortedSet { ranks.prefetchPops(from: places.lowerBound == 0 ? .left : .right) }
     }
 
     /// LTRIM: removes the elements outside of these places.
     public func trim(to kept: Range<Int>) {
-        key.openDraft()
+        if count - kept.count > 1 { key.openDraft() }
         if kept.isEmpty { return remove(0..<count) }
         remove(kept.upperBound..<count)
         remove(0..<kept.lowerBound)
     }
 
-    /// Copies the name, because the write frees or moves the bytes that hold it.
     private func withName(at place: Int, _ body: (ByteView) -> Void) {
-        let name = ranks.name(at: place, key.context.pointee.placedScratch)
-        key.context.pointee.elementText.removeAll()
-        key.context.pointee.elementText.append(name)
-        body(key.context.pointee.elementText.view)
+        body(detached(ranks.name(at: place, key.context.pointee.placedScratch)))
     }
 }

@@ -189,9 +189,10 @@ struct OrderedTree: ~Copyable {
 
     subscript(index: Int) -> OrderedItem {
         guard index >= 0, index < count, var node = root else { preconditionFailure("item \(index) of \(count)") }
-        if index == count - 1 {
-            while !node.isLeaf { node = node.branches[node.count - 1].node }
-            return node.items[node.count - 1]
+        if index >= count - 2, index > 0 {
+            var leaf = node
+            while !leaf.isLeaf { leaf = leaf.branches[leaf.count - 1].node }
+            if count - index <= leaf.count { return leaf.items[leaf.count - (count - index)] }
         }
         var left = index
         while !node.isLeaf {

@@ -17,7 +17,7 @@ struct PartitionDraft {
     var keys: ChainedBuffer<DraftedKey> { _read { yield context.pointee.draft.keys } }
 
     /// Returns the key's number in the draft.
-    @inline(__always)
+    @inline(always)
     func append(_ key: DraftedKey, in collection: UnsafeMutablePointer<Collection>?) -> UInt32 {
         if let collection { return context.pointee.draft.keys.append(key, to: &collection.pointee.draftedCells) }
         return context.pointee.draft.keys.append(key, to: &partition.pointee.draftedKeys)

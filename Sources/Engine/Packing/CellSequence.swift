@@ -135,13 +135,10 @@ struct CellSequence {
         PackedCell.withScratch { scratch in visitCursors(places, reversed: reversed) { body(cell($0, scratch)) } }
     }
 
-    /// Visits the values of a list at these positions.
+    /// The same for the values of a list.
     @inline(__always)
-    func visitTexts(_ places: Range<Int>, _ body: (ByteView) -> Void) {
-        visitCursors(places, reversed: false) {
-            body($0.text)
-            return true
-        }
+    func visitTexts(_ places: Range<Int>, reversed: Bool, _ body: (ByteView) -> Bool) {
+        visitCursors(places, reversed: reversed) { body($0.text) }
     }
 
     /// Until `body` returns false.

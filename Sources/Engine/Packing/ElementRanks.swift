@@ -3,6 +3,7 @@
 /// The loose cells are in the collection's `OrderedTree` and the packed ones in its blocks, each in order, so positions come
 /// from merging the two. Usually one of them is empty.
 import Base
+import CIntrinsics
 import CRDT
 
 struct ElementRanks {
@@ -101,6 +102,16 @@ struct ElementRanks {
         if looseCount == 0 { return collection.pointee.storage.packed.visit(places, reversed: reversed, packed) }
         guard packedCount == 0 else { return visitBoth(places, reversed, body, packed) }
         collection.pointee.order?.pointee.tree.visit(places, reversed: reversed) { body($0.entry) }
+    }
+
+    /// A pop of a large sorted set misses the cache twice: for the entry, and then for its bucket. Pops come in series, so
+    /// this fetches the bucket of the next one, and the entry of the one after it.
+    func prefetchPops(from end: ListEnd) {
+        guard looseCount >= ElementPrefetcher.elementsMin else { return }
+        let (next, following) = end == .left ? (loose(0), loose(1)) : (loose(looseCount - 1), loose(looseCount - 2))
+        collection.pointee.storage.prefetchBucket(collection.pointee.storage.hash(of: next.entry.key))
+        a2_prefetch_read(following.entry.address)
+        a2_prefetch_read(following.entry.address + 48)
     }
 
     /// Visits only the loose cells, from the one with this index among them.

@@ -1,6 +1,6 @@
 /// A block of cells of a hash, set or sorted set.
 ///
-///     block = length(4) count, stamp count and whether cells have values(4), one to four stamps, cells
+///     block = length(4) count, spare room, stamp count and whether cells have values(4), one to four stamps, cells
 ///
 /// `NamedBytes` reads and encodes the cells.
 import Base
@@ -13,12 +13,16 @@ struct NamedBlock {
     static var nameBytesMax: Int { 255 }
     static var stampsMax: Int { 4 }
     private static var headerBytes: Int { 8 }
+    /// A block that moves costs more than the rest of a write, most of it in cache misses inside malloc. So it grows by
+    /// two cells at a time, and does not shrink at once.
+    private static var spareBytesMax: Int { 112 }
+    private static var growthBytesMax: Int { 64 }
 
     /// The caller writes `length` bytes of stamps and cells.
     init(length: Int, count: Int, stampCount: Int, hasValues: Bool) {
         address = BlockMemory.allocate(Self.headerBytes + length)
         self.length = length
-        shape = UInt32(truncatingIfNeeded: count << 4 | stampCount << 1 | (hasValues ? 1 : 0))
+        shape = UInt32(truncatingIfNeeded: count << 8 | stampCount << 1 | (hasValues ? 1 : 0))
     }
 
     init(stamps first: Stamp, _ others: [Stamp] = [], hasValues: Bool) {
@@ -45,14 +49,21 @@ struct NamedBlock {
     /// Including placeholders.
     @inline(__always)
     private(set) var count: Int {
-        get { Int(shape >> 4) }
-        nonmutating set { shape = shape & 15 | UInt32(truncatingIfNeeded: newValue) << 4 }
+        get { Int(shape >> 8) }
+        nonmutating set { shape = shape & 255 | UInt32(truncatingIfNeeded: newValue) << 8 }
+    }
+
+    /// The excess of the allocation over the smallest that would hold the block. A multiple of 16.
+    @inline(__always)
+    private var spareBytes: Int {
+        get { Int(shape & 0xF0) }
+        nonmutating set { shape = shape & ~0xF0 | UInt32(truncatingIfNeeded: newValue) }
     }
 
     @inline(__always) var stampCount: Int { Int(shape >> 1 & 7) }
     @inline(__always) var hasValues: Bool { shape & 1 == 1 }
     @inline(__always) var firstOffset: Int { stampCount &* 8 }
-    @inline(__always) var footprintBytes: Int { BlockMemory.footprint(Self.headerBytes &+ length) }
+    @inline(__always) var footprintBytes: Int { BlockMemory.footprint(Self.headerBytes &+ length) &+ spareBytes }
 
     @inline(__always)
     var bytes: UnsafeMutablePointer<UInt8> { (address + Self.headerBytes).assumingMemoryBound(to: UInt8.self) }
@@ -68,7 +79,7 @@ struct NamedBlock {
     /// A scan finds each cell from the one before, so its cache misses would not overlap. Most buckets fit these lines.
     @inline(__always)
     func prefetch() {
-        for line in 0..<6 { a2_prefetch_read(address + line &* 64) }
+        for line in 0..<5 { a2_prefetch_read(address + line &* 64) }
     }
 
     /// Valid until the next change.
@@ -81,19 +92,23 @@ struct NamedBlock {
 
     /// Replaces the bytes from `offset` to `end`, which hold `cellsAdded` fewer cells than the new ones. May move the block.
     mutating func replace(_ offset: Int, _ end: Int, with new: ByteView, cellsAdded: Int) {
-        let (former, rest) = (self, length - end)
-        let needed = offset + new.count + rest
-        if BlockMemory.movesAlways || BlockMemory.footprint(Self.headerBytes + needed) != footprintBytes {
-            address = BlockMemory.allocate(Self.headerBytes + needed)
-            a2_memory_copy(address, former.address, Self.headerBytes + offset)
-            a2_memory_copy(bytes + offset + new.count, former.bytes + end, rest)
+        let (former, rest) = (self, length &- end)
+        let needed = offset &+ new.count &+ rest
+        let smallest = BlockMemory.footprint(Self.headerBytes &+ needed)
+        var spare = footprintBytes &- smallest
+        let fits = spare >= 0 && spare <= Self.spareBytesMax
+        if !fits { spare = spare < 0 && cellsAdded == 1 ? min(new.count &+ 15, Self.growthBytesMax) & ~15 : 0 }
+        if !fits || BlockMemory.movesAlways {
+            address = BlockMemory.allocate(smallest &+ spare &- 8)
+            a2_memory_copy(address, former.address, Self.headerBytes &+ offset)
+            if rest > 0 { a2_memory_copy(bytes + offset + new.count, former.bytes + end, rest) }
             former.free()
-        } else if new.count != end - offset {
+        } else if rest > 0, new.count != end &- offset {
             a2_memory_move(bytes + offset + new.count, bytes + end, rest)
         }
         a2_memory_copy(bytes + offset, new.start, new.count)
-        length = needed
-        count += cellsAdded
+        (length, spareBytes) = (needed, spare)
+        count &+= cellsAdded
     }
 
     mutating func append(_ cell: PackedCell) {

@@ -87,6 +87,17 @@ struct NamedCells {
             stamp: block.cells.isPlaceholder(at: offset) ? nil : block.cells.stamp(at: offset))
     }
 
+    /// The first of two cache misses of a search in a large collection.
+    @inline(__always)
+    func prefetchBucket(_ hash: UInt64) {
+        if let first = buckets.baseAddress { a2_prefetch_read(first + Self.bucket(of: hash, among: bucketCount)) }
+    }
+
+    @inline(__always)
+    func prefetchBlock(_ hash: UInt64) {
+        if !isSmall { buckets[Self.bucket(of: hash, among: bucketCount)]?.prefetch() }
+    }
+
     @inline(__always)
     func cell(at spot: Spot, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell? {
         guard spot.stamp != nil, let offset = spot.offset else { return nil }
@@ -214,6 +225,7 @@ struct NamedCells {
         let (added, seed) = (bucketCount, hashSeed)
         buckets[added] = nil
         bucketCount += 1
+        buckets[Self.parent(of: bucketCount)]?.prefetch()
         guard let block = buckets[Self.parent(of: added)] else { return }
         var moved: NamedBlock?
         PackedCell.withScratch { scratch in

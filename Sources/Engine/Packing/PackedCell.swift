@@ -19,7 +19,7 @@ public enum Packing: UInt8, CaseIterable, Sendable {
     /// The same for a hash, and for a set of up to `closedBytesMax`, as one of integers is.
     var smallFieldsMax: Int { self == .tiny ? 3 : 512 }
     /// The highest mean number of cells in the buckets of a large hash or set.
-    var bucketCellsMax: Int { self == .tiny ? 1 : 12 }
+    var bucketCellsMax: Int { self == .tiny ? 1 : 8 }
     var blockCellsMax: Int { self == .tiny ? 4 : 128 }
     var blockBytesMax: Int { self == .tiny ? 64 : 4096 }
     /// Name and value together. With a header they fit `PackedCell.scratchBytes`.

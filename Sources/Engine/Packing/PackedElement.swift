@@ -66,6 +66,23 @@ struct PackedElement {
         record.append(to: &context.pointee.records)
         return true
     }
+
+    /// A client's increment on a standalone node, where the sum is plain at once. Returns the sum; nil, with nothing
+    /// changed, if the increment needs an entry or fails.
+    func increment(by amount: Int64, _ context: UnsafeMutablePointer<ExecutionContext>) -> Int64? {
+        guard partition.pointee.isStandalone, partition.writesPlainRecords else { return nil }
+        let present = collection.pointee.storage.packed.cell(at: spot, context.pointee.namedScratch)
+        let (sum, overflow) = (present?.number ?? 0).addingReportingOverflow(amount)
+        guard present?.kind != .text, !overflow else { return nil }
+        let written = partition.pointee.stampForWrite(&context.pointee)
+        guard put(PackedCell(name: name, stamp: written, kind: .integer, number: sum)) else { return nil }
+        var record = PlainRecord(collection.place(ofElement: name))
+        record.clears = present == nil
+        record.increment(by: amount)
+        announce(isThere: true, context)
+        record.append(to: &context.pointee.records)
+        return sum
+    }
 }
 
 extension UnsafeMutablePointer<Collection> {
@@ -98,6 +115,29 @@ extension CollectionHandle {
         let isNew = element.liveEntry() == nil
         element.set(value)
         return isNew
+    }
+
+    /// HSETNX. Returns whether the field was missing; `value` is called only then, since it may pass on the reference to a
+    /// block.
+    public func setIfMissing(_ name: ByteView, to value: () -> NewValue) -> Bool {
+        let packed = key.drafts ? nil : PackedElement(name, in: collection, key.partition)
+        guard packed.map({ $0.stamp == nil }) ?? !element(name).exists else { return false }
+        noteWrite(isNews: true)
+        let value = value()
+        if case .bytes(let text) = value, packed?.write(text, key.context) == true { return true }
+        elementToChange(name).set(value)
+        return true
+    }
+
+    /// HINCRBY.
+    public func increment(_ name: ByteView, by amount: Int64) throws(IncrementFailure) -> Int64 {
+        noteWrite(isNews: true)
+        if key.isStandalone, !key.drafts,
+            let sum = PackedElement(name, in: collection, key.partition)?.increment(by: amount, key.context)
+        {
+            return sum
+        }
+        return try elementToChange(name).increment(by: amount)
     }
 }
 

@@ -129,6 +129,7 @@ public struct StreamHandle {
             let all = narrow(places, to: ids, last)
             if all.isEmpty || limit == 0 { return }
             lanes += 1
+            if lanes == 1 { found.reserveCapacity(min(all.count, limit)) }
             cells.visit(reversed ? all.suffix(limit) : all.prefix(limit), reversed: reversed) {
                 found.append(entry($0, &copies))
                 return true

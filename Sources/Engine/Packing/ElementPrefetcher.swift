@@ -1,0 +1,36 @@
+/// Prefetches elements of a large hash, set or sorted set, so that the cache misses of a pipeline's commands overlap.
+///
+/// A search has two dependent misses, so there are two steps. Valid while the partition is locked and unchanged.
+import Base
+import CRDT
+
+public struct ElementPrefetcher {
+    private let collection: UnsafeMutablePointer<Collection>
+
+    /// A smaller collection that a pipeline keeps using stays in the cache.
+    static var elementsMin: Int { 4096 }
+
+    /// Nil unless a key with this hash may be such a collection.
+    public init?(_ partition: UnsafeMutablePointer<Partition>, database: Int, keyHash: UInt64) {
+        guard !partition.pointee.collections.isEmpty,
+            let owner = partition.pointee.tables[database].find(keyHash, where: { $0.kind == .collection })?.entry,
+            !owner.isClosed, case let collection = owner.collection,
+            collection.pointee.storage.count >= Self.elementsMin, collection.pointee.storage.packed.layout != .sequence
+        else { return nil }
+        self.collection = collection
+    }
+
+    /// The argument that most commands of the type name an element with: the one after the key, or the last.
+    public func elementPosition(argumentCount: Int) -> Int {
+        collection.pointee.type == .sortedSet ? argumentCount - 1 : 2
+    }
+
+    /// The first step. Returns the hash for the second.
+    public func prefetchBucket(of name: ByteView) -> UInt64 {
+        let hash = collection.pointee.storage.hash(of: name)
+        collection.pointee.storage.prefetchBucket(hash)
+        return hash
+    }
+
+    public func prefetchCell(_ hash: UInt64) { collection.pointee.storage.prefetchCell(hash) }
+}
