@@ -55,8 +55,17 @@ private enum Decoded: Equatable {
 
 private func decode(_ bytes: [UInt8]) -> Decoded {
     bytes.withView { view in
+        // Every input of these tests, valid or not, also goes through `peek`.
+        let peeked = FrameCodec.peek(view)
+        if let peeked {
+            #expect(peeked.byteCount <= view.count && peeked.records.count >= 0)
+            #expect(peeked.records.isEmpty || peeked.records.start + peeked.records.count <= view.start + view.count)
+        }
         do throws(FrameCodec.Failure) {
             let frame = try FrameCodec.decode(view)
+            #expect(peeked?.partition == frame.header.partition && peeked?.byteCount == frame.byteCount)
+            let isUsual = frame.header.dependencies.count < 3 && bytes[FrameCodec.prefixBytes] & 8 == 0
+            #expect(peeked?.records.array == (isUsual ? frame.records.array : []))
             return .frame(frame.header, records: frame.records.array, byteCount: frame.byteCount)
         } catch {
             return .failure(error)

@@ -128,6 +128,14 @@ extension PlainRecord {
         guard reader.isValid else { return nil }
     }
 
+    /// The place of the first record, if that is a plain one. Another shape may give nil, or any place.
+    public static func firstPlace(in records: ByteView) -> CellPlace? {
+        var reader = ByteReader(records)
+        _ = reader.byte()
+        let place = reader.cellPlace()
+        return reader.isValid ? place : nil
+    }
+
     private mutating func takeLifetime(_ reader: inout ByteReader) -> Bool {
         guard place.admitsDeadline || place.part == .deadline,
             let (change, removalCount, hasHorizon) = RecordCodec.decodeChange(&reader), removalCount < 2, !hasHorizon

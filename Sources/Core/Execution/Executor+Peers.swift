@@ -36,7 +36,6 @@ extension Executor {
     public mutating func receive(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome {
         node.backlog.log?.reserve(header.stamp)
         locking.acquire(header.partition)
-        defer { locking.release(header.partition) }
         let outcome = partitions[header.partition].pointee.receive(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
             hasAllDependencies: header.hasAllDependencies, records: records,
@@ -48,6 +47,7 @@ extension Executor {
         }
         // Write these before any peer learns that the deadline arrived here and can reclaim the collection.
         writeAmendments(header.partition)
+        locking.release(header.partition)
         return outcome
     }
 

@@ -17,20 +17,22 @@ struct FramePrefetcher {
     private mutating func prefetch(_ frames: ByteView, _ partitions: PartitionArray, _ locking: some PartitionLocking) {
         var keys = InlineArray<16, (partition: Int, database: Int, hash: UInt64)>(repeating: (0, 0, 0))
         var (rest, count) = (frames, 0)
-        while count < keys.count, let frame = try? FrameCodec.decode(rest) {
+        while count < keys.count, let frame = FrameCodec.peek(rest) {
             rest = rest.dropFirst(frame.byteCount)
             // A single frame has no other to overlap with.
             if count == 0, rest.isEmpty { break }
-            var reader = ByteReader(frame.records)
-            let partition = partitions[frame.header.partition]
-            guard let place = PlainRecord(&reader)?.place, place.database < partition.pointee.databaseCount else {
-                continue
-            }
-            keys[count] = (frame.header.partition, place.database, partition.pointee.hash(of: place.key))
-            partition.prefetchBucket(database: place.database, hash: keys[count].hash)
+            partitions[frame.partition].prefetchState()
+            // A server's partitions agree in their seed and their number of databases.
+            guard let place = PlainRecord.firstPlace(in: frame.records),
+                place.database < partitions[0].pointee.databaseCount
+            else { continue }
+            keys[count] = (frame.partition, place.database, partitions[0].pointee.hash(of: place.key))
             count += 1
         }
         unseenByteCount = rest.count
+        for index in 0..<count {
+            partitions[keys[index].partition].prefetchBucket(database: keys[index].database, hash: keys[index].hash)
+        }
         for index in 0..<count where locking.tryAcquire(keys[index].partition) {
             partitions[keys[index].partition].prefetchEntry(database: keys[index].database, hash: keys[index].hash)
             locking.release(keys[index].partition)

@@ -44,8 +44,9 @@ extension Replicator {
     /// Returns the number of bytes consumed; nil if the link must close.
     private func acceptWholeFrames(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
         var (rest, prefetcher) = (bytes, FramePrefetcher())
+        let (partitions, locking) = (network.node.partitions, executor.locking)
         while !rest.isEmpty {
-            prefetcher.prepare(rest, node.partitions, executor.locking)
+            prefetcher.prepare(rest, partitions, locking)
             do throws(FrameCodec.Failure) {
                 let frame = try FrameCodec.decode(rest)
                 guard accept(frame.header, frame.records, rest.slice(0, frame.byteCount), link, now) else { return nil }
@@ -64,6 +65,9 @@ extension Replicator {
     }
 
     /// Applies a frame, or holds it. Returns false if the link must close.
+    ///
+    /// Inlined, because each function that uses the executor looks up its generic type first.
+    @inline(always)
     private func accept(
         _ header: FrameHeader, _ records: ByteView, _ bytes: ByteView, _ link: PeerLink, _ now: Moment
     ) -> Bool {
@@ -87,11 +91,14 @@ extension Replicator {
         return apply(header, records, bytes, link, now)
     }
 
+    @inline(always)
     private func apply(
         _ header: FrameHeader, _ records: ByteView, _ bytes: ByteView, _ link: PeerLink, _ now: Moment
     ) -> Bool {
         var header = header
-        if faults.contains(.ignoresPrevious) { header.prev = executor.versions(header.partition)[header.origin] }
+        if network.faults.contains(.ignoresPrevious) {
+            header.prev = executor.versions(header.partition)[header.origin]
+        }
         switch executor.receive(header, records: records, bytes: bytes) {
         case .applied:
             network.counters.framesApplied &+= 1

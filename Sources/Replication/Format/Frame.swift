@@ -138,6 +138,22 @@ public enum FrameCodec {
         return (partition, byteCount)
     }
 
+    /// The same with the frame's records. It checks no more than it must to stay within `bytes`, so it only suits prefetching.
+    public static func peek(_ bytes: ByteView) -> (partition: Int, records: ByteView, byteCount: Int)? {
+        guard let (checked, whole) = try? lengths(of: bytes) else { return nil }
+        let flags = bytes.start[prefixBytes]
+        let partition = Int(bytes.word32(at: prefixBytes).littleEndian >> 8 & 0xFFFF)
+        guard partition < Slots.partitionCount else { return nil }
+        guard flags & flagLarge == 0, flags >> 6 < 3 else { return (partition, .empty, whole) }
+        var varints = Int(flags >> 6) &+ (flags & flagFirst == 0 ? 1 : 0) &+ (flags & flagCutIsPrev == 0 ? 1 : 0)
+        var offset = stampOffset + 8
+        while varints > 0, offset < checked {
+            if bytes.start[offset] < 0x80 { varints &-= 1 }
+            offset &+= 1
+        }
+        return (partition, ByteView(start: bytes.start + offset, count: checked &- offset), whole)
+    }
+
     /// The replica that wrote the frame at the front of `bytes`, which need not be whole.
     @inline(__always)
     public static func origin(of bytes: ByteView) throws(Failure) -> Replica {
