@@ -1,7 +1,8 @@
 /// Decides whether a command runs, waits or is rejected, for clients, EXEC and scripts alike.
 ///
 /// The checks follow the order of Redis, so a command with several faults gets the same error from both. The only
-/// other way to run a command is `Executor.admitsPlainly`, which caches the answer `run` for the common case.
+/// other ways to run a command are `Executor.admitsPlainly` and `followPlainTransaction`, which cache the answer for the
+/// common cases.
 import Base
 import Commands
 import Consensus

@@ -27,16 +27,18 @@ struct DraftGrowth {
             let memory = RequestMemory(call.node)
             if bytes > memory.valueBytesMax { throw memory.refusal }
         }
-        let before = Self.footprintBytes(call, named)
+        let before = Self.footprintBytes(call.context, call.partitions, named)
         run(&call)
-        bytes += Self.footprintBytes(call, named) - before
+        bytes += Self.footprintBytes(call.context, call.partitions, named) - before
         // A published message is buffered until the commit.
         if call.command.pointee.flags.contains(.pubsub) { bytes += call.arguments.totalBytes }
     }
 
-    private static func footprintBytes(_ call: borrowing Invocation, _ named: PartitionSet) -> Int {
-        var bytes = call.context.pointee.draftedPatchBytes
-        named.forEach { bytes += call.partitions[$0].pointee.footprintBytes }
+    private static func footprintBytes(
+        _ context: UnsafeMutablePointer<ExecutionContext>, _ partitions: PartitionArray, _ named: PartitionSet
+    ) -> Int {
+        var bytes = context.pointee.draftedPatchBytes
+        named.forEach { bytes += partitions[$0].pointee.footprintBytes }
         return bytes
     }
 }

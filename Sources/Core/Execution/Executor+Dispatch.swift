@@ -112,6 +112,31 @@ extension Executor {
             && session.pointee.access?.denial(command, arguments) == nil
             && !keyspaces.isStrong(command, arguments, session, on: node)
     }
+
+    /// The same for MULTI, for a valid command with one key after it, and for the EXEC of such commands. `partition` is
+    /// that key's, and negative for other commands. Returns nil, and does nothing, where `route` has to decide.
+    @inline(never)
+    public mutating func followPlainTransaction(
+        _ command: Command.Reference, _ arguments: Arguments, partition: Int, reply: UnsafeMutablePointer<ReplyWriter>,
+        session: UnsafeMutablePointer<Session>
+    ) -> Effect? {
+        guard !session.pointee.isUnusual, node.admitsPlainly(.write), node.cluster.keyspaces.generation == 0,
+            session.pointee.access?.denial(command, arguments) == nil
+        else { return nil }
+        if partition >= 0 {
+            guard command.pointee.flags.isDisjoint(with: [.notQueued, .noMulti, .protected]),
+                session.pointee.transaction?.append(command, arguments, partition: partition) != nil
+            else { return nil }
+            reply.pointee.queued()
+            return .some(.none)
+        }
+        let isPlain =
+            command.pointee.flags.contains(.runsTransaction)
+            ? session.pointee.transaction?.hasOnlySingleKeys == true
+            : session.pointee.transaction == nil && CommandReach(command) == .multi
+        guard isPlain, arguments.count == 1 else { return nil }
+        return .some(run(command, arguments, reply: reply, session: session))
+    }
 }
 
 extension StaticString {

@@ -56,9 +56,14 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>, scriptTicksAtStart: UInt64? = nil
     ) -> HostRequest? {
+        var (partition, hash) = (-1, 0 as UInt64)
+        if command.pointee.hasSingleKey {
+            partition = partitions.index(of: arguments[command.pointee.firstKey])
+            hash = partitions[partition].pointee.hash(of: arguments[command.pointee.firstKey])
+        }
         var call = Invocation(
             arguments: arguments, command: command, reply: reply, session: session, context: context,
-            partitions: partitions, node: node)
+            partitions: partitions, node: node, firstKeyHash: hash, firstKeyPartition: partition)
         call.isInTransaction = true
         if command.pointee.flags.contains(.runsScript) {
             evaluate(&call)
@@ -71,7 +76,8 @@ extension Executor {
         if DraftGrowth.counts(command.pointee.flags) {
             var measured = growth
             do {
-                try measured.measure(&call, in: partitions(of: command, arguments)) { invokeObserved(&$0) }
+                let named = partition < 0 ? partitions(of: command, arguments) : PartitionSet(partition)
+                try measured.measure(&call, in: named) { invokeObserved(&$0) }
             } catch { interruption = .failed(error) }
             growth = measured
         } else {

@@ -107,6 +107,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             return call.effect
         }
         held = partitions(of: command, arguments)
+        // The cache misses of atomic operations would not overlap.
+        held.forEach { partitions[$0].prefetchState() }
         held.forEach { locking.acquire($0) }
         if command.pointee.flags.contains(.copiesElements), takesTooLong(call) {
             commitHeld()

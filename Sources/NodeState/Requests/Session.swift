@@ -47,6 +47,8 @@ public struct Session: ~Copyable {
     public var migration: MigrationOutcome?
     /// Commands must take the slow path, for example because of MULTI, a reply mode, a missing AUTH or MONITOR.
     public var needsSlowPath: Bool
+    /// The same for a reason other than MULTI.
+    public private(set) var isUnusual: Bool
 
     /// The estimated memory of a watched key, a subscription or a tracked prefix, without its name.
     public static let registrationBytes = 128
@@ -62,7 +64,7 @@ public struct Session: ~Copyable {
         place = ClientAddress(loop: 0, slot: 0, client: id)
         self.isAuthenticated = isAuthenticated
         hasNeverAuthenticated = !isAuthenticated
-        needsSlowPath = !isAuthenticated
+        (needsSlowPath, isUnusual) = (!isAuthenticated, !isAuthenticated)
     }
 
     /// For a new connection, and after RESET.
@@ -87,8 +89,9 @@ public struct Session: ~Copyable {
 
     /// Must be called after any change to the fields it reads.
     public mutating func refreshNeedsSlowPath() {
-        needsSlowPath =
-            !isAuthenticated || transaction != nil || replyMode != .on || isMonitor || isNoTouch || isNoEvict
+        defer { needsSlowPath = isUnusual || transaction != nil }
+        isUnusual =
+            !isAuthenticated || replyMode != .on || isMonitor || isNoTouch || isNoEvict
             || isSubscribed || tracking != nil || strong.openKeyspace != nil
     }
 

@@ -17,6 +17,8 @@ public final class Transaction {
     public private(set) var flags: CommandFlags = []
     /// The partitions of all queued keys; all partitions if a queued command scans.
     public private(set) var partitions = PartitionSet()
+    /// Each queued command has exactly one key.
+    public private(set) var hasOnlySingleKeys = true
     private var ranges: [ArgumentRange] = []
     private var bytes = ByteBuffer(capacity: 256)
     private var blocks: [CountedBlock] = []
@@ -35,7 +37,7 @@ public final class Transaction {
         self.init()
         for word in words { word.withView { keep($0) } }
         queue = [Queued(command: command, firstRange: 0, count: words.count)]
-        flags = command.pointee.flags
+        (flags, hasOnlySingleKeys) = (command.pointee.flags, false)
         forEach { partitions = $0.pointee.partitions(of: $1) }
     }
 
@@ -56,7 +58,8 @@ public final class Transaction {
         releaseBlocks()
     }
 
-    public func append(_ command: CommandSpec.Reference, _ arguments: Arguments) {
+    /// `partition` is that of the command's only key, if the caller knows it.
+    public func append(_ command: CommandSpec.Reference, _ arguments: Arguments, partition: Int? = nil) {
         if isBroken { return }
         flags.formUnion(command.pointee.flags)
         let first = ranges.count
@@ -68,6 +71,8 @@ public final class Transaction {
         }
         queue.append(Queued(command: command, firstRange: first, count: arguments.count))
         if command.pointee.flags.contains(.walks) { partitions = .all }
+        if let partition { return partitions.insert(partition) }
+        if !command.pointee.hasSingleKey { hasOnlySingleKeys = false }
         partitions.formUnion(command.pointee.partitions(of: arguments))
     }
 
@@ -77,7 +82,7 @@ public final class Transaction {
         ranges.removeAll(keepingCapacity: true)
         bytes.removeAll()
         if !blocks.isEmpty { releaseBlocks() }
-        isBroken = false
+        (isBroken, hasOnlySingleKeys) = (false, true)
         flags = []
         partitions = PartitionSet()
     }

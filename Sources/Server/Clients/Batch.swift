@@ -1,4 +1,4 @@
-/// Runs a pipeline as a batch: up to 32 commands are parsed and looked up while their keys' table slots are prefetched.
+/// Runs a pipeline as a batch: up to 32 commands are parsed and looked up, and their keys' table slots are prefetched.
 /// They are then executed in order, with the entries of the next few being prefetched. Most of a small command's time
 /// is one cache miss; here the misses of a batch overlap, up to the number that a core can have outstanding.
 import Base
@@ -95,8 +95,7 @@ struct Batch: ~Copyable {
     private borrowing func parse(
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> (count: Int, stop: Stop) {
-        let view = connection.pointee.query.view
-        let database = connection.session.pointee.database
+        let (view, table) = (connection.pointee.query.view, CommandTable.shared)
         // The effect of AUTH must apply to the very next command.
         let isAuthenticated = connection.session.pointee.isAuthenticated
         var limits = loop.parserLimits
@@ -106,7 +105,7 @@ struct Batch: ~Copyable {
         while count < countMax {
             switch connection.pointee.parser.next(view, into: &connection.pointee.arguments, limits: limits) {
             case .command(let range, let end):
-                prepare(count, range, end, view, connection, database, loop.node)
+                prepare(count, range, end, view, connection, table, loop.node)
                 count += 1
             case .incomplete: return (count, .incomplete)
             case .failure(let failure): return (count, .failure(failure))
@@ -120,14 +119,14 @@ struct Batch: ~Copyable {
     @inline(__always)
     private borrowing func prepare(
         _ index: Int, _ range: Range<Int>, _ end: Int, _ view: ByteView,
-        _ connection: UnsafeMutablePointer<Connection>, _ database: Int, _ node: Node
+        _ connection: UnsafeMutablePointer<Connection>, _ table: CommandTable, _ node: Node
     ) {
         let range0 = connection.pointee.arguments[range.lowerBound]
         let name =
             range0.block >= 0
             ? connection.pointee.blocks[Int(range0.block)].view
             : connection.pointee.arguments.bytes(at: range.lowerBound, in: view)
-        let command = CommandTable.shared.find(name)
+        let command = table.find(name)
         prepared[index] = Prepared(
             command: command, firstArgument: range.lowerBound, argumentCount: range.count, end: end, hash: 0,
             partition: -1)
@@ -138,22 +137,87 @@ struct Batch: ~Copyable {
         if connection.pointee.arguments[position].block >= 0 { return }
         let key = connection.pointee.arguments.bytes(at: position, in: view)
         let partition = Slots.partition(of: key)
-        let hash = node.partitions[partition].pointee.hash(of: key)
-        prepared[index].partition = partition
-        prepared[index].hash = hash
-        node.partitions[partition].prefetchBucket(database: database, hash: hash)
+        // `PartitionLocks` gives all partitions one seed, and the key's own is rarely in the cache yet.
+        let hash = node.partitions[0].pointee.hash(of: key)
+        assert(hash == node.partitions[partition].pointee.hash(of: key), "partitions with different seeds")
+        (prepared[index].partition, prepared[index].hash) = (partition, hash)
+        node.partitions[partition].prefetchState()
+    }
+
+    /// Returns whether consecutive commands have the same key.
+    @inline(__always)
+    private borrowing func prefetchBuckets(_ count: Int, _ database: Int, _ partitions: PartitionArray) -> Bool {
+        var (previous, isRepeated) = (0 as UInt64, false)
+        for index in 0..<count where prepared[index].partition >= 0 {
+            let (partition, hash) = (partitions[prepared[index].partition], prepared[index].hash)
+            if hash == previous { isRepeated = true } else { partition.prefetchBucket(database: database, hash: hash) }
+            previous = hash
+        }
+        return isRepeated
+    }
+
+    /// Commands on one key may name elements of a large collection, each with cache misses of its own.
+    @inline(never)
+    private borrowing func prefetchElements(
+        _ count: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) {
+        var hashes = InlineArray<32, UInt64>(repeating: 0)
+        var end = 0
+        while end < count {
+            let (first, partition) = (end, prepared[end].partition)
+            while end < count, end - first < hashes.count, prepared[end].hash == prepared[first].hash { end += 1 }
+            guard end - first > 1, partition >= 0, loop.shared.locks.tryAcquire(partition) else { continue }
+            defer { loop.shared.locks.release(partition) }
+            guard
+                let prefetcher = ElementPrefetcher(
+                    loop.node.partitions[partition], database: connection.session.pointee.database,
+                    keyHash: prepared[first].hash)
+            else { continue }
+            var found = 0
+            for index in first..<end where prepared[index].argumentCount > 2 {
+                let position = prefetcher.elementPosition(argumentCount: prepared[index].argumentCount)
+                hashes[found] = prefetcher.prefetchBucket(of: arguments(of: prepared[index], connection)[position])
+                found += 1
+            }
+            for index in 0..<found { prefetcher.prefetchCell(hashes[index]) }
+        }
+    }
+
+    @inline(__always)
+    private borrowing func arguments(of item: Prepared, _ connection: UnsafeMutablePointer<Connection>) -> Arguments {
+        Arguments(
+            ranges: connection.pointee.arguments.pointer(at: item.firstArgument), count: item.argumentCount,
+            buffer: connection.pointee.query.view.start, side: connection.pointee.arguments.sideStart,
+            blocks: UnsafePointer(connection.pointee.blocks.start))
     }
 
     @inline(__always)
     private borrowing func prefetchEntry(_ index: Int, _ database: Int, _ loop: EventLoop) {
         let partition = prepared[index].partition
-        guard partition >= 0 else { return }
+        guard partition >= 0, index == 0 || prepared[index].hash != prepared[index - 1].hash else { return }
         let locks = loop.shared.locks
         // Finding the entry reads the table, which another thread may be replacing, so skip the prefetch if it is
         // locked.
         guard locks.tryAcquire(partition) else { return }
         loop.node.partitions[partition].prefetchEntry(database: database, hash: prepared[index].hash)
         locks.release(partition)
+    }
+
+    /// The fast path for MULTI, EXEC and the commands between them. Returns false if it does not apply.
+    @inline(__always)
+    private borrowing func runInTransaction(
+        _ item: Prepared, _ arguments: Arguments, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>,
+        _ loop: EventLoop
+    ) -> Bool {
+        guard let command = item.command, item.partition >= 0 || command.pointee.flags.contains(.notQueued),
+            let effect = loop.executor.followPlainTransaction(
+                command, arguments, partition: item.partition, reply: connection.reply, session: connection.session)
+        else { return false }
+        connection.pointee.lastCommand = command
+        connection.pointee.commandCount &+= 1
+        if case .none = effect { return true }
+        loop.carryOut(effect, command, arguments, slot, connection)
+        return true
     }
 
     /// The slow path, and the command's cost for `CommandLog`.
@@ -183,6 +247,7 @@ struct Batch: ~Copyable {
         let isWatched = isMeasured || loop.isWatched || connection.pointee.refusal != nil
         let database = session.pointee.database
         if count > 1 {
+            if prefetchBuckets(count, database, loop.node.partitions) { prefetchElements(count, connection, loop) }
             for index in 0..<min(count, Self.entriesAhead) { prefetchEntry(index, database, loop) }
         }
         loop.executor.startTiming()
@@ -190,10 +255,7 @@ struct Batch: ~Copyable {
             let ahead = index + Self.entriesAhead
             if ahead < count { prefetchEntry(ahead, database, loop) }
             let item = prepared[index]
-            let arguments = Arguments(
-                ranges: connection.pointee.arguments.pointer(at: item.firstArgument), count: item.argumentCount,
-                buffer: connection.pointee.query.view.start, side: connection.pointee.arguments.sideStart,
-                blocks: UnsafePointer(connection.pointee.blocks.start))
+            let arguments = arguments(of: item, connection)
             if let command = item.command, item.partition >= 0, !isWatched,
                 loop.executor.admitsPlainly(command, arguments, session)
             {
@@ -203,7 +265,7 @@ struct Batch: ~Copyable {
                     command, arguments, partition: item.partition, hash: item.hash, reply: reply, session: session)
                 if case .none = effect { continue }
                 loop.carryOut(effect, command, arguments, slot, connection)
-            } else {
+            } else if isWatched || !runInTransaction(item, arguments, slot, connection, loop) {
                 let hasRun =
                     isMeasured
                     ? runMeasured(item.command, arguments, slot, connection, loop)
