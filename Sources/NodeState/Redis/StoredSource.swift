@@ -136,14 +136,16 @@ public final class SourceStatus: Sendable {
     }
 }
 
+public enum RedisRole { case primary, replica }
+
 extension Node {
-    /// Why this cluster can neither follow a Redis server nor be followed by one; nil if it can.
-    public var obstacleToRedisReplication: String? {
+    /// Why this cluster cannot have that role toward a Redis server; nil if it can.
+    public func obstacleToRedisReplication(as role: RedisRole) -> String? {
         if cluster.holdings.isSpread {
             return
                 "this cluster spreads its data (copies is set), and Redis' replication protocol needs a node with all keys"
         }
-        return cluster.keyspaces.isInUse
-            ? "this cluster has a strong keyspace, whose keys Redis' replication protocol would miss" : nil
+        return role == .replica && cluster.keyspaces.isInUse
+            ? "this cluster has a strong keyspace, which cannot follow a Redis server" : nil
     }
 }

@@ -7,6 +7,7 @@ import NodeState
 import OS
 import Options
 import Replication
+import Storage
 import Synchronization
 
 /// The connection settings that an operator may change at run time.
@@ -80,6 +81,7 @@ final class ProcessState: Sendable {
             VotingControl.Host(
                 identity: { (node.replica.node, node.settings.text(.region)) },
                 conditions: { (node.cluster.keyspaces.electionMilliseconds, node[gate: .clock] != nil) },
+                retention: { SnapshotRetention.current(node, diskUsedPercent: $0).retention },
                 directory: directory,
                 peers: peers,
                 logger: logger))
