@@ -241,6 +241,30 @@
             #expect(node.core.node.cluster.holdings.view.partitionsHeldOnly(by: 3).isEmpty)
         }
 
+        @Test("A node warns of the partitions that begin empty after their last holder was lost") func lostPartition() {
+            let story = MoveStory(without: [])
+            func warnings() -> [String] {
+                story.cluster.slots.compactMap(\.node).flatMap(\.lines).map(\.text).filter {
+                    $0.contains("begin empty")
+                }
+            }
+            story.run("1+0 1234:4 t12")
+            #expect(warnings() == [])
+            story.run("4# t30")
+            #expect(warnings().count == 1 && warnings().allSatisfy { $0.contains("[\(MoveStory.partition)]") })
+        }
+
+        @Test("A node warns when another member's copies spreads it") func foreignCopies() {
+            let scenario = Scenario.mesh(3)
+            let request = PeerRequest.place(PlacementOptions(copies: 1), replaceAfterMilliseconds: 0)
+            scenario.node(2).stack.request(request, scenario.cluster.moment(2))
+            scenario.pass(1500)
+            let counts = (0..<3).map {
+                scenario.node($0).lines.count { $0.text.hasPrefix("node 3 has set copies to 1") }
+            }
+            #expect(counts == [1, 1, 0])
+        }
+
         @Test("Nodes that leave together are emptied, also if the one that stays has the weight 0") func drains() {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) {
                 ($0.copies, $0.timing.planDelayMilliseconds) = (3, 200)

@@ -128,9 +128,20 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             holdings.own.held.subtracting(next.held).forEach { next[$0] = .leaving }
             guard next != holdings.own, node.cluster.holdings.prepareToLog(next, isUrgent: false) else { return }
         }
+        reportLost(next.confirmed.intersection(holdings.filling).subtracting(holdings.based))
         enter(next)
         if faults.contains(.actsBeforeDisk) { holdings.pendingPosition = nil }
         if holdings.pendingPosition == nil { apply(asks: false) }
+    }
+
+    /// `baseless`: partitions that every member has answered for, although none had a complete copy.
+    private func reportLost(_ baseless: PartitionSet) {
+        let empty = baseless.array.filter { replicator.executor.versions($0).stamps.isEmpty }
+        guard !empty.isEmpty else { return }
+        log(
+            .warning,
+            "no member has a copy of the partitions \(empty), so they begin empty and any keys that they had are lost. "
+                + "Their last holder was expelled, or was started without its data: restore the keys from a backup")
     }
 
     private func note(_ new: [MoveWait]) {

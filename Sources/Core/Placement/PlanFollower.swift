@@ -77,11 +77,26 @@ final class PlanFollower: PeerProtocol {
     private func readTable(_ now: Moment) {
         guard reviewedTableVersion != network.members.version else { return }
         reviewedTableVersion = network.members.version
+        if !isSpread, network.members.isSpread { reportForeignCopies() }
         isSpread = network.members.isSpread
         var members = Placement.members(of: network.members, region: settings.region)
         // Zones and weights have no effect unless a member sets `copies`.
         if !isSpread { members = members.map { Placement.Member(node: $0.node, options: PlacementOptions()) } }
         if members != latest { (latest, latestSinceMilliseconds) = (members, now.monotonicMilliseconds) }
+    }
+
+    /// One member's `copies` applies to its whole region, which its operator may not have meant.
+    private func reportForeignCopies() {
+        let members = Placement.members(of: network.members, region: settings.region)
+        guard settings.placement.copies == nil, network.holdings.own.isEverything, network.formation.isMember,
+            let copies = members.compactMap(\.options.copies).max()
+        else { return }
+        let setters = members.filter { $0.options.copies != nil }.map { "\($0.node)" }.joined(separator: ", ")
+        log(
+            .warning,
+            "node \(setters) has set copies to \(copies), which applies to the whole region: this node will drop "
+                + "partitions, and commands on keys of several slots will fail. To keep full copies, set copies to all there"
+        )
     }
 
     /// A node that hears no majority of its region begins no substitution: it is more likely to be cut off itself, and

@@ -29,7 +29,9 @@ extension Guide {
 
             Add more nodes in the same way. Partitions move by themselves, ten seconds after the last change and
             without stopping writes. a2 cluster remove moves them away from a node before it leaves. A running cluster
-            becomes spread with CONFIG SET copies on each node, and CONFIG REWRITE.
+            becomes spread with CONFIG SET copies on each node, and CONFIG REWRITE. The first node that sets it, or
+            joins with it, already spreads its whole region; the others log a warning. Of several numbers the highest
+            counts, and copies all on every node brings the full copies back.
 
             a2 migrate needs a node with all keys, so set copies after the switch. Data that does not fit into one
             node is copied with a2 snapshot import-rdb --into, while the source's clients are stopped.
@@ -60,6 +62,10 @@ extension Guide {
             the node returns or is removed, no node discards merge metadata or drops a partition, so memory grows.
             The alert A2CopiesMissing, a2 cluster status and :placement report missing copies. A2.PLACEMENT shows one
             partition's holders, and what its move waits for.
+
+            An empty node that starts with a member's id replaces that member at once. If the member had the only copy
+            of a partition, as with --copies 1, the partition begins empty, and the node logs a warning. So make sure
+            that the data directory is mounted before a node starts.
 
             # Read and write with a quorum
 
