@@ -6,6 +6,9 @@ extension EndToEnd {
         @Test("Any node answers every kind of command, or refuses it by name")
         func commands() throws { try runSteps("commands", of: "forwarding.py") }
 
+        @Test("Setting copies disconnects the clients that track by prefix")
+        func becomingSpread() throws { try runSteps("becoming_spread", of: "forwarding.py") }
+
         @Test("With cluster-enabled, the nodes' answers to SCAN, KEYS and DBSIZE add up")
         func ownSlots() throws { try runSteps("own_slots", of: "forwarding.py") }
     }

@@ -92,6 +92,7 @@ extension EventLoop {
                 if client == asker {
                     answer.killsAsker = true
                 } else {
+                    (connection.pointee.clientProtocol as? HostedClient)?.isKilled = true
                     connection.pointee.abort()
                     expel(slot, connection)
                 }

@@ -53,6 +53,8 @@ final class HostedClient: ProtocolDriver {
     private unowned let owner: SpreadClients
     private var phase = Phase.running(isBlockingAnnounced: false)
     private var isCancelled = false
+    /// CLIENT KILL has discarded its output, which must not be taken for an overflow.
+    var isKilled = false
 
     init(_ key: Key, address: String, for owner: SpreadClients, on loop: EventLoop) {
         self.key = key
@@ -152,7 +154,7 @@ final class HostedClient: ProtocolDriver {
     func close() {
         guard owner.remove(self) else { return }
         if session.hasRequest {
-            let hasOverflowed = connection.reply.pointee.hasOverflowed
+            let hasOverflowed = connection.reply.pointee.hasOverflowed && !isKilled
             let ending: ForwardedReply.Ending =
                 !session.hasStartedItems ? .finished : hasOverflowed ? .overflowed : .lost
             owner.post(.reply(ForwardedReply(ending)), to: key)

@@ -305,7 +305,10 @@ final class SpreadClients {
         forwarder.update(RoutingView(loop.node, region: loop.node.settings.text(.region)), now: loop.steadyMilliseconds)
         // A node that has not joined yet may still get another id.
         if !wasLoading { shared.voting.startOnce() }
-        if routes.isActive, !isRouting { endWaitsOfUnspreadClients(loop) }
+        if routes.isActive, !isRouting {
+            endWaitsOfUnspreadClients(loop)
+            closeBroadcastClients(loop)
+        }
         (isRouting, isActive) = (routes.isActive, routes.isActive || wasLoading)
         publish(loop)
         guard !served.isSubset(of: routes.served) else { return }
@@ -333,6 +336,15 @@ final class SpreadClients {
             connection.reply.pointee.error(
                 "UNBLOCKED the data is now spread over several nodes: send the command again" as StaticString)
             loop.letGo(slot, connection)
+        }
+    }
+
+    /// No node sees the writes to all keys any more, so their caches would go stale unnoticed.
+    private func closeBroadcastClients(_ loop: EventLoop) {
+        for case (let slot, let connection?) in loop.connections.slots.enumerated()
+        where connection.session.pointee.tracking?.mode == .broadcast {
+            loop.invalidate(nil, for: connection.session.pointee.place)
+            loop.expel(slot, connection)
         }
     }
 

@@ -298,6 +298,14 @@ def frozen():
     cluster.settle()
 
 
+def becoming_spread():
+    """A BCAST client is disconnected, because it would miss the writes at other nodes."""
+    node = Node()
+    tracker = Client(node.port)
+    assert tracker("CLIENT TRACKING ON BCAST") == b"OK" and node.call("CONFIG SET copies 1") == b"OK"
+    until(lambda: tracker("PING") == "closed")
+
+
 def own_slots():
     """Without copies."""
     nodes = [Node("--cluster-enabled yes")]
