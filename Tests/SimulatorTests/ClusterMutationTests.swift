@@ -1,7 +1,9 @@
 /// The simulator of clusters is itself tested: each rule of replication left out must be seen to go wrong.
 #if DEBUG
+    import Base
     import CRDT
     import Core
+    import Engine
     import Glibc
     import Replication
     import TestSupport
@@ -14,7 +16,6 @@
             let name: String
             let profile: ClusterPlan.Profile
             var merge: Faults = []
-            var needsBacklog = false
             var replication: ReplicatorFaults = []
             var disk: DiskFaults = []
             /// Clocks step and processes crash more often than the profile has it.
@@ -24,9 +25,6 @@
         static let rules: [Rule] = [
             Rule(name: "versions rise once the whole state is joined", profile: .slow, merge: .joinRaisesEarly),
             Rule(name: "a state counts for its own partition", profile: .slow, replication: .stateCountsForAll),
-            Rule(
-                name: "a fence goes out behind its frames", profile: .slow, needsBacklog: true,
-                replication: .fenceBeforeFrames),
             Rule(name: "a heartbeat waits for holes", profile: .slow, replication: .heartbeatInSpiteOfHoles),
             Rule(name: "heartbeats come in band", profile: .slow, replication: .heartbeatOutOfBand),
             Rule(name: "the past comes before writes", profile: .disks, replication: .noGate),
@@ -49,19 +47,41 @@
             Rule(name: "an orderly stop makes nobody whole", profile: .disks, disk: .stopsMakeWhole),
         ]
 
+        @Test("A fence that overtakes the frames in the backlog is caught", arguments: [false, true])
+        func earlyFence(isMutated: Bool) throws {
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 22) {
+                $0.faultsOfReplication = isMutated ? .fenceBeforeFrames : []
+            }
+            scenario.pass(1500)
+            for number in scenario.cluster.openConnections {
+                for end in 0...1 {
+                    scenario.cluster.connections[number].pipes[end].bytesPerMillisecond = 250
+                    scenario.cluster.connections[number].pipes[end].capacity = 1 << 14
+                }
+            }
+            // Far more than a link buffers: most of it waits in the backlog for seconds, while heartbeats are due.
+            let value = String(repeating: "x", count: 7000)
+            for number in 0..<300 { scenario.run(0, "SET {a}\(number) \(value)", later: 1) }
+            let partition = Slots.partition("{a}")
+            let last = try #require(scenario.node(0).core.sent.last).header.stamp
+            var isCutAhead = false
+            for _ in 0..<100 {
+                scenario.pass(100)
+                let downstream = scenario.node(1).core.partition(partition)
+                if downstream.pointee.announcedCut >= last, !downstream.pointee.versions.covers(last) {
+                    isCutAhead = true
+                }
+            }
+            #expect(isCutAhead == isMutated)
+            if !isMutated { #expect(scenario.rest() == []) }
+        }
+
         @Test("A rule left out is caught", arguments: rules.indices)
         func caught(index: Int) {
             let rule = Self.rules[index]
             if let wanted = getenv("A2_SIM_PROFILE"), String(cString: wanted) != "\(rule.profile)" { return }
             for seed: UInt64 in 0..<60 {
                 var plan = ClusterTests.plan(rule.profile, seed: seed)
-                if rule.needsBacklog {
-                    // Much that waits in the backlog for a slow pipe, and stays in it.
-                    plan.overruns = false
-                    plan.slowPipesPercent = 80
-                    plan.backlogBytes = 1 << 18
-                    plan.clientMilliseconds = 12
-                }
                 if rule.needsSteps { plan.faults += [(.step, 6), (.crash, 3)] }
                 let control = Cluster(seed: seed, plan: plan)
                 plan.mergeFaults = rule.merge
