@@ -93,9 +93,8 @@ private struct Cluster {
 
 extension Partition {
     fileprivate mutating func isAllSettled(_ cut: Stamp) -> Bool {
-        var isReady = false
-        waitingCounters.peek(1, cut) { _ in isReady = true }
-        return !isReady && (unsettled.isEmpty || cut <= unsettled.cut)
+        var counters = waitingCounters
+        return counters.next(cut) == nil && (unsettled.isEmpty || cut <= unsettled.cut)
     }
 }
 
