@@ -236,14 +236,6 @@ struct Batch: ~Copyable {
         return true
     }
 
-    @inline(__always)
-    private borrowing func arguments(of item: Prepared, _ connection: UnsafeMutablePointer<Connection>) -> Arguments {
-        Arguments(
-            ranges: connection.pointee.arguments.pointer(at: item.firstArgument), count: item.argumentCount,
-            buffer: connection.pointee.query.view.start, side: connection.pointee.arguments.sideStart,
-            blocks: UnsafePointer(connection.pointee.blocks.start))
-    }
-
     /// Lets the rest of the batch share a quorum's catch-up.
     @inline(never)
     private borrowing func announce(
