@@ -154,6 +154,14 @@ struct ImportRules {
 }
 
 enum ImportVerb {
+    /// A node evicts in the background, so it may not have begun when the last key is written.
+    private static func isAboutToEvict(_ connection: Connection) -> Bool {
+        guard let info = try? connection.info("memory"), info["maxmemory_policy"] != "noeviction",
+            let limit = info.integer("maxmemory"), limit > 0
+        else { return false }
+        return info.integer("used_memory") ?? 0 > limit
+    }
+
     static func run(_ tool: Tool) throws -> Int32 {
         let from = try tool.operand(0, "FILE")
         let rules = ImportRules(tool)
@@ -178,8 +186,9 @@ enum ImportVerb {
             func evictions() -> Int64 { (try? connection.info("stats"))?.integer("evicted_keys") ?? 0 }
             let (made, before) = (try NodeWriter(connection, keepsExisting: tool.has("keep-existing")), evictions())
             report = try write(source, into: made, rules)
-            if case let after = evictions(), after > before {
-                tool.warn("\(connection.endpoint) has evicted keys meanwhile: raise its maxmemory, and import again")
+            if isAboutToEvict(connection) || evictions() > before {
+                tool.warn(
+                    "\(connection.endpoint) has evicted keys, or is about to: raise its maxmemory, and import again")
                 status = ExitStatus.negative
             }
             if let error = made.firstError {
