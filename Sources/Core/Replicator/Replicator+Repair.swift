@@ -15,7 +15,7 @@ extension Replicator {
         keepFormerPromise(in: report.applied)
         // Until the peer has answered for a new partition, its stream may have skipped frames of it.
         let unstreamed = link.receiving.comparison.coversHolding ? PartitionSet() : network.holdings.own.unconfirmed
-        link.receiving.comparison.receive(report)
+        link.receiving.comparison.receive(report, confirmed: link.receiving.question.theirs?.confirmed ?? .all)
         for entry in report.partitions where network.holdings.receives(entry.partition) {
             let here = executor.versions(entry.partition)
             var isOfOrigin = false
@@ -188,7 +188,7 @@ extension Replicator {
             let known = link.receiving.comparison.finish(), link.receiving.comparison.coversHolding
         else { return }
         if let peer = link.peer { finishDepartures(with: peer.replica) }
-        guard hasConfirmedAll(link) else { return }
+        guard hasConfirmedAll(link), coversOwnPartitions(link.receiving.comparison.confirmedAtReport) else { return }
         for stamp in known.stamps where stamp.replica != replica {
             // The peer's own fence may be ahead of the frames it has sent; its heartbeats arrive in order with them.
             if link.receiving.isResumed, stamp.replica == link.peer?.replica { continue }
@@ -199,8 +199,11 @@ extension Replicator {
 
     /// A peer's fences speak only for the partitions that it has confirmed.
     private func hasConfirmedAll(_ link: PeerLink) -> Bool {
-        guard let theirs = link.receiving.question.theirs, !faults.contains(.takesAnyFences) else { return true }
-        return network.holdings.own.held.isSubset(of: theirs.confirmed)
+        coversOwnPartitions(link.receiving.question.theirs?.confirmed ?? .all)
+    }
+
+    private func coversOwnPartitions(_ confirmed: PartitionSet) -> Bool {
+        faults.contains(.takesAnyFences) || network.holdings.own.held.isSubset(of: confirmed)
     }
 
     /// Requests a peer's version report if its fence for some replica has been ahead of the local one for a while.

@@ -9,6 +9,8 @@ struct Comparison {
     private(set) var awaitsReport = true
     /// The fences of the last report, until this node has caught up with it. Then they hold here too.
     private var pendingFences: VersionVector?
+    /// The partitions for which those fences hold. One that the peer confirms later may have lacked writes then.
+    private(set) var confirmedAtReport = PartitionSet.all
     /// See `VersionsReport.isComplete`; nil before the first report.
     private(set) var isPeerComplete: Bool?
     /// The numbers of this node's last holding that needs a report, and of the one that the last report is for.
@@ -26,7 +28,8 @@ struct Comparison {
 
     mutating func ask(forHolding number: UInt64) { askedHolding = number }
 
-    mutating func receive(_ report: VersionsReport) {
+    mutating func receive(_ report: VersionsReport, confirmed: PartitionSet) {
+        confirmedAtReport = confirmed
         (awaitsReport, isPeerComplete, reportedHolding) = (false, report.isComplete, report.holdingNumber)
         pendingFences = VersionVector(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
     }
