@@ -130,7 +130,10 @@ extension Cluster {
         node.dropped.insert(partition)
         guard !spreading.hasLostDisk else { return }
         let others = slots.indices.filter { $0 != index }
-        let holders = others.compactMap { slots[$0].node }.filter { $0.phase(partition).isComplete }
+        // Until a new node has met the cluster, it holds all of its own empty partitions.
+        let holders = others.compactMap { slots[$0].node }.filter {
+            $0.cluster.id == node.cluster.id && $0.phase(partition).isComplete
+        }
         if holders.isEmpty, !others.contains(where: { slots[$0].isToRestart }) {
             fail("node \(slots[index].number) has dropped the last copy of partition \(partition)")
         }

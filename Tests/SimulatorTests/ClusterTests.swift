@@ -68,7 +68,9 @@ private func environment(_ name: String) -> UInt64? {
 
     static func replay(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool) -> Comment {
         let test = isSpread ? "spread" : "agreement"
-        return "replay: A2_SIM_PROFILE=\(profile) A2_SIM_SEED=\(seed) swift test --filter ClusterTests/\(test)"
+        // A comment would describe the case with a leading dot.
+        let name = String(describing: profile)
+        return "replay: A2_SIM_PROFILE=\(name) A2_SIM_SEED=\(seed) swift test --filter ClusterTests/\(test)"
     }
 
     private func run(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool = false) -> Cluster {
