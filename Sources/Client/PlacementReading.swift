@@ -21,7 +21,7 @@ public struct PlacementReading: Sendable {
         public let liveCopies: Int
         /// By node id, without the nodes whose holding is unknown.
         public let phases: [Int: HoldingPhase]
-        /// What a move of the node that replied waits for, with the nodes if they are known.
+        /// The reason why a move of the node that replied waits, with the nodes if they are known.
         public let wait: (reason: String, nodes: [Int])?
     }
 

@@ -1,4 +1,4 @@
-/// What a node of a spread cluster reports, and that it never shows a missing partition as an empty one.
+/// The reports of a node of a spread cluster. It never shows a missing partition as an empty one.
 import Base
 import Engine
 import Options

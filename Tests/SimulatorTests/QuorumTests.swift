@@ -11,7 +11,7 @@
 
     @testable import Simulator
 
-    /// What a loop does for a quorum client.
+    /// A loop's steps for a quorum client.
     extension Scenario {
         fileprivate func reach(_ goal: QuorumRequest.Goal, _ index: Int, _ key: String, writes: Bool) -> Bool {
             var outcome: Bool?

@@ -1,4 +1,4 @@
-/// What a command with the consistency `quorum` asks of the peer thread, before and after it runs.
+/// The request that a command with the consistency `quorum` sends to the peer thread, before and after it runs.
 import Base
 import Commands
 import NodeState
