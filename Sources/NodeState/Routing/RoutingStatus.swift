@@ -1,4 +1,4 @@
-/// What the threads of a node share about the routing of requests: the homes, the options, and counters.
+/// The routing state that the threads of a node share: the homes, the options, and counters.
 import Base
 import Options
 import Synchronization

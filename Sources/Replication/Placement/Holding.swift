@@ -14,7 +14,7 @@ public struct Holding: Equatable, Sendable {
 
     /// Every node holds this one. It has the tag {a2}, and so the users, scripts and functions.
     public static let sharedPartition = 184
-    /// What every node holds while the cluster is not spread.
+    /// The holding of every node while the cluster is not spread.
     public static let everything = Holding(confirmed: .all)
 
     public init(confirmed: PartitionSet) { self.confirmed = confirmed }

@@ -1,4 +1,4 @@
-/// What a node states in its row of the member table about the partitions that it should hold.
+/// The options in a node's row of the member table that decide which partitions it should hold.
 import Base
 
 public struct PlacementOptions: Equatable, Sendable {
