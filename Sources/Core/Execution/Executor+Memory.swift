@@ -92,6 +92,8 @@ extension Executor {
         guard partitions[best.partition].pointee.phase.takesClients else { return 0 }
         let before = partitions[best.partition].pointee.usedBytes
         best.evict(from: partitions[best.partition], context)
+        // At once, so that a client who misses the key finds it counted in INFO.
+        publishCounts()
         commitOne(best.partition)
         return before - partitions[best.partition].pointee.usedBytes
     }

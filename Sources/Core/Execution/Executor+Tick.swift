@@ -7,6 +7,13 @@ extension Executor {
     /// Publishes this loop's counters for INFO and picks up changed settings.
     public mutating func publishCounters() {
         samplePace.tick()
+        publishCounts()
+        node.memory.refresh(&context.pointee.access)
+        // One loop measures for all.
+        if statistics === node.statistics.loops.first { node.sample(nowMilliseconds: context.pointee.nowMilliseconds) }
+    }
+
+    func publishCounts() {
         var counts = LoopCounts.Values()
         counts.keyspaceHits = context.pointee.keyspaceHits
         counts.keyspaceMisses = context.pointee.keyspaceMisses
@@ -15,8 +22,5 @@ extension Executor {
         counts.frames = context.pointee.framesWritten
         counts.frameBytes = context.pointee.frameBytes
         statistics.publish(counts)
-        node.memory.refresh(&context.pointee.access)
-        // One loop measures for all.
-        if statistics === node.statistics.loops.first { node.sample(nowMilliseconds: context.pointee.nowMilliseconds) }
     }
 }
