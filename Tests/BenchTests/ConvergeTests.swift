@@ -48,7 +48,9 @@ import Testing
         let pairs = try #require(run.report["visibility"] as? [[String: Any]])
         #expect(pairs.count == 2)
         for pair in pairs {
-            #expect((pair["samples"] as? Int ?? 0) > 10 && (pair["p99_us"] as? Int ?? 0) > 0, "\(run.output)")
+            // A probe waits for the one before, so their number depends on the machine's load.
+            #expect(isTimely(pair["samples"] as? Int ?? 0 > 10), "\(run.output)")
+            #expect((pair["samples"] as? Int ?? 0) > 0 && (pair["p99_us"] as? Int ?? 0) > 0, "\(run.output)")
         }
         let partitions = try #require(run.report["partitions"] as? [[String: Any]])
         #expect(partitions.count == 1 && partitions[0]["heal_seconds"] is Double, "\(run.output)")

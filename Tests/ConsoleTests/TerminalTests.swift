@@ -243,7 +243,10 @@ import Testing
     @Test("A slip of the fingers ends nothing; what a shell prints without an end of line stays")
     func slips() throws {
         let stage = try TerminalStage()
-        try stage.terminal.type("PI\u{1C}")
+        // The terminal discards unread input when it sends a signal.
+        try stage.terminal.type("PI")
+        try stage.terminal.wait(for: "PI")
+        try stage.terminal.type("\u{1C}")
         try stage.run("NG", shows: "PONG\r\n")
         try stage.terminal.wait(for: stage.prompt())
         try stage.run("PING | printf abc", shows: "abc" + String(repeating: " ", count: 80) + "\r\u{1B}[K")
