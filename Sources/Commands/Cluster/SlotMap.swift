@@ -20,7 +20,7 @@ struct SlotMap {
     init(_ node: Node, for session: borrowing Session) {
         let (report, settings, isEncrypted) = (node.cluster.withLock { $0 }, node.settings, session.isEncrypted)
         let (routed, region) = (node.cluster.routing.homes, settings.text(.region))
-        // Another region stands in for a partition whose holders in this one are all away.
+        // If all holders of a partition in this region are unreachable, one in another region serves it.
         let peers = report.peers.filter { $0.isPresent && ($0.region == region || routed.contains($0.replica.node)) }
         var entrances = [node.replica.node: node.entrance(for: session.localAddress, report, hasPeers: !peers.isEmpty)]
         for peer in peers {
