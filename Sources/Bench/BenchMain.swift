@@ -48,6 +48,7 @@ public enum BenchMain {
         case .load: return try LoadVerb(options: options, interruption: interruption).run()
         case .replay: return try ReplayVerb(options: options, interruption: interruption).run()
         case .converge: return try ConvergeVerb(options: options, interruption: interruption).run()
+        case .chaos: return try ChaosVerb(options: options, interruption: interruption).run()
         case .linearizable: return try LinearizableVerb(options: options, interruption: interruption).run()
         }
     }

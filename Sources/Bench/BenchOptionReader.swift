@@ -30,6 +30,7 @@ struct BenchOptionReader {
 
     mutating func read(_ name: String, _ value: String, into options: inout BenchOptions) throws(BenchFailure) {
         if try readConnection(name, value) { return }
+        if options.verb == .chaos, try readChaos(name, value, into: &options.chaos) { return }
         if try readLoad(name, value, into: &options) { return }
         if try readOutput(name, value, into: &options) { return }
         if try readShape(name, value, into: &options) { return }
@@ -110,7 +111,7 @@ struct BenchOptionReader {
         case "local":
             guard let layout = LocalCluster.Layout(value) else { throw bad(name, value, LocalCluster.Layout.spelling) }
             options.localLayout = layout
-        case "faults": options.faults = try faults(value)
+        case "faults": options.faults = try names(name, value)
         case "poll-step": options.pollStepSeconds = try seconds(name, value)
         case "drain-timeout": options.drainSeconds = try seconds(name, value)
         case "keep": options.keepsKeys = true
@@ -123,6 +124,21 @@ struct BenchOptionReader {
                 }
                 options.speed = speed
             }
+        default: return false
+        }
+        return true
+    }
+
+    private func readChaos(_ name: String, _ value: String, into options: inout ChaosOptions) throws(BenchFailure)
+        -> Bool
+    {
+        switch name {
+        case "faults": options.faults = try names(name, value)
+        case "plant": options.planted = try names(name, value)
+        case "copies": options.copies = try integer(name, value, 1...25)
+        case "rate": options.callsPerSecond = try integer(name, value, 1...100_000)
+        case "binary": options.program = value
+        case "dir": options.keptPath = value
         default: return false
         }
         return true
@@ -221,12 +237,13 @@ struct BenchOptionReader {
         return names
     }
 
-    private func faults(_ value: String) throws(BenchFailure) -> [Fault] {
+    private func names<Choice: CaseIterable & RawRepresentable<String>>(_ name: String, _ value: String)
+        throws(BenchFailure) -> [Choice]
+    {
         if value == "none" { return [] }
         return try value.split(separator: ",").map { word throws(BenchFailure) in
-            if let fault = Fault(rawValue: String(word)) { return fault }
-            throw bad(
-                "faults", String(word), "none or one of " + Fault.allCases.map(\.rawValue).joined(separator: ", "))
+            if let choice = Choice(rawValue: String(word)) { return choice }
+            throw bad(name, String(word), "none or one of " + Choice.allCases.map(\.rawValue).joined(separator: ", "))
         }
     }
 

@@ -4,7 +4,7 @@ import OS
 
 public struct BenchOptions: Sendable {
     public enum Verb: String, Sendable, CaseIterable {
-        case run, load, converge, linearizable, versus, compare, replay
+        case run, load, converge, linearizable, chaos, versus, compare, replay
     }
 
     public enum Output: Sendable { case text, quiet, csv }
@@ -53,6 +53,7 @@ public struct BenchOptions: Sendable {
     var keepsKeys = false
     var localLayout: LocalCluster.Layout?
     var faults: [Fault]?
+    var chaos = ChaosOptions()
     var speed = 1.0
     var threshold = 0.02
     var rounds = 14
@@ -93,7 +94,7 @@ public struct BenchOptions: Sendable {
         case .versus:
             if targets.count != 2 { throw Self.usage("versus needs two servers, as in: a2 bench versus :7001 :7002") }
             if durationSeconds == nil, requests == nil { durationSeconds = 0.5 }
-        case .load, .converge, .linearizable:
+        case .load, .converge, .linearizable, .chaos:
             if let word = operands.first {
                 throw Self.usage("\(verb.rawValue) takes no operand, but got '\(word)'")
             }
@@ -110,6 +111,7 @@ public struct BenchOptions: Sendable {
         }
         if verb == .run || verb == .versus { try checkRun() }
         if verb == .linearizable { try checkFaults() }
+        if verb == .chaos, localLayout?.nodeCount == 1 { throw Self.usage("chaos needs two nodes or more") }
         if !partitions.isEmpty, verb != .converge { throw Self.usage("--partition is for converge") }
         if verb == .converge, targets.count < 2 {
             throw Self.usage("converge needs two nodes or more: --targets HOST:PORT,HOST:PORT")

@@ -43,7 +43,16 @@ ssize_t a2_read_at(int descriptor, void *bytes, size_t count, int64_t offset) {
     return RETRY(pread(descriptor, bytes, count, (off_t)offset));
 }
 
+static int simulates_full_disk;
+
+void a2_simulate_full_disk(int is_full) { __atomic_store_n(&simulates_full_disk, is_full, __ATOMIC_RELAXED); }
+
+static int lacks_room(int descriptor, int64_t length) {
+    return __atomic_load_n(&simulates_full_disk, __ATOMIC_RELAXED) && length > a2_file_length(descriptor);
+}
+
 ssize_t a2_write_at(int descriptor, const void *bytes, size_t count, int64_t offset) {
+    if (lacks_room(descriptor, offset + (int64_t)count)) return -ENOSPC;
     return RETRY(pwrite(descriptor, bytes, count, (off_t)offset));
 }
 
@@ -63,6 +72,7 @@ static int write_zeros(int descriptor, int64_t length) {
 
 int a2_file_allocate(int descriptor, int64_t length) {
     if (length <= 0) return 0;
+    if (lacks_room(descriptor, length)) return -ENOSPC;
     int result = RETRY(fallocate(descriptor, 0, 0, (off_t)length));
     return result == -EOPNOTSUPP || result == -ENOSYS ? write_zeros(descriptor, length) : result;
 }

@@ -257,3 +257,9 @@ int a2_executable_path(char *text, size_t capacity) {
     text[count] = 0;
     return (int)count;
 }
+
+int64_t a2_wall_offset_nanoseconds;
+
+void a2_shift_wall_clock(int64_t offset_nanoseconds) {
+    __atomic_store_n(&a2_wall_offset_nanoseconds, offset_nanoseconds, __ATOMIC_RELAXED);
+}

@@ -84,6 +84,9 @@ public struct ProcessInterface: Sendable {
     public var keyspaceStatuses: @Sendable () -> [KeyspaceStatus] = { [] }
     /// MEMORY PURGE: gives free memory back to the system.
     public var releaseMemory: @Sendable () -> Void = {}
+    /// A2.DEBUG CLOCK and A2.DEBUG DISK.
+    public var shiftWallClock: @Sendable (_ milliseconds: Int32) -> Void = { _ in }
+    public var simulateDisk: @Sendable (_ isFull: Bool) -> Void = { _ in }
     /// The peer thread is about to lock a partition for a long time, so loops must avoid it. Nil ends the reservation.
     public var reserveForJoin: @Sendable (Int?) -> Void = { _ in }
     /// Returns cryptographically random bytes.

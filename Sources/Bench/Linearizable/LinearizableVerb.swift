@@ -119,7 +119,7 @@ struct LinearizableVerb {
     }
 
     /// The failure, unlike an exit, stops the local nodes and drops the keyspace.
-    private func checkInterruption() throws(BenchFailure) {
+    func checkInterruption() throws(BenchFailure) {
         guard let signal = interruption?.next(), signal != 0 else { return }
         throw BenchFailure(description: "interrupted before the verdict", exitStatus: 128 + signal)
     }
@@ -142,7 +142,7 @@ struct LinearizableVerb {
 
     /// Reads each object through each node, which reveals a lost write that no client looked for. Returns the number
     /// of reads that got no reply in time.
-    private func readEveryObject(_ targets: [LoadTarget], _ setup: CheckedClient.Setup) throws(BenchFailure) -> Int {
+    func readEveryObject(_ targets: [LoadTarget], _ setup: CheckedClient.Setup) throws(BenchFailure) -> Int {
         let end = SystemClock.monotonicMilliseconds + Int64(options.drainSeconds * 1000)
         let objects = setup.recorder.contents.calls.keys
         var unread = 0

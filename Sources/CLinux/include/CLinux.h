@@ -152,10 +152,15 @@ static inline void a2_pause(void) {
 }
 
 // Time. Ticks run at a constant rate that has to be measured; where there is no counter they are nanoseconds.
+extern int64_t a2_wall_offset_nanoseconds;
+// For tests: this process sees the time of day shifted by the offset.
+void a2_shift_wall_clock(int64_t offset_nanoseconds);
+
 static inline int64_t a2_wall_nanoseconds(void) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+    int64_t offset = __atomic_load_n(&a2_wall_offset_nanoseconds, __ATOMIC_RELAXED);
+    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec + offset;
 }
 
 static inline int64_t a2_monotonic_nanoseconds(void) {

@@ -24,6 +24,8 @@ ssize_t a2_read_at(int descriptor, void *_Nonnull bytes, size_t count, int64_t o
 ssize_t a2_write_at(int descriptor, const void *_Nonnull bytes, size_t count, int64_t offset);
 // Extends the file to at least `length` bytes and allocates them on disk; new bytes read as zero.
 int a2_file_allocate(int descriptor, int64_t length);
+// For tests: while it is set, the two calls above fail with ENOSPC if they would make a file longer.
+void a2_simulate_full_disk(int is_full);
 int a2_file_truncate(int descriptor, int64_t length);
 int a2_data_sync(int descriptor);
 // A whole-file lock, tied to the open file. Non-blocking: -EWOULDBLOCK if it is held.

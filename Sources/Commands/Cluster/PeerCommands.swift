@@ -53,12 +53,21 @@ let peerCommands: [Command] = [
         since: "0.1.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
+                name: "CLOCK", arity: 3, flags: steeringFlags.union(.protected), arguments: "milliseconds",
+                summary: "Shifts the time of day that this process sees, by up to an hour. 0 ends the shift.",
+                since: "0.1.0", group: "a2", conflict: "affects only this node, until it restarts", handler: shiftClock),
+            Command(
                 name: "CORRUPT", arity: 3, flags: [.admin, .noScript, .protected],
                 keys: [.one("RW UPDATE", at: 2)], arguments: "key",
                 summary: "Alters a value on this node without replicating the change, to test anti-entropy.",
                 since: "0.1.0", group: "a2",
                 conflict: "affects only this node, until anti-entropy makes the nodes equal again",
                 handler: corrupt),
+            Command(
+                name: "DISK", arity: 3, flags: steeringFlags.union(.protected), arguments: "<FULL | FREE>",
+                summary: "Makes the data directory behave as on a full disk, where no file can grow, or ends that.",
+                since: "0.1.0", group: "a2", conflict: "affects only this node, until it restarts",
+                handler: simulateDisk),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "0.1.0", group: "a2",
@@ -252,10 +261,32 @@ private func corrupt(_ call: inout Invocation) throws(CommandError) {
 }
 
 @Sendable
+private func shiftClock(_ call: inout Invocation) throws(CommandError) {
+    let milliseconds = try call.arguments.integer(2)
+    guard -delayMillisecondsMax...delayMillisecondsMax ~= milliseconds else {
+        throw .fixed("ERR the shift must be between -3600000 and 3600000 milliseconds")
+    }
+    call.node.process.shiftWallClock(Int32(milliseconds))
+    call.reply.ok()
+}
+
+@Sendable
+private func simulateDisk(_ call: inout Invocation) throws(CommandError) {
+    let isFull = call.arguments.isWord(2, "full")
+    guard isFull || call.arguments.isWord(2, "free") else { throw .syntax }
+    call.node.process.simulateDisk(isFull)
+    call.reply.ok()
+}
+
+@Sendable
 private func debugHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
+        "CLOCK milliseconds",
+        "    Shifts the time of day that this process sees. 0 ends the shift.",
         "CORRUPT key",
         "    Alters the key's value on this node without replicating the change.",
         "    The next round of anti-entropy finds the difference; A2.SYNC starts one.",
+        "DISK <FULL | FREE>",
+        "    Makes the data directory behave as on a full disk, or ends that.",
     ])
 }

@@ -17,7 +17,7 @@ enum Caution {
         case "A2.EXPEL": return "ends a node's membership for good"
         case "A2.LEAVE": return "ends this node's membership for good"
         case "A2.LINK" where words.count > 2 && upper(words[2]) != "UP": return "cuts or delays links, for tests"
-        case "A2.DEBUG" where second != "HELP": return "damages data, for tests"
+        case "A2.DEBUG" where second != "HELP": return "injects a fault, for tests"
         case "SWAPDB": return "exchanges two databases under their clients"
         case "REPLICAOF", "SLAVEOF", "FAILOVER": return "changes which server is the master"
         case "SCRIPT" where second == "FLUSH", "FUNCTION" where second == "FLUSH": return "deletes all scripts"

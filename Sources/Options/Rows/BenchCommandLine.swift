@@ -3,7 +3,9 @@
 extension Subcommand {
     public static let bench = Subcommand(
         "bench", "Measure throughput, latency and convergence.",
-        verbs: [benchRun, benchLoad, benchConverge, benchLinearizable, benchVersus, benchCompare, benchReplay],
+        verbs: [
+            benchRun, benchLoad, benchConverge, benchLinearizable, benchChaos, benchVersus, benchCompare, benchReplay,
+        ],
         defaultVerb: "run",
         description: "Single-letter flags have the same meaning as in redis-benchmark.",
         examples: [
@@ -11,6 +13,7 @@ extension Subcommand {
             ("a2 bench --mix get=90,set=10 --rate 20000 --duration 30s", "measure latency at a fixed request rate"),
             ("a2 bench converge --targets :7001,:7002", "measure the convergence of two nodes"),
             ("a2 bench linearizable --local 3x1", "check a strong keyspace while nodes fail"),
+            ("a2 bench chaos", "check all guarantees on a local cluster under mixed faults"),
             ("a2 bench versus :7001 :7002", "compare the speed of two servers"),
             ("a2 bench compare before.json after.json", "find significant regressions between two reports"),
         ],
@@ -19,11 +22,11 @@ extension Subcommand {
                 (
                     ExitStatus.negative,
                     "A request failed (see --max-error-rate), a reply was wrong, a --fail-if condition is true, "
-                        + "increments were lost, nodes differ, a history is not linearizable, or compare found a regression."
+                        + "writes were lost, nodes differ, a history is not linearizable, or compare found a regression."
                 )
             ],
             environment: [("REDISCLI_AUTH", "The password, unless a flag sets one.")],
-            seeAlso: ["redis-benchmark(1)"],
+            seeAlso: ["a2-guarantees(7)", "redis-benchmark(1)"],
             sections: [
                 (
                     "OPEN AND CLOSED LOOP",
@@ -118,6 +121,21 @@ extension Subcommand {
             ("a2 bench linearizable --local 3x3", "start three regions of three nodes, and inject every fault"),
             ("a2 bench linearizable --targets :7001,:7002,:7003 --faults handover", "check a running cluster"),
             ("a2 bench linearizable --local 3x1 --key-prefix crdt:", "see the check fail on CRDT keys"),
+        ])
+
+    private static let benchChaos = Subcommand(
+        "chaos", "Check the guarantees of a2 on a local cluster under mixed faults.",
+        flags: benchChaosFlags + [benchJSON],
+        description: "Starts a temporary cluster with spread data, a strong keyspace, quotas, TLS, users and --fsync "
+            + "always. Clients on all nodes use every data type, while one or two faults at a time occur and nodes "
+            + "join and leave. The run fails if an acknowledged write is lost or applied twice, a refused write or a "
+            + "removed element appears, a quorum read is stale, the strong keyspace is not linearizable, a quota is "
+            + "exceeded, a user exceeds its rights, the holders of a partition differ, a node crashes, or the cluster "
+            + "does not recover. A seed repeats the faults and the commands, but not their timing.",
+        examples: [
+            ("a2 bench chaos", "run three regions of three nodes until every fault has occurred"),
+            ("a2 bench chaos --seed 7 --duration 10m --dir run7", "run for longer, and keep the nodes' logs and data"),
+            ("a2 bench chaos --faults none --duration 5s --plant lost-write", "see the check fail"),
         ])
 
     private static let benchVersus = Subcommand(
@@ -279,6 +297,30 @@ private let benchLinearizableFlags: [CommandFlag] = [
         "drain-timeout", value: "TIME", section: "Measuring",
         "Time limit for the cluster to recover after a fault. Default: 60s."),
     CommandFlag("keep", section: "Measuring", "Do not delete the test keys afterwards."),
+]
+
+private let benchChaosFlags: [CommandFlag] = [
+    CommandFlag("local", value: "REGIONSxNODES", section: "Cluster", "Size of the cluster at the start. Default: 3x3."),
+    CommandFlag("copies", value: "N", section: "Cluster", "Copies of each partition in a region. Default: 2."),
+    CommandFlag("binary", value: "FILE", section: "Cluster", "The a2 that the nodes run. Default: this one."),
+    CommandFlag(
+        "dir", value: "DIR", section: "Cluster", "Create this directory for the nodes' data and logs, and keep it."),
+    CommandFlag(
+        "duration", value: "TIME", section: "Load",
+        "Duration of the run, which is extended until each fault has occurred once. Default: 60s."),
+    CommandFlag("rate", value: "N", section: "Load", "The most calls per second of all clients. Default: 300."),
+    CommandFlag("seed", value: "N", section: "Load", "Random seed of the faults and the commands."),
+    CommandFlag(
+        "faults", value: "NAME,...|none", section: "Faults",
+        "The faults to choose from: kill (SIGKILL), pause (SIGSTOP), cut (a network partition), slow (delayed "
+            + "links), disk (a full disk), clock (a step of up to ten seconds), join and leave. Default: all."),
+    CommandFlag(
+        "plant", value: "NAME,...", section: "Faults",
+        "Test the checks: lost-write deletes an acknowledged write, and stale-read shows a client an overwritten "
+            + "value of a strong key. The run then has to fail."),
+    CommandFlag(
+        "drain-timeout", value: "TIME", section: "Measuring",
+        "Time limit for the cluster to recover after a fault. Default: 60s."),
 ]
 
 private let benchStyleFlags: [CommandFlag] = [

@@ -89,6 +89,8 @@ extension ProcessInterface {
             ProcessFacts.trimHeap()
             pages.purgeAll()
         }
+        shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
+        simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
         secretBytes = { Entropy.bytes($0) }
         readFile = { (path) throws(ValueError) in
             do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }

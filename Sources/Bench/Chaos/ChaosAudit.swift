@@ -1,0 +1,78 @@
+/// The final checks of `a2 bench chaos`, once the faults have ended and the clients have stopped.
+import Base
+import Client
+import RESP
+
+struct ChaosAudit {
+    let cluster: ChaosCluster
+    let ledger: ChaosLedger
+    let copies: Int
+
+    /// Waits until every region has its copies of every partition, and all of them show the same data.
+    func waitForAgreement() throws(BenchFailure) {
+        try cluster.wait { () throws(BenchFailure) in try disagreement() }
+    }
+
+    private func disagreement() throws(BenchFailure) -> String? {
+        var holders = [[(member: ChaosCluster.Member, digest: String)]](repeating: [], count: Slots.partitionCount)
+        for member in cluster.members {
+            let digests = try cluster.ask(member, [["A2.DIGEST", "PARTITIONS"]])[0].elements ?? []
+            for (partition, digest) in zip(holders.indices, digests) {
+                if let text = digest.text { holders[partition].append((member, text)) }
+            }
+        }
+        for (partition, found) in holders.enumerated() {
+            if let other = found.first(where: { $0.digest != found[0].digest }) {
+                return "nodes \(found[0].member.id) and \(other.member.id) differ in partition \(partition)"
+            }
+            for region in 0..<cluster.layout.regions {
+                let members = cluster.members(inRegion: region)
+                let count = found.count { members.contains($0.member) }
+                if count < min(copies, members.count) {
+                    return "region \(region + 1) has \(count) copies of partition \(partition)"
+                }
+            }
+        }
+        return nil
+    }
+
+    /// Reads every key in every region. Returns the discrepancies by kind.
+    func accountForWrites() throws(BenchFailure) -> [WriteKind: [String]] {
+        var found: [WriteKind: [String]] = [:]
+        for (key, entries) in ledger.entries.sorted(by: { $0.key.group < $1.key.group }) {
+            let expected = entries.filter { $0.value == .present }.map(\.key)
+            let reads = key.reads(attempted: Array(entries.keys), expected: expected)
+            var seen: Set<String> = []
+            for region in 0..<cluster.layout.regions where !reads.isEmpty {
+                let members = cluster.members(inRegion: region)
+                // Each node answers from its own copy of the users.
+                for member in key.kind == .user ? members : [members[key.group % members.count]] {
+                    let reading = key.reading(of: try cluster.ask(member, reads), expected: expected)
+                    for text in ChaosLedger.discrepancies(entries, reading) where seen.insert(text).inserted {
+                        found[key.kind, default: []].append("\(text) (\(key.name) through node \(member.id))")
+                    }
+                }
+            }
+        }
+        return found
+    }
+
+    func checkQuotas() throws(BenchFailure) -> [String] {
+        var found: [String] = []
+        if case let most = ledger.mostAdmittedInWindow, most > ChaosLedger.rateTokens {
+            found.append("exceeded quota: a rate limit of \(ChaosLedger.rateTokens) admitted \(most) in one window")
+        }
+        for (number, granted) in ledger.budgetGrants.sorted(by: { $0.key < $1.key }) {
+            let key = ChaosClient.budgetKey(number)
+            guard let left = try cluster.ask(cluster.members[0], [["GET", key]])[0].integer else {
+                found.append("lost write: the budget \(key) is gone")
+                continue
+            }
+            if Int64(granted) + max(left, 0) > Int64(ChaosLedger.budgetTokens) {
+                found.append(
+                    "exceeded quota: \(key) had \(ChaosLedger.budgetTokens) tokens, granted \(granted) and has \(left)")
+            }
+        }
+        return found
+    }
+}

@@ -1,0 +1,248 @@
+/// The nodes of `a2 bench chaos`, and their membership. Use it from the main thread.
+import Base
+import Client
+import OS
+import RESP
+
+/// The ports of a node, which a later node may use again. Each region has one slot more than it has nodes at the start.
+struct ChaosSlot: Sendable {
+    let index: Int
+    let region: Int
+    let peerPort: UInt16
+    /// The default user.
+    let administrator: Endpoint
+
+    static let user = "application"
+
+    var application: Endpoint {
+        var endpoint = administrator
+        endpoint.user = Self.user
+        return endpoint
+    }
+}
+
+final class ChaosCluster {
+    struct Member: Equatable {
+        let id: Int
+        let slot: Int
+    }
+
+    enum Change {
+        case joining(Member)
+        case leaving(Member)
+    }
+
+    let layout: LocalCluster.Layout
+    let slots: [ChaosSlot]
+    let processes: NodeProcesses
+    /// With one that is joining or leaving.
+    private(set) var members: [Member] = [] {
+        didSet { board.occupiedSlots.withLock { [members] in if $0 != nil { $0 = Set(members.map(\.slot)) } } }
+    }
+    /// One at a time. It stays in progress during the following faults.
+    private(set) var change: Change?
+    /// The last node id that each slot had.
+    private(set) var nodeIDs: [Int]
+    private let board: ChaosBoard
+    private let copies: Int
+    private let patienceMilliseconds: Int64
+    private let interruption: Interruption?
+    private var sessions: [Int: ChaosSession] = [:]
+
+    /// The plan changes ten seconds after the members, and the partitions move after that.
+    private static let changePatienceFactor: Int64 = 3
+
+    init(_ layout: LocalCluster.Layout, _ options: BenchOptions, _ board: ChaosBoard, _ interruption: Interruption?)
+        throws(BenchFailure)
+    {
+        (self.layout, self.board, self.interruption) = (layout, board, interruption)
+        (copies, patienceMilliseconds) = (options.chaos.copies, Int64(options.drainSeconds * 1000))
+        let processes = try NodeProcesses(program: options.chaos.program, keptPath: options.chaos.keptPath)
+        let (password, regionSlots) = (try Self.createSecrets(processes), layout.nodesPerRegion + 1)
+        let ports = try NodeProcesses.freePorts(2 * layout.regions * regionSlots)
+        slots = (0..<layout.regions * regionSlots).map { index in
+            var endpoint = Endpoint(port: ports[2 * index], password: password)
+            endpoint.scheme = .encrypted
+            endpoint.security = ClientSecurity.Settings(authorityFile: processes.path + "/ca.crt")
+            return ChaosSlot(
+                index: index, region: index / regionSlots, peerPort: ports[2 * index + 1], administrator: endpoint)
+        }
+        (self.processes, nodeIDs) = (processes, slots.map { _ in 0 })
+        for slot in slots where slot.index % regionSlots < layout.nodesPerRegion { admit(slot) }
+        for member in members { try start(member) }
+    }
+
+    /// Returns the password.
+    private static func createSecrets(_ processes: NodeProcesses) throws(BenchFailure) -> String {
+        try processes.runTool(["certificates", "authority", "--dir", processes.path])
+        try processes.runTool(["certificates", "server", "--dir", processes.path, "localhost", "127.0.0.1"])
+        let secrets = (0..<2).map { _ in Entropy.bytes(24).map { String($0, radix: 16) }.joined() }
+        do {
+            try Files.create(processes.path + "/password", Array(secrets[0].utf8), permissions: 0o600)
+            try Files.create(processes.path + "/peer-secret", Array(secrets[1].utf8), permissions: 0o600)
+        } catch { throw BenchFailure(failed: error) }
+        return secrets[0]
+    }
+
+    @discardableResult
+    private func admit(_ slot: ChaosSlot) -> Member {
+        let member = Member(id: (nodeIDs.max() ?? 0) + 1, slot: slot.index)
+        nodeIDs[slot.index] = member.id
+        members.append(member)
+        return member
+    }
+
+    /// Small segments and frequent snapshots let a short run fill a disk, and restart from a snapshot.
+    func start(_ member: Member) throws(BenchFailure) {
+        let (slot, path) = (slots[member.slot], processes.path)
+        let options: KeyValuePairs = [
+            "bind": "127.0.0.1", "port": "0", "tls-port": "\(slot.administrator.port)",
+            "tls-cert-file": path + "/localhost.crt", "tls-key-file": path + "/localhost.key",
+            "password-file": path + "/password", "peer-secret-file": path + "/peer-secret", "copies": "\(copies)",
+            "fsync": "always", "window-bytes": "4mb", "log-segment-bytes": "1mb", "snapshot-after-bytes": "1mb",
+            "snapshot-keep-hours": "0", "maxclients": "256",
+        ]
+        sessions[member.id] = nil
+        try processes.start(
+            member.id, region: slot.region, peerPort: slot.peerPort, peers: members.map { slots[$0.slot].peerPort },
+            options.map { "--\($0)=\($1)" })
+    }
+
+    func members(inRegion region: Int) -> [Member] { members.filter { slots[$0.slot].region == region } }
+
+    /// Without one that is joining or leaving.
+    var steadyMembers: [Member] {
+        switch change {
+        case .joining(let member), .leaving(let member): members.filter { $0 != member }
+        case nil: members
+        }
+    }
+
+    // MARK: Asking
+
+    func session(_ member: Member) -> ChaosSession {
+        let session = sessions[member.id] ?? ChaosSession(slots[member.slot].administrator)
+        sessions[member.id] = session
+        return session
+    }
+
+    /// Repeats the commands until they succeed.
+    @discardableResult
+    func ask(_ member: Member, _ commands: [[String]]) throws(BenchFailure) -> [ReplyValue] {
+        var replies: [ReplyValue] = []
+        try wait { () throws(BenchFailure) in
+            let outcome = session(member).run(commands)
+            if case .replied(let values) = outcome { replies = values }
+            return outcome.problem.map {
+                "node \(member.id) fails \(commands[0].prefix(2).joined(separator: " ")): \($0)"
+            }
+        }
+        return replies
+    }
+
+    /// Polls until `obstacle` returns nil.
+    func wait(patienceFactor: Int64 = 1, _ obstacle: () throws(BenchFailure) -> String?) throws(BenchFailure) {
+        let end = SystemClock.monotonicMilliseconds + patienceMilliseconds * patienceFactor
+        while let text = try obstacle() {
+            guard SystemClock.monotonicMilliseconds < end else {
+                throw BenchFailure(description: "no recovery within --drain-timeout: \(text)", exitStatus: 1)
+            }
+            try pause(milliseconds: 200)
+        }
+    }
+
+    /// Fails if a node crashes, or a signal arrives.
+    func pause(milliseconds: Int) throws(BenchFailure) {
+        let end = SystemClock.monotonicMilliseconds + Int64(milliseconds)
+        repeat {
+            if let signal = interruption?.next(), signal != 0 {
+                throw BenchFailure(description: "interrupted", exitStatus: 128 + signal)
+            }
+            try processes.checkRunning()
+            MachineFacts.pause(milliseconds: 50)
+        } while SystemClock.monotonicMilliseconds < end
+    }
+
+    func waitUntilReady() throws(BenchFailure) {
+        for member in steadyMembers { try ask(member, [["A2.READY"]]) }
+    }
+
+    /// Until every node follows the plan of all founders, and has finished its moves.
+    func waitUntilPlaced() throws(BenchFailure) {
+        for member in members {
+            try wait(patienceFactor: Self.changePatienceFactor) { () throws(BenchFailure) in
+                let info = InfoText(try ask(member, [["INFO", "everything"]])[0].text ?? "")
+                let isPlaced =
+                    info.integer("a2_peers_up") == Int64(members.count - 1) && info["a2_plan_pending"] == "0"
+                    && info["a2_moves"] == "0"
+                return isPlaced ? nil : "node \(member.id) does not hold its planned partitions"
+            }
+        }
+    }
+
+    /// Anti-entropy repairs a divergence, which would hide it. A node counts them only until its process ends.
+    func checkCounters(of member: Member) throws(BenchFailure) {
+        let info = InfoText(try ask(member, [["INFO", "a2"]])[0].text ?? "")
+        for name in ["a2_keys_diverged", "a2_forks"] where info.integer(name) ?? 0 > 0 {
+            board.noteViolation("divergence: node \(member.id) reports \(name):\(info[name] ?? "")")
+        }
+    }
+
+    // MARK: Membership
+
+    var vacantSlots: [ChaosSlot] {
+        nodeIDs.contains(255) ? [] : slots.filter { slot in !members.contains { $0.slot == slot.index } }
+    }
+
+    /// A region shrinks to one node less than it had at the start, but never to none.
+    var dispensableMembers: [Member] {
+        members.filter { members(inRegion: slots[$0.slot].region).count >= max(layout.nodesPerRegion, 2) }
+    }
+
+    func join(_ slot: ChaosSlot) throws(BenchFailure) -> Member {
+        precondition(change == nil, "two changes of membership at once")
+        let member = admit(slot)
+        change = .joining(member)
+        try start(member)
+        return member
+    }
+
+    func leave(_ member: Member) throws(BenchFailure) {
+        precondition(change == nil, "two changes of membership at once")
+        change = .leaving(member)
+        try ask(member, [["A2.LEAVE"]])
+    }
+
+    func finishChange() throws(BenchFailure) {
+        try wait(patienceFactor: Self.changePatienceFactor) { () throws(BenchFailure) in try advanceChange() }
+    }
+
+    /// Returns what the change still waits for. Stops a node that has left.
+    @discardableResult
+    func advanceChange() throws(BenchFailure) -> String? {
+        switch change {
+        case nil: return nil
+        case .joining(let member):
+            if let problem = session(member).run("A2.READY").problem { return "node \(member.id) joins: \(problem)" }
+        case .leaving(let member):
+            for other in steadyMembers {
+                if let role = try role(of: member, at: other) {
+                    return "node \(member.id) leaves, but is still \(role)"
+                }
+            }
+            try checkCounters(of: member)
+            members.removeAll { $0 == member }
+            processes.kill(member.id)
+        }
+        change = nil
+        return nil
+    }
+
+    private func role(of member: Member, at other: Member) throws(BenchFailure) -> String? {
+        let (replies, id) = (try ask(other, [["A2.PEERS"], ["A2.KEYSPACE", "LIST"]]), Int64(member.id))
+        let rows = (replies[0].elements ?? []).filter { $0["id"]?.integer == id }
+        if rows.contains(where: { ["member", "joining"].contains($0["membership"]?.text) }) { return "a member" }
+        let voters = (replies[1].elements ?? []).flatMap { $0["voters"]?.elements ?? [] }
+        return voters.contains { $0["node"]?.integer == id } ? "a voter" : nil
+    }
+}

@@ -1,0 +1,85 @@
+/// The replies that the clients of `a2 bench chaos` have got, and the rules that the final data must satisfy.
+import Base
+
+/// The effect that the replies to an element's writes have promised.
+enum ExpectedEffect: Sendable {
+    case present
+    case removed
+    /// An error reply said that the write had no effect.
+    case refused
+    /// UNCERTAIN, or no reply: at most once.
+    case unknown
+}
+
+struct ChaosLedger: Sendable {
+    struct Admission: Sendable {
+        let startMilliseconds: Int64
+        let endMilliseconds: Int64
+    }
+
+    var entries: [LedgerKey: [Int: ExpectedEffect]] = [:]
+    /// The tokens that clients were granted from each budget that was created.
+    var budgetGrants: [Int: Int] = [:]
+    var admissions: [Admission] = []
+    var quorumReads = 0
+    /// By error code.
+    var refusals: [String: Int] = [:]
+    /// Violations that a client has seen at once, and how often.
+    var violations: [String: Int] = [:]
+    private var lastElement = 0
+
+    static let budgetTokens = 30
+    static let rateTokens = 12
+    static let rateSeconds = 3
+
+    mutating func newElement() -> Int {
+        lastElement += 1
+        return lastElement
+    }
+
+    /// The ways in which a key's data contradicts the replies to its writes.
+    static func discrepancies(_ entries: [Int: ExpectedEffect], _ reading: KeyReading) -> [String] {
+        guard let elements = reading.elements else {
+            let least = entries.values.count { $0 == .present }
+            let (most, count) = (least + entries.values.count { $0 == .unknown }, reading.count ?? 0)
+            if count < least { return ["lost write: the count is \(count) after \(least) acknowledged increments"] }
+            return count > most ? ["doubled write: the count is \(count) after at most \(most) increments"] : []
+        }
+        let counts = Dictionary(elements.map { ($0, 1) }, uniquingKeysWith: +)
+        var found = Set(entries.keys).union(counts.keys).sorted().compactMap { element -> String? in
+            switch (entries[element], counts[element] ?? 0) {
+            case (nil, _): "foreign data: no client wrote \(element)"
+            case (.present, 0): "lost write: \(element) was acknowledged"
+            case (.removed, 1...): "lost removal: the removal of \(element) was acknowledged"
+            case (.refused, 1...): "refused write: \(element) is present despite its error reply"
+            case (_, 2...): "doubled write: \(element) is present more than once"
+            default: nil
+            }
+        }
+        if let count = reading.count, count != elements.count {
+            found.append("torn transaction: \(count) increments, but \(elements.count) elements")
+        }
+        return found
+    }
+
+    /// Each call was admitted at some time between its start and its end, so only whole calls within a window count.
+    var mostAdmittedInWindow: Int {
+        let sorted = admissions.sorted { $0.startMilliseconds < $1.startMilliseconds }
+        let counts = sorted.indices.map { first in
+            let end = sorted[first].startMilliseconds + Int64(Self.rateSeconds) * 1000
+            return sorted[first...].prefix { $0.startMilliseconds < end }.count { $0.endMilliseconds < end }
+        }
+        return counts.max() ?? 0
+    }
+}
+
+/// The state that the threads of a run share.
+final class ChaosBoard: Sendable {
+    let ledger = Guarded(ChaosLedger())
+    /// The slots that have a member. Nil once the clients have to stop.
+    let occupiedSlots = Guarded<Set<Int>?>([])
+    /// The number of the budget to spend from.
+    let budget = Guarded<Int?>(nil)
+
+    func noteViolation(_ text: String) { ledger.withLock { $0.violations[text, default: 0] += 1 } }
+}

@@ -1,0 +1,20 @@
+/// The options that only `a2 bench chaos` has.
+
+enum ChaosFault: String, CaseIterable, Sendable {
+    case kill, pause, cut, slow, disk, clock, join, leave
+}
+
+/// An anomaly that the benchmark causes itself, to show that its checks can fail.
+enum PlantedAnomaly: String, CaseIterable, Sendable {
+    case lostWrite = "lost-write"
+    case staleRead = "stale-read"
+}
+
+struct ChaosOptions: Sendable {
+    var faults = ChaosFault.allCases
+    var planted: [PlantedAnomaly] = []
+    var copies = 2
+    var callsPerSecond = 300
+    var program: String?
+    var keptPath: String?
+}

@@ -1,0 +1,159 @@
+/// Injects the faults of `a2 bench chaos` in rounds: one or two faults begin together, last a few seconds and end, and
+/// the cluster has to recover. A join or a leave continues through the following rounds.
+import Base
+import OS
+
+final class ChaosSchedule {
+    struct Event {
+        let fault: ChaosFault
+        let nodeIDs: [Int]
+        let detail: String
+        let startMilliseconds: Int64
+
+        var line: String {
+            padded("\(startMilliseconds / 1000).\(startMilliseconds / 100 % 10) s", 10) + "  \(fault), node "
+                + nodeIDs.map { "\($0)" }.joined(separator: ",") + (detail.isEmpty ? "" : ", " + detail) + "\n"
+        }
+    }
+
+    private typealias Member = ChaosCluster.Member
+
+    private let cluster: ChaosCluster
+    private let faults: [ChaosFault]
+    private let show: (String) -> Void
+    private let startMilliseconds = SystemClock.monotonicMilliseconds
+    private var random: SeededRandom
+    /// Every fault occurs once before any occurs again.
+    private var deck: [ChaosFault] = []
+    private(set) var events: [Event] = []
+
+    /// A node rejects writes once clocks differ by a minute, and then needs an operator.
+    private static let clockStepMillisecondsMax = 10_000
+
+    init(_ cluster: ChaosCluster, faults: [ChaosFault], seed: UInt64, show: @escaping (String) -> Void) {
+        (self.cluster, self.faults, self.show) = (cluster, faults, show)
+        random = SeededRandom(seed: seed)
+    }
+
+    var elapsedMilliseconds: Int64 { SystemClock.monotonicMilliseconds - startMilliseconds }
+
+    var hasUsedEveryFault: Bool { faults.allSatisfy { fault in events.contains { $0.fault == fault } } }
+
+    func runRound() throws(BenchFailure) {
+        try cluster.pause(milliseconds: 500 + random.below(1500))
+        if faults.isEmpty { return }
+        var chosen: Set<ChaosFault> = []
+        for _ in 0...random.below(2) {
+            let fault = draw()
+            if fault == .join || fault == .leave { try changeMembership(fault) } else { chosen.insert(fault) }
+        }
+        // A node that is killed or paused takes no commands, so those faults begin last and end first.
+        let order: [ChaosFault] = [.disk, .clock, .slow, .cut, .pause, .kill]
+        let round = order.filter(chosen.contains).map { (fault: $0, victims: victims(of: $0)) }
+        for member in round.filter({ $0.fault == .kill }).flatMap(\.victims) { try cluster.checkCounters(of: member) }
+        for (fault, victims) in round { try begin(fault, victims) }
+        // Some last longer than the failure detector needs to declare a node dead.
+        try cluster.pause(milliseconds: 1000 + random.below(random.below(4) == 0 ? 11_000 : 4000))
+        for (fault, victims) in round.reversed() { try end(fault, victims) }
+        try cluster.waitUntilReady()
+        try cluster.advanceChange()
+    }
+
+    private func draw() -> ChaosFault {
+        if deck.isEmpty { deck = faults.shuffled(using: &random) }
+        return deck.removeLast()
+    }
+
+    private func note(_ fault: ChaosFault, _ members: [Member], _ detail: String = "") {
+        let event = Event(
+            fault: fault, nodeIDs: members.map(\.id), detail: detail, startMilliseconds: elapsedMilliseconds)
+        events.append(event)
+        show(event.line)
+    }
+
+    /// A join needs a vacant slot and a leave a dispensable node, so the opposite change may have to come first.
+    private func changeMembership(_ fault: ChaosFault) throws(BenchFailure) {
+        try cluster.finishChange()
+        let isPossible = fault == .join ? !cluster.vacantSlots.isEmpty : !cluster.dispensableMembers.isEmpty
+        for step in isPossible ? [fault] : [fault == .join ? .leave : .join, fault] {
+            try cluster.finishChange()
+            if step == .join, let slot = cluster.vacantSlots.randomElement(using: &random) {
+                note(.join, [try cluster.join(slot)], "region \(slot.region + 1)")
+            } else if step == .leave, let member = cluster.dispensableMembers.randomElement(using: &random) {
+                note(.leave, [member])
+                try cluster.leave(member)
+            }
+        }
+    }
+
+    /// One node, its region, or for a kill sometimes all nodes.
+    private func victims(of fault: ChaosFault) -> [Member] {
+        let (members, roll) = (cluster.members, random.below(12))
+        let one = members[random.below(members.count)]
+        let region = cluster.members(inRegion: cluster.slots[one.slot].region)
+        let isRegional = roll < 4 && region.count < members.count && fault != .disk
+        let victims = fault == .kill && roll == 0 ? members : isRegional ? region : [one]
+        // A restart cancels A2.LEAVE.
+        guard fault == .kill, case .leaving(let leaver) = cluster.change else { return victims }
+        return victims == [leaver] ? Array(cluster.steadyMembers.prefix(1)) : victims.filter { $0 != leaver }
+    }
+
+    private func begin(_ fault: ChaosFault, _ victims: [Member]) throws(BenchFailure) {
+        switch fault {
+        case .kill, .pause:
+            note(fault, victims)
+            for member in victims {
+                if fault == .kill { cluster.processes.kill(member.id) } else { cluster.processes.pause(member.id) }
+            }
+        case .cut:
+            note(fault, victims)
+            try setLinks(of: victims, ["DOWN"])
+        case .slow:
+            let milliseconds = 50 + random.below(950)
+            note(fault, victims, "\(milliseconds) ms each way")
+            try setLinks(of: victims, ["DELAY", "\(milliseconds)"])
+        case .clock:
+            let milliseconds = random.below(2 * Self.clockStepMillisecondsMax + 1) - Self.clockStepMillisecondsMax
+            note(fault, victims, "by \(milliseconds) ms")
+            for member in victims { try cluster.ask(member, [["A2.DEBUG", "CLOCK", "\(milliseconds)"]]) }
+        case .disk: note(fault, victims, try fillDisk(of: victims[0]) ? "" : "which has not run out of room")
+        case .join, .leave: preconditionFailure("a change of membership is not ended")
+        }
+    }
+
+    private func end(_ fault: ChaosFault, _ victims: [Member]) throws(BenchFailure) {
+        switch fault {
+        case .kill: for member in victims { try cluster.start(member) }
+        case .pause: for member in victims { cluster.processes.resume(member.id) }
+        case .cut, .slow: try setLinks(of: victims, ["UP"])
+        case .clock: for member in victims { try cluster.ask(member, [["A2.DEBUG", "CLOCK", "0"]]) }
+        case .disk: for member in victims { try cluster.ask(member, [["A2.DEBUG", "DISK", "FREE"]]) }
+        case .join, .leave: preconditionFailure("a change of membership is not ended")
+        }
+    }
+
+    /// A node has preallocated log segments, so it notices a full disk only once they are used up. Returns whether it has.
+    private func fillDisk(of member: Member) throws(BenchFailure) -> Bool {
+        try cluster.ask(member, [["A2.DEBUG", "DISK", "FULL"]])
+        let (session, ballast) = (cluster.session(member), String(repeating: "x", count: 50_000))
+        for _ in 0..<60 {
+            if session.run("A2.READY").problem?.hasPrefix("MISCONF") == true { return true }
+            // Every node holds the partition of this tag.
+            _ = session.run("SET", "{a2}ballast", ballast)
+        }
+        return false
+    }
+
+    private func setLinks(of victims: [Member], _ state: [String]) throws(BenchFailure) {
+        for member in cluster.members {
+            for other in cluster.members where victims.contains(other) != victims.contains(member) {
+                try cluster.wait { () throws(BenchFailure) in
+                    let outcome = cluster.session(member).run([["A2.LINK", "\(other.id)"] + state])
+                    // It may not know a joiner yet, or a leaver any more.
+                    if case .refused = outcome, outcome.problem == "ERR no such peer" { return nil }
+                    return outcome.problem.map { "node \(member.id) fails A2.LINK: \($0)" }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+/// `a2 bench chaos`: runs every feature at once on a local cluster under mixed faults, and checks each guarantee.
+import Base
+import Client
+import OS
+import RESP
+
+struct ChaosVerb {
+    private let options: BenchOptions
+    private let interruption: Interruption?
+    private let board = ChaosBoard()
+    private let strong = CheckedClient.Setup(
+        prefix: LedgerKey.prefix + "strong:", hasVersions: true, recorder: HistoryRecorder())
+
+    private static let defaultSeconds = 60.0
+
+    init(options: BenchOptions, interruption: Interruption?) {
+        (self.options, self.interruption) = (options, interruption)
+    }
+
+    func run() throws(BenchFailure) -> Int32 {
+        let layout = options.localLayout ?? LocalCluster.Layout(regions: 3, nodesPerRegion: 3)
+        options.show(
+            "seed \(options.seed), \(layout.regions)x\(layout.nodesPerRegion) nodes, \(options.chaos.copies) copies\n")
+        let cluster = try ChaosCluster(layout, options, board, interruption)
+        try prepare(cluster)
+        let schedule = ChaosSchedule(cluster, faults: options.chaos.faults, seed: options.seed, show: options.show)
+        var report = ChaosReport(seed: options.seed)
+        do {
+            let start = SystemClock.monotonicNanoseconds
+            try withClients(cluster) { () throws(BenchFailure) in try disturb(cluster, schedule) }
+            for anomaly in options.chaos.planted { try plant(anomaly, cluster) }
+            try audit(cluster, startNanoseconds: start, into: &report)
+        } catch {
+            guard error.exitStatus == 1 else { throw error }
+            report.otherFailures.append(error.description)
+        }
+        (report.events, report.ledger) = (schedule.events, board.ledger.withLock { $0 })
+        if let path = options.jsonPath { try BenchFiles.write(report.json.indentedText, to: path) }
+        options.show(report.text)
+        return report.isPassed ? 0 : 1
+    }
+
+    private func prepare(_ cluster: ChaosCluster) throws(BenchFailure) {
+        try cluster.waitUntilReady()
+        try cluster.waitUntilPlaced()
+        let (first, password) = (cluster.members[0], cluster.slots[0].administrator.password ?? "")
+        let rights = ["on", ">" + password, "~\(LedgerKey.prefix)*", "+@all", "-@dangerous"]
+        try cluster.ask(first, [["ACL", "SETUSER", ChaosSlot.user] + rights])
+        try cluster.wait { () throws(BenchFailure) in
+            // An attempt that timed out may still have created it.
+            let creation = cluster.session(first).run("A2.KEYSPACE", "CREATE", "chaos", "PREFIX", strong.prefix)
+            if cluster.session(first).run("A2.GET", strong.prefix).problem == nil { return nil }
+            return "cannot create a strong keyspace: \(creation.problem ?? "it does not open")"
+        }
+        for member in cluster.members { try cluster.ask(member, [["A2.GET", strong.prefix]]) }
+    }
+
+    private func disturb(_ cluster: ChaosCluster, _ schedule: ChaosSchedule) throws(BenchFailure) {
+        let milliseconds = Int64((options.durationSeconds ?? Self.defaultSeconds) * 1000)
+        var round = 0
+        repeat {
+            round += 1
+            // A new budget for each round, so that clients exhaust one during every fault.
+            let definition = ["QUOTASET", ChaosClient.budgetKey(round), "\(ChaosLedger.budgetTokens)", "0"]
+            if cluster.session(cluster.steadyMembers[0]).run([definition]).problem == nil {
+                board.ledger.withLock { [round] in $0.budgetGrants[round] = 0 }
+                board.budget.withLock { [round] in $0 = round }
+            }
+            try schedule.runRound()
+        } while schedule.elapsedMilliseconds < milliseconds || !schedule.hasUsedEveryFault
+        try cluster.finishChange()
+        // A run without any reply would prove nothing.
+        try cluster.wait { () throws(BenchFailure) in
+            let hasWrite = board.ledger.withLock { $0.entries.values.contains { $0.values.contains(.present) } }
+            let hasStrongCall = strong.recorder.contents.calls.values.joined().contains { $0.reply != nil }
+            return hasWrite && hasStrongCall ? nil : "the clients get no replies"
+        }
+    }
+
+    /// Runs the clients of every slot until `body` returns.
+    private func withClients(_ cluster: ChaosCluster, _ body: () throws(BenchFailure) -> Void) throws(BenchFailure) {
+        var (threads, seeds) = ([Thread](), SeededRandom(seed: ~options.seed))
+        defer {
+            board.occupiedSlots.withLock { $0 = nil }
+            for thread in threads { thread.join() }
+        }
+        let (board, strong) = (board, strong)
+        // A quorum read promises nothing while the number of copies changes, as it does in a region that is too small.
+        let keepsCopies =
+            max(cluster.layout.nodesPerRegion - 1, 1) >= options.chaos.copies
+            || !options.chaos.faults.contains { $0 == .join || $0 == .leave }
+        for slot in cluster.slots {
+            let region = cluster.slots.filter { $0.region == slot.region }
+            for role in ChaosClient.Role.allCases where role != .quorum || keepsCopies {
+                let seed = seeds.next()
+                threads.append(
+                    try startClient(on: slot, percent: role.percent, cluster.layout) {
+                        ChaosClient(role, slot: slot, region: region, board, seed: seed).makeRandomCall
+                    })
+            }
+            let (seed, percent) = (seeds.next(), ChaosClient.Role.allCases.reduce(100) { $0 - $1.percent })
+            threads.append(
+                try startClient(on: slot, percent: percent, cluster.layout) {
+                    CheckedClient(number: slot.index, target: LoadTarget(slot.application), strong, seed: seed)
+                        .makeRandomCall
+                })
+        }
+        try body()
+    }
+
+    private func startClient(
+        on slot: ChaosSlot, percent: Int, _ layout: LocalCluster.Layout, _ make: @escaping @Sendable () -> () -> Void
+    ) throws(BenchFailure) -> Thread {
+        let (board, interval) = (board, 100_000 * layout.nodeCount / (percent * options.chaos.callsPerSecond))
+        do {
+            return try Thread.start(name: "bench-client") {
+                let call = make()
+                var due = SystemClock.monotonicMilliseconds
+                while let occupied = board.occupiedSlots.withLock({ $0 }) {
+                    let now = SystemClock.monotonicMilliseconds
+                    if now < due || !occupied.contains(slot.index) {
+                        MachineFacts.pause(milliseconds: now < due ? UInt32(min(due - now, 200)) : 200)
+                    } else {
+                        due = now + Int64(interval)
+                        call()
+                    }
+                }
+            }
+        } catch { throw BenchFailure(description: error.description, exitStatus: 70) }
+    }
+
+    /// Changes the data without the knowledge of the client that is checked.
+    private func plant(_ anomaly: PlantedAnomaly, _ cluster: ChaosCluster) throws(BenchFailure) {
+        let member = cluster.members[0]
+        let slot = cluster.slots[member.slot]
+        switch anomaly {
+        case .lostWrite:
+            let client = ChaosClient(.ordinary, slot: slot, region: [], board, seed: options.seed)
+            var removal: [String]?
+            try cluster.wait { () throws(BenchFailure) in
+                removal = removal ?? client.add(.set).flatMap { $0.key.removal(of: $0.element) }
+                let isRemoved = removal.map { cluster.session(member).run([$0]).lastReply?.integer == 1 } ?? false
+                return isRemoved ? nil : "cannot plant a lost write"
+            }
+        case .staleRead:
+            let client = CheckedClient(number: slot.index, target: LoadTarget(slot.application), strong, seed: 0)
+            let register = ObjectID(kind: .register, number: -1)
+            let (old, new) = (strong.recorder.uniqueValue(), strong.recorder.uniqueValue())
+            func call(_ operation: Operation) throws(BenchFailure) {
+                try cluster.wait { () throws(BenchFailure) in
+                    client.call(operation, on: register) ? nil : "cannot plant a stale read"
+                }
+            }
+            try call(.write(old))
+            try call(.write(new))
+            try cluster.ask(member, [["SET"] + CheckedClient.keys(of: register, prefix: strong.prefix) + ["\(old)"]])
+            try call(.read)
+        }
+    }
+
+    private func audit(_ cluster: ChaosCluster, startNanoseconds: Int64, into report: inout ChaosReport)
+        throws(BenchFailure)
+    {
+        let audit = ChaosAudit(cluster: cluster, ledger: board.ledger.withLock { $0 }, copies: options.chaos.copies)
+        try cluster.waitUntilReady()
+        try audit.waitForAgreement()
+        for member in cluster.members { try cluster.checkCounters(of: member) }
+        report.discrepancies = try audit.accountForWrites()
+        report.otherFailures += try audit.checkQuotas()
+        let targets = cluster.members.map { LoadTarget(cluster.slots[$0.slot].application) }
+        let checker = LinearizableVerb(options: options, interruption: interruption)
+        let unread = try checker.readEveryObject(targets, strong)
+        try cluster.processes.checkRunning()
+        report.strong = try LinearizableReport(
+            strong.recorder.contents, faults: [], unread: unread, startNanoseconds: startNanoseconds,
+            nodeIDs: cluster.nodeIDs, seed: options.seed, checkInterruption: checker.checkInterruption)
+    }
+}
