@@ -68,6 +68,7 @@ extension Cluster {
         past.resumePoints = disk.resumePoints
         past.isUnsure = disk.isUnsure
         past.cluster = disk.cluster
+        past.formatLevel = disk.formatLevel
         past.incarnation = disk.knownIncarnation
         past.isCopy = disk.isCopy
         past.meters = disk.isCopy ? .lostWithLog : disk.hasBookedMeters ? .known : .lost

@@ -107,6 +107,8 @@ public final class Cluster {
         var copy: ClusterDisk?
         /// The life that began with such a copy.
         var lifeSetBack = 0
+        /// The highest level that the installed binary reads.
+        var release = FormatLevel.first
 
         /// What this process has announced is there, whatever happened to the one before.
         var keepsWhatItSays: Bool { disk?.isCopy == false && lifeSetBack != lives }
@@ -278,6 +280,9 @@ public final class Cluster {
         if seeds.isEmpty, slots[index].disk?.cluster.id == nil, slots.contains(where: { $0.node != nil }) {
             mayHaveTwoClusters = true
         }
+        // An older binary refuses the directory, so the operator installs the newer one.
+        slots[index].release = max(slots[index].release, slots[index].disk?.formatLevel ?? .first)
+        settings.readableLevel = slots[index].release
         settings.timing = plan.timing
         settings.placement = placement(index)
         settings.bounds.linkOutputBytesMax = plan.outputBytesMax
@@ -366,6 +371,9 @@ public final class Cluster {
                     node.stack.logRead(link: link, readLog(index, read), moment(index))
                     planTurn(index, in: 1)
                 case .endLogRead: break
+                case .writeFormatLevel(let level):
+                    slots[index].disk?.formatLevel = level
+                    node.core.node.backlog.formatLevel = level
                 case .keepMembers(let entries):
                     if !plan.faultsOfDisk.contains(.forgetsMembers) {
                         slots[index].disk?.members = KeptReplication(members: entries).encoded

@@ -281,6 +281,8 @@ public enum ClusterFault: Sendable {
     case setBack
     /// Every process ends at once, without a word.
     case powerLoss
+    /// A step of a rolling upgrade, in any order: see `Cluster+Upgrades`.
+    case upgrade
     case join
     /// A node joins, and does not reach one of the members for seconds.
     case joinPartly

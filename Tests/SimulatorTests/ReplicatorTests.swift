@@ -84,7 +84,7 @@ final class Desk {
                 case .keepMembers: hasKeptMembers = true
                 case .keepReplica(let replica, _, let isUnsure): names.append((replica, isUnsure))
                 case .keepHome: isAtHome = true
-                case .syncLog, .noteMetersBooked, .direct: break
+                case .syncLog, .noteMetersBooked, .direct, .writeFormatLevel: break
                 case .keepCluster(let cluster): loading.append(cluster.isLoading)
                 case .noteResumePoints, .readLog, .endLogRead: break
                 case .log(_, let text): lines.append(text)

@@ -72,6 +72,7 @@ extension InfoReport {
             ("a2_cluster_id", cluster.clusterID?.description ?? ""), ("a2_waiting_for", cluster.obstacle),
             ("a2_cluster_conflicts", "\(cluster.clusterConflicts)"),
             ("a2_eviction_warning", cluster.evictionWarning),
+            ("a2_format_level", "\(node.backlog.formatLevel)"), ("a2_format_level_max", "\(cluster.readableLevel)"),
         ]
         return own + applicationLoad + clusterNumbers + peerLines + silentLines
     }

@@ -16,6 +16,8 @@ public enum PeerRequest: Sendable, Equatable {
     case place(PlacementOptions, replaceAfterMilliseconds: Int64)
     /// A2.INIT: create a cluster, unless an existing member answers.
     case initialize
+    /// A2.UPGRADE.
+    case raiseFormatLevel(FormatLevel)
     /// Shutdown has begun and client writes have stopped: send all remaining writes to the linked peers.
     case handOver
     /// The process is exiting: inform the peers that the shutdown is deliberate.

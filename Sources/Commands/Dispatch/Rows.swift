@@ -41,7 +41,8 @@ public struct Command: Sendable {
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, profilingCommands, memoryCommands, configurationCommands, infoCommands, debugCommands,
         accessCommands,
-        a2Commands, historyCommands, digestCommands, peerCommands, placementCommands, invitationCommands,
+        a2Commands, historyCommands, digestCommands, peerCommands, formatCommands, placementCommands,
+        invitationCommands,
         clusterCommands, metricsCommands,
         keyspaceCommands, versionCommands, replicationCommands, relayCommands,
     ]

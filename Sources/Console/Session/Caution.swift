@@ -16,6 +16,7 @@ enum Caution {
         case "DEBUG" where second != "HELP" && second != "OBJECT": return "may stop or change the server"
         case "A2.EXPEL": return "ends a node's membership for good"
         case "A2.LEAVE": return "ends this node's membership for good"
+        case "A2.UPGRADE": return "rules out a return to an older release"
         case "A2.LINK" where words.count > 2 && upper(words[2]) != "UP": return "cuts or delays links, for tests"
         case "A2.DEBUG" where second != "HELP": return "injects a fault, for tests"
         case "SWAPDB": return "exchanges two databases under their clients"

@@ -55,7 +55,7 @@ struct FrameWriter: ~Copyable {
             partition: partition.pointee.index, stamp: partition.pointee.draftStamp,
             prev: partition.pointee.latestOwnStamp, cut: partition.pointee.announcedCut,
             dependencies: dependencies, hasAllDependencies: tellsAll, isLarge: isLarge,
-            isGrouped: isGrouped, records: context.pointee.records.view, into: &header)
+            isGrouped: isGrouped, level: backlog.formatLevel, records: context.pointee.records.view, into: &header)
         context.pointee.framesWritten &+= 1
         context.pointee.frameBytes &+= UInt64(header.count + context.pointee.records.count)
         if isLarge {

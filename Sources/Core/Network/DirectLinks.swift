@@ -140,9 +140,10 @@ extension PeerNetwork {
 
     func greetDirect(_ node: UInt8, on link: PeerLink) {
         guard let clusterID = formation.clusterID else { return close(link) }
-        link.send(
-            .direct(
-                DirectGreeting(clusterID: clusterID, sender: replica.node, incarnation: incarnation, receiver: node)))
+        var greeting = DirectGreeting(
+            clusterID: clusterID, sender: replica.node, incarnation: incarnation, receiver: node)
+        greeting.protocolVersion = formatLevel.peerProtocol
+        link.send(.direct(greeting))
     }
 
     /// Both ends must be members that have an ordinary link, whose handshake has checked everything else.
@@ -153,7 +154,7 @@ extension PeerNetwork {
         }
         guard isLinked, formation.isMember, greeting.clusterID == formation.clusterID,
             greeting.receiver == replica.node,
-            greeting.protocolVersion == Handshake.highestProtocol, greeting.sender != replica.node,
+            greeting.protocolVersion <= spokenProtocols.upperBound, greeting.sender != replica.node,
             dialled.map({ $0 == greeting.sender }) ?? link.handshake.awaitsHello
         else { return close(link) }
         if dialled == nil { greetDirect(greeting.sender, on: link) } else { directLinks.noteOpened(greeting.sender) }

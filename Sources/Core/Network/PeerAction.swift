@@ -11,6 +11,8 @@ public enum PeerAction: Sendable {
     case readLog(link: Int, LogRead)
     /// Nothing more will be read for this link.
     case endLogRead(link: Int)
+    /// Persist the level, and then set `Backlog.formatLevel`.
+    case writeFormatLevel(FormatLevel)
     /// Persist the member table.
     case keepMembers([MemberEntry])
     /// Persist these with the next write; the replicator does not wait for it. `onceSynced`: they are valid only once

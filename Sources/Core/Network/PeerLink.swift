@@ -32,6 +32,8 @@ final class PeerLink {
     var handshake: Handshake
     /// Set when the handshake has succeeded.
     var peer: PeerIdentity?
+    /// The highest version of the peer protocol that both ends speak, once the handshake has succeeded.
+    var protocolVersion: UInt8 = 0
     var isClosing = false
     /// This node has sent its introduction; the other end has sent one.
     var hasIntroduced = false

@@ -74,7 +74,9 @@ extension PeerNetwork {
 
     func introduce(_ link: PeerLink) {
         guard !exchange(&link.hasIntroduced, with: true) else { return }
-        link.send(.introduction(introduction(to: link.target.map { targets[$0].address })))
+        var own = introduction(to: link.target.map { targets[$0].address })
+        own.protocols = spokenProtocols
+        link.send(.introduction(own))
     }
 
     func receive(_ theirs: Introduction, _ link: PeerLink, _ now: Moment) {

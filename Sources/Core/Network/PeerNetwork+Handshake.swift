@@ -20,8 +20,10 @@ extension PeerNetwork {
         claims.companions = peers.map(\.identity.incarnation) + storedResumePoints.map(\.incarnation)
         describeData(&claims)
         claims.companions = Set(claims.companions).subtracting([incarnation]).sorted()
-        return Handshake(role, identity: identity, nonce: newNonce(), claims: claims)
+        return Handshake(role, identity: identity, nonce: newNonce(), claims: claims, protocols: spokenProtocols)
     }
+
+    var spokenProtocols: ClosedRange<UInt8> { formatLevel.peerProtocol...settings.readableLevel.peerProtocol }
 
     func newNonce() -> UInt128 { UInt128(random.next()) << 64 | UInt128(random.next()) }
 
@@ -162,7 +164,7 @@ extension PeerNetwork {
             close(old)
         }
         if let welcome { link.send(welcome) }
-        link.peer = peer.identity
+        (link.peer, link.protocolVersion) = (peer.identity, peer.protocolVersion)
         if let holding = peer.holding {
             if link.isUpstream { link.sending.filter.adopt(holding, number: 1) }
             link.receiving.question.sentNumber = 1
@@ -193,6 +195,7 @@ extension PeerNetwork {
     private func reasonAgainst(_ peer: EstablishedPeer, _ link: PeerLink, _ now: Moment) -> String? {
         let node = peer.identity.replica.node
         if policies.isDown(node) { return "A2.LINK has disabled the links with node \(node)" }
+        if peer.protocolVersion < formatLevel.peerProtocol { return "the format level has risen during this handshake" }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"

@@ -54,11 +54,17 @@ extension PeerNetwork {
 
     func tellTable() {
         notify(.statusChanged)
-        for link in links where link.isEstablished { link.tell(members) }
+        // `FormatLevelKeeper` is about to close the links whose peers cannot read a new level.
+        let isMixed = links.contains { $0.isEstablished && $0.protocolVersion < spokenProtocols.upperBound }
+        let needed = isMixed ? members.entries.formatLevel.peerProtocol : 0
+        for link in links where link.isEstablished && link.protocolVersion >= needed { link.tell(members) }
     }
 
     /// Merges changes from a peer's table.
     func receive(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) {
+        if case let level = entries.formatLevel, level > settings.readableLevel {
+            return fail(link, "format level \(level), and this a2 reads up to level \(settings.readableLevel)")
+        }
         let before = members.version
         guard members.merge(withoutRemovalNotices(entries, link, now)) else { return }
         for replica in entries.map(\.replica) where replica != self.replica {

@@ -38,6 +38,8 @@ public final class PeerNetwork {
     var members = MemberTable()
     /// Nil in a cluster that has never been spread. Only `PlanFollower` changes it.
     var plan: Placement?
+    /// Only `FormatLevelKeeper` changes it.
+    var formatLevel: FormatLevel
     var storedMembersVersion: UInt64 = 0
     var membership = MembershipState()
     var holdings = MemberHoldings()
@@ -69,6 +71,7 @@ public final class PeerNetwork {
         var random = random
         self.settings = settings
         self.node = node
+        formatLevel = recovered.formatLevel
         incarnation = recovered.incarnation ?? settings.incarnation
         detector = FailureDetector(
             own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))

@@ -48,7 +48,7 @@ extension Replicator {
         while !rest.isEmpty {
             prefetcher.prepare(rest, partitions, locking)
             do throws(FrameCodec.Failure) {
-                let frame = try FrameCodec.decode(rest)
+                let frame = try FrameCodec.decode(rest, upTo: network.settings.readableLevel)
                 guard accept(frame.header, frame.records, rest.slice(0, frame.byteCount), link, now) else { return nil }
                 rest = rest.dropFirst(frame.byteCount)
             } catch {

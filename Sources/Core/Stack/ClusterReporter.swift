@@ -46,6 +46,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.peersOnLog = network.links.count { $0.sending.fromLog != nil }
         report.name = Self.shown(name: settings.name, of: replica, at: settings.advertise)
         (report.placement, report.isDraining) = (network.statedPlacement, network.membership.isDraining)
+        report.readableLevel = settings.readableLevel
         report.clusterID = network.formation.clusterID
         report.isMember = network.formation.isMember
         report.obstacle = replicator.obstacle
@@ -94,7 +95,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     private func status(_ entry: MemberEntry, _ now: Moment) -> ClusterReport.Peer {
         var status = ClusterReport.Peer(replica: entry.replica)
         status.name = Self.shown(name: entry.name, of: entry.replica, at: entry.address)
-        (status.region, status.placement) = (entry.region, entry.placement)
+        (status.region, status.placement, status.formats) = (entry.region, entry.placement, entry.formats)
         status.backlogStart = node.backlog.start
         status.address = "\(entry.address)"
         status.clientAddress = entry.clientAddress.map { "\($0)" } ?? ""

@@ -18,6 +18,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let commandRelay: CommandRelay<Locking>
     private let quorums: QuorumExchange<Locking>
     private let planFollower: PlanFollower
+    private let formatLevels: FormatLevelKeeper
     private let reporter: ClusterReporter<Locking>
 
     public init(
@@ -37,6 +38,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         reporter = ClusterReporter(replicator)
         quorums = QuorumExchange(replicator)
         planFollower = PlanFollower(network)
+        formatLevels = FormatLevelKeeper(network)
+        network.register(formatLevels)
         network.register(planFollower)
         // On a link, a holding precedes the version report that it applies to.
         network.register(moves)
@@ -104,6 +107,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         case .place(let options, let replaceAfterMilliseconds):
             network.settings.timing.replaceAfterMilliseconds = replaceAfterMilliseconds
             network.place(options)
+        case .raiseFormatLevel(let level): formatLevels.raise(to: level)
         case .initialize: replicator.initialize(now)
         case .handOver:
             guard network.linksWithPeers else { return }

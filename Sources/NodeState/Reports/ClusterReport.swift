@@ -8,6 +8,7 @@ public struct ClusterReport: Sendable {
         public var name = ""
         public var region = ""
         public var placement = PlacementOptions()
+        public var formats = FormatRecord()
         public var address = ""
         /// Its client address; empty if it has announced none.
         public var clientAddress = ""
@@ -74,6 +75,8 @@ public struct ClusterReport: Sendable {
     public var reachesMember = false
     /// Handshakes with nodes that have another cluster id.
     public var clusterConflicts: UInt64 = 0
+    /// The highest format level that this process reads.
+    public var readableLevel = FormatLevel.released
     /// As this node's row states them.
     public var placement = PlacementOptions()
     /// The node has served all its planned partitions at some time since it started. A later plan does not undo that,

@@ -18,6 +18,7 @@ public enum ClusterMain {
             case "replace": try InvitationVerbs.replace(tool)
             case "join": try SetupVerbs.join(tool)
             case "remove": try RemoveVerb.run(tool)
+            case "upgrade": try UpgradeVerb.run(tool)
             default: throw arguments.usage("cluster needs a verb")
             }
         }
@@ -64,5 +65,17 @@ extension NodeAccess {
         let given = try nodes(arguments)
         guard given.count == 1 else { throw arguments.usage("\(arguments.invoked.path) takes one --node") }
         return given[0]
+    }
+}
+
+extension Tool {
+    /// Asks before a change that cannot be undone, unless --yes is given.
+    func confirm(_ consequence: String, question: String) throws(ToolFailure) {
+        if has("yes") { return }
+        guard Terminal.isTerminal(0), !has("no-input") else { throw .refused("\(consequence) Add --yes to confirm") }
+        Terminal.printError("\(consequence)\n\(question) (yes/no) ")
+        guard ["y", "yes"].contains(readLine()?.lowercased() ?? "") else {
+            throw .refused("not confirmed. Nothing was changed")
+        }
     }
 }

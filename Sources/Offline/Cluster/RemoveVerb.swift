@@ -51,9 +51,9 @@ enum RemoveVerb {
         try checkVotes(of: member, at: witness)
         let moving =
             member.isSpread ? "Other nodes will take its \(member.partitionCount ?? 0) partitions. Then it" : "It"
-        try confirm(
+        try tool.confirm(
             "\(member.name) is running and has \(member.clientCount ?? 0) clients. \(moving) will reject their writes, hand its "
-                + "own over, leave the cluster and shut down. No write is lost.", tool)
+                + "own over, leave the cluster and shut down. No write is lost.", question: "Remove it?")
         let leaving = try connect(member)
         _ = try leaving.ask("A2.LEAVE")
         if member.isSpread { try waitUntilDrained(member, leaving, tool) }
@@ -114,11 +114,12 @@ enum RemoveVerb {
 
     private static func expel(_ member: ClusterMember, _ first: MemberSurvey, _ tool: Tool) throws {
         let survey = try surveyOnceGivenUp(member, first, tool)
-        try confirm(
+        try tool.confirm(
             try lastCopies(on: member, survey, tool)
                 + "\(member.name) has answered neither peers nor clients\(survey.silence(of: member)). Writes that it has sent "
                 + "to no other member will be lost, and so will all later ones if it still runs behind a network "
-                + "partition. If only its disk is intact, start it instead.", tool)
+                + "partition. If only its disk is intact, start it instead.",
+            question: "Remove it?")
         // The question may have been open for a long time.
         let witness = try surveyOnceGivenUp(member, MemberSurvey(survey.first.endpoint ?? Endpoint()), tool).first
         let options = (tool.has("force") ? ["FORCE"] : []) + (tool.has("stopped") ? ["DEAD"] : [])
@@ -175,14 +176,5 @@ enum RemoveVerb {
             }
             MachineFacts.pause(milliseconds: 100)
         }
-    }
-
-    private static func confirm(_ consequence: String, _ tool: Tool) throws {
-        if tool.has("yes") { return }
-        guard Terminal.isTerminal(0), !tool.has("no-input") else {
-            throw ToolFailure.refused("\(consequence) Add --yes to confirm")
-        }
-        Terminal.printError("\(consequence)\nRemove it? (yes/no) ")
-        guard ["y", "yes"].contains(readLine()?.lowercased() ?? "") else { throw refusal("not confirmed") }
     }
 }

@@ -37,7 +37,8 @@ final class DirectorySnapshot: SnapshotSource {
         let own = SnapshotDescription(
             header: SnapshotHeader(
                 createdUnixMilliseconds: SystemClock.wallMilliseconds, owner: identity.owner,
-                clusterName: identity.clusterName, databaseCount: UInt32(Limits.storedDatabases), start: 0))
+                clusterName: identity.clusterName, databaseCount: UInt32(Limits.storedDatabases), start: 0,
+                formatLevel: identity.formatLevel))
         guard let latest = own.replica else { throw ToolFailure.corrupt("\(path): the identity names no node") }
         header = own.header
         node = try ScratchNode(identity, start.snapshot)

@@ -53,7 +53,15 @@ final class NodeSnapshot: SnapshotSource {
             owner: LogOwner(
                 node: UInt32(replica.node), generation: UInt32(replica.generation), incarnation: incarnation),
             clusterName: try connection.setting("cluster") ?? "", databaseCount: UInt32(Limits.storedDatabases),
-            start: 0)
+            start: 0, formatLevel: try Self.formatLevel(info, of: connection.endpoint))
+    }
+
+    private static func formatLevel(_ info: InfoText, of endpoint: Endpoint) throws(ToolFailure) -> FormatLevel {
+        let number = info.integer("a2_format_level") ?? 1
+        if let level = FormatLevel(rawValue: number), level <= .newest { return level }
+        throw .refused(
+            "\(endpoint) writes format level \(number), and this a2 reads up to level \(FormatLevel.newest): use the newer release"
+        )
     }
 
     /// A partition's state as the node has it now. Its strong keys are those of the first call.

@@ -265,6 +265,7 @@ struct RestorePlan {
     private var identity: Identity {
         var identity = Identity(owner: owner, clusterName: survey.header.clusterName)
         identity.members = KeptReplication(cluster: KeptCluster(id: origin.clusterID)).encoded
+        identity.formatLevel = survey.header.formatLevel
         // The lease covers every stamp in the snapshot, so none is reused.
         let newest = max(survey.newest.unixMilliseconds, survey.header.createdUnixMilliseconds)
         identity.leaseUnixMilliseconds = UInt64(max(newest, 0))
@@ -278,7 +279,8 @@ struct RestorePlan {
         var manifest = try Manifest.read(from: directory)
         let header = SnapshotHeader(
             createdUnixMilliseconds: survey.header.createdUnixMilliseconds, owner: owner,
-            clusterName: survey.header.clusterName, databaseCount: survey.header.databaseCount, start: 0)
+            clusterName: survey.header.clusterName, databaseCount: survey.header.databaseCount, start: 0,
+            formatLevel: survey.header.formatLevel)
         let number = manifest.nextNumber
         let target = DirectoryTarget(try SnapshotWriter(number: number, in: directory, header))
         var footer = survey.footer

@@ -63,7 +63,8 @@ final class PastSnapshot: SnapshotSource {
     var description: SnapshotDescription {
         let header = SnapshotHeader(
             createdUnixMilliseconds: moment.end.unixMilliseconds, owner: archive.identity.owner,
-            clusterName: archive.identity.clusterName, databaseCount: UInt32(Limits.storedDatabases), start: 0)
+            clusterName: archive.identity.clusterName, databaseCount: UInt32(Limits.storedDatabases), start: 0,
+            formatLevel: archive.identity.formatLevel)
         return SnapshotDescription(header: header, footer: nil)
     }
 

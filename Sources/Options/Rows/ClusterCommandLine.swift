@@ -2,14 +2,14 @@
 
 extension Subcommand {
     public static let cluster = Subcommand(
-        "cluster", "Set up a cluster, check it, and add, replace or remove nodes.",
-        verbs: [clusterInit, clusterStatus, clusterAdd, clusterJoin, clusterReplace, clusterRemove],
+        "cluster", "Set up a cluster, check it, upgrade it, and add, replace or remove nodes.",
+        verbs: [clusterInit, clusterStatus, clusterAdd, clusterJoin, clusterReplace, clusterRemove, clusterUpgrade],
         description:
             "init sets up and starts the first node, with TLS, a password and a secret for its peers. add and "
             + "replace print the one command that does the same on another machine. See a2 help first-cluster.",
         manual: ManualNotes(
             exitStatuses: [
-                (ExitStatus.negative, "status found a problem, or a change of membership was refused."),
+                (ExitStatus.negative, "status found a problem, or a change was refused."),
                 (ExitStatus.network, "The node that was asked does not answer."),
             ],
             environment: [
@@ -28,7 +28,7 @@ extension Subcommand {
                         + "by default ~/.local/share/a2."
                 ),
             ],
-            seeAlso: ["a2-guide-first-cluster(7)", "a2-guide-replace(7)", "a2-replication(7)"],
+            seeAlso: ["a2-guide-first-cluster(7)", "a2-guide-replace(7)", "a2-guide-upgrade(7)", "a2-replication(7)"],
             sections: [("Security of the join command", joinSecurity)]))
 
     private static let joinSecurity = [
@@ -129,4 +129,17 @@ extension Subcommand {
             + "down. In a spread cluster it first serves on until others have taken its partitions. A node that answers neither clients nor peers is expelled. A node that answers clients but "
             + "has no link to a peer is never expelled, because its writes would be lost.",
         examples: [("a2 cluster remove ap", "drain ap, or expel it if it is gone")])
+
+    private static let clusterUpgrade = Subcommand(
+        "upgrade", "Raise the format level, once every member runs the new release.",
+        flags: [CommandFlag("check", "Only show the levels, and whether the level can be raised.")]
+            + SharedFlags.asking + online + [SharedFlags.json],
+        description:
+            "Nodes write the format level of their cluster, whatever their release, so an older release can return "
+            + "until the level is raised. This raises it to the highest level that any member reads. It refuses "
+            + "unless every member, also one that is down, has announced that level. See a2 help upgrade.",
+        examples: [
+            ("a2 cluster upgrade --check", "show which members still run an older release"),
+            ("a2 cluster upgrade", "raise the level; there is no way back"),
+        ])
 }

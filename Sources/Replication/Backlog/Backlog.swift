@@ -46,6 +46,7 @@ public final class Backlog: @unchecked Sendable {
     /// Nil on a node without a log.
     public let log: LogBuffer?
     private let largeFrames: Guarded<LargeFrames>
+    private let level = Atomic(FormatLevel.first.rawValue)
 
     private static let wordBytes = 8
     private static let lengthBits: UInt64 = 28
@@ -65,6 +66,14 @@ public final class Backlog: @unchecked Sendable {
         reserved = Atomic(start)
         largeFrames = Guarded(LargeFrames(capacityBytes: capacity))
         log?.begin(at: start, capacity: capacity)
+    }
+
+    /// The level that this node writes, which its disk already records. A build with one level never loads it.
+    public var formatLevel: FormatLevel {
+        @inline(__always) get {
+            FormatLevel.newest == .first ? .first : FormatLevel(rawValue: level.load(ordering: .relaxed)) ?? .first
+        }
+        set { level.store(newValue.rawValue, ordering: .relaxed) }
     }
 
     /// Where the next frame will begin.

@@ -1,7 +1,7 @@
 /// The frame: one partition, one origin, `prev → stamp`, the records one command wrote there.
 ///
 ///     length        u24   bytes after the checksum
-///     version       u8    5
+///     version       u8    5 at the first format level
 ///     crc32c        u32   of those bytes
 ///     flags         u8    below; its top two bits count the dependencies, 3 for a varint count in front of them
 ///     partition     u16
@@ -66,12 +66,30 @@ public enum FrameCodec {
     private static let millisecondShift = Stamp.counterBits + Stamp.replicaBits
     private static let fenceMask: UInt64 = 1 << millisecondShift - 1
 
+    @inline(__always)
+    private static func version(at level: FormatLevel) -> UInt8 {
+        #if DEBUG
+            if level >= .trial { return version + 1 }
+        #endif
+        return version
+    }
+
+    /// The checksum as a frame of this version stores it.
+    @inline(__always)
+    private static func stored(_ crc: UInt32, version: UInt8) -> UInt32 {
+        #if DEBUG
+            if version == Self.version(at: .trial) { return ~crc }
+        #endif
+        return crc
+    }
+
     /// Replaces the contents of `buffer` with everything that precedes the records, including the checksum.
     @inline(__always)
     public static func encodeHeader(
         partition: Int, stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: borrowing FewStamps,
         hasAllDependencies: Bool,
-        isLarge: Bool = false, isGrouped: Bool, records: ByteView, into buffer: inout ByteBuffer
+        isLarge: Bool = false, isGrouped: Bool, level: FormatLevel = .first, records: ByteView,
+        into buffer: inout ByteBuffer
     ) {
         buffer.removeAll()
         buffer.reserve(64 &+ 10 &* dependencies.count)
@@ -104,7 +122,9 @@ public enum FrameCodec {
         }
         if isLarge { out.write(littleEndian: UInt64(records.count)) }
         let records = isLarge ? ByteView.empty : records
-        let crc = crc32c(records, continuing: crc32c(ByteView(start: start, count: out - start)))
+        let version = version(at: level)
+        let crc = stored(
+            crc32c(records, continuing: crc32c(ByteView(start: start, count: out - start))), version: version)
         let length = out - start &+ records.count
         assert(length <= contentBytesMax, "a frame of \(length) bytes")
         var prefix = buffer.writable
@@ -115,10 +135,13 @@ public enum FrameCodec {
 
     /// Where the checksummed part of the frame at the front of `bytes` ends, and where the frame does.
     @inline(__always)
-    private static func lengths(of bytes: ByteView) throws(Failure) -> (checked: Int, whole: Int) {
+    private static func lengths(of bytes: ByteView, upTo level: FormatLevel = .newest) throws(Failure) -> (
+        checked: Int, whole: Int
+    ) {
         guard bytes.count >= prefixBytes else { throw .incomplete }
         let front = bytes.word32(at: 0).littleEndian
-        guard front >> 24 == version else { throw .version(UInt8(truncatingIfNeeded: front >> 24)) }
+        let found = UInt8(truncatingIfNeeded: front >> 24)
+        guard found >= version, found <= version(at: level) else { throw .version(found) }
         let checked = prefixBytes + Int(front & 0xFF_FFFF)
         guard bytes.count >= checked else { throw .incomplete }
         guard checked >= stampOffset + 8 else { throw .malformed }
@@ -190,11 +213,11 @@ public enum FrameCodec {
 
     /// Reads one frame from the front of `bytes`: its header, where its records lie, and its whole length.
     public static func decode(
-        _ bytes: ByteView
+        _ bytes: ByteView, upTo level: FormatLevel = .newest
     ) throws(Failure) -> (header: FrameHeader, records: ByteView, byteCount: Int) {
-        let (checked, whole) = try lengths(of: bytes)
+        let (checked, whole) = try lengths(of: bytes, upTo: level)
         let content = bytes.slice(prefixBytes, checked - prefixBytes)
-        guard crc32c(content) == bytes.word32(at: 4).littleEndian else { throw .checksum }
+        guard stored(crc32c(content), version: bytes[3]) == bytes.word32(at: 4).littleEndian else { throw .checksum }
         var reader = ByteReader(content)
         let flags = reader.byte()
         let partition = reader.partitionNumber()

@@ -40,8 +40,9 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
+    /// That of the first format level. A node speaks the protocols from its cluster's level to its binary's.
     public static let lowestProtocol: UInt8 = 14
-    public static let highestProtocol: UInt8 = 14
+    public static let highestProtocol = FormatLevel.released.peerProtocol
 
     private enum State: Sendable {
         case start
@@ -204,7 +205,11 @@ public struct Handshake: Sendable {
     }
 
     private static func text(_ lowest: UInt8, _ highest: UInt8) -> String {
-        lowest == highest ? "\(lowest)" : "\(lowest) to \(highest)"
+        func range(_ from: UInt8, _ to: UInt8) -> String { from == to ? "\(from)" : "\(from) to \(to)" }
+        guard let from = FormatLevel(peerProtocol: lowest), let to = FormatLevel(peerProtocol: highest) else {
+            return range(lowest, highest)
+        }
+        return range(lowest, highest) + " (format level \(range(from.rawValue, to.rawValue)))"
     }
 }
 

@@ -248,7 +248,13 @@ extension ByteReader {
         else { return nil }
         (claims.isUnsure, claims.isJoining, claims.hasAssignedID) = (isUnsure, isJoining, hasAssignedID)
         claims.companions = companions
+        skipAdditions(of: protocolVersion)
         return claims
+    }
+
+    /// A later release may append fields to a message of the handshake.
+    private mutating func skipAdditions(of protocolVersion: UInt8) {
+        if protocolVersion > Handshake.highestProtocol { _ = rest() }
     }
 
     fileprivate mutating func introduction() -> Introduction? {
@@ -265,6 +271,7 @@ extension ByteReader {
             let peers = list(atMost: Introduction.peersMax, { $0.address() }), let holders = holders()
         else { return nil }
         (introduction.peers, introduction.holders) = (peers, holders)
+        skipAdditions(of: highest)
         return introduction
     }
 
@@ -306,12 +313,19 @@ extension ByteReader {
         let epoch = varint()
         let cut = stamp()
         let flags = byte()
-        guard flags < 16 || flags & ~7 == 8 | 16 else { return nil }
+        guard flags < 64, flags & (8 | 16) != 16 else { return nil }
         var entry = MemberEntry(
             replica: replica, incarnation: incarnation, name: name, region: region, address: address, status: status,
             epoch: epoch, cut: cut, isForced: flags & 1 != 0, isClosed: flags & 2 != 0,
             isFree: flags & 4 != 0, clientPort: clientPort)
         entry.shares = ShareRecord(&self)
+        if flags & 32 != 0 {
+            guard let written = FormatLevel(rawValue: byte()), let readable = FormatLevel(rawValue: byte()) else {
+                return nil
+            }
+            (entry.formats.written, entry.formats.readable, entry.formats.version) = (written, readable, varint())
+            guard entry.formats != FormatRecord() else { return nil }
+        }
         guard flags & 8 != 0 else { return entry }
         entry.placementVersion = varint()
         let (copies, weight) = (byte(), littleEndian(UInt16.self))

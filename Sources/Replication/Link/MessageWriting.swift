@@ -294,8 +294,15 @@ extension ByteBuffer {
         append(littleEndian: entry.cut.rawValue)
         let hasPlacement = entry.placementVersion > 0 || entry.placement != PlacementOptions()
         let flags = UInt8(entry.isForced ? 1 : 0) | UInt8(entry.isClosed ? 2 : 0) | UInt8(entry.isFree ? 4 : 0)
-        append(flags | UInt8(hasPlacement ? 8 : 0) | UInt8(entry.placement.isLeaving ? 16 : 0))
+        let hasFormats = entry.formats != FormatRecord()
+        let parts = UInt8(hasPlacement ? 8 : 0) | UInt8(hasFormats ? 32 : 0)
+        append(flags | parts | UInt8(entry.placement.isLeaving ? 16 : 0))
         entry.shares.encode(to: &self)
+        if hasFormats {
+            append(entry.formats.written.rawValue)
+            append(entry.formats.readable.rawValue)
+            append(varint: entry.formats.version)
+        }
         guard hasPlacement else { return }
         append(varint: entry.placementVersion)
         append(entry.placement.copies ?? 0)

@@ -64,6 +64,7 @@ public struct MemberEntry: Equatable, Sendable {
     /// The client port on the same host; 0 if not advertised.
     public var clientPort: UInt16
     public var shares = ShareRecord()
+    public var formats = FormatRecord()
     public var placement = PlacementOptions()
     /// Grows with every statement of `placement` by the node.
     public var placementVersion: UInt64 = 0
@@ -119,6 +120,7 @@ public struct MemberEntry: Equatable, Sendable {
         isClosed = isClosed || other.isClosed
         isFree = isFree || other.isFree
         shares.formJoin(other.shares)
+        formats.formJoin(other.formats)
         if placementVersion == other.placementVersion
             ? placement.precedes(other.placement) : placementVersion < other.placementVersion
         {

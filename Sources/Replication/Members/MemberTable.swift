@@ -121,7 +121,7 @@ public struct MemberTable: Equatable, Sendable {
             guard !present.status.isGone else { return false }
             var changed = othersOfTheNode(identity)
             var entry = MemberEntry(identity, status: present.status, epoch: present.epoch)
-            entry.shares = present.shares
+            (entry.shares, entry.formats) = (present.shares, present.formats)
             (entry.placement, entry.placementVersion) = (present.placement, present.placementVersion)
             if entry != present {
                 entry.epoch = Self.next(present.epoch)

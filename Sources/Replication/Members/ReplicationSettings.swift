@@ -24,6 +24,8 @@ public struct ReplicationSettings: Sendable {
     /// The key derived from the cluster's secret, see `PeerSecret`; empty if there is none.
     public var linkKey: [UInt8]
 
+    /// The highest level that this process reads.
+    public var readableLevel = FormatLevel.released
     public var placement = PlacementOptions()
     public var timing = ReplicationTiming()
     public var bounds = ReplicationBounds()

@@ -86,6 +86,10 @@ final class IdentityKeeper: @unchecked Sendable {
         }
     }
 
+    var formatLevel: FormatLevel { lock.withLock { _ in file.identity.formatLevel } }
+
+    func keep(_ level: FormatLevel) throws(StorageError) { try change { $0.formatLevel = level } }
+
     func keepHome() throws(StorageError) {
         try change { _ in isAtHome = true }
     }

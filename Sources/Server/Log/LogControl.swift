@@ -91,6 +91,10 @@ final class LogControl: Sendable {
         do throws(StorageError) { try keeper.keep(cluster) } catch { die(error) }
     }
 
+    func keep(_ level: FormatLevel) {
+        do throws(StorageError) { try keeper.keep(level) } catch { die(error) }
+    }
+
     func keepHome() {
         do throws(StorageError) { try keeper.keepHome() } catch { die(error) }
     }

@@ -64,6 +64,7 @@ final class Store: Sendable {
         let path = settings.text(.dataDir)
         var refusal: String?
         do throws(StorageError) {
+            try refuseNewerLevel(path)
             let directory = try DataDirectory(
                 path, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)))
             if directory.isNew {
@@ -86,6 +87,16 @@ final class Store: Sendable {
             throw .storage(error)
         }
         throw .otherNode(refusal ?? "")
+    }
+
+    /// Before the lock is taken, so that a directory of a newer release stays exactly as it is.
+    private static func refuseNewerLevel(_ path: String) throws(StorageError) {
+        do throws(StorageError) {
+            let directory = try DataDirectory(path, on: SystemDisk(), for: .watching)
+            _ = try IdentityFile.read(from: directory, upTo: .ofThisProcess)
+        } catch {
+            if case .unknownVersion = error.kind { throw error }
+        }
     }
 
     private static func objection(to identity: Identity, _ path: String, _ settings: Settings, hasSnapshot: Bool)
@@ -140,7 +151,9 @@ final class Store: Sendable {
         }
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
         report(found.start, found.log, load, shared)
-        return try past(load, found.log)
+        var recovered = try past(load, found.log)
+        recovered.formatLevel = identity.formatLevel
+        return recovered
     }
 
     private func recover(
@@ -315,7 +328,7 @@ final class Store: Sendable {
         owner.generation = UInt32(replica.generation)
         let header = SnapshotHeader(
             createdUnixMilliseconds: now, owner: owner, clusterName: identity.clusterName,
-            databaseCount: UInt32(databases), start: start)
+            databaseCount: UInt32(databases), start: start, formatLevel: keeper.formatLevel)
         return try SnapshotWriter(number: number, in: directory.value, header)
     }
 

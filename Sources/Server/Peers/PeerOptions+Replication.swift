@@ -21,6 +21,7 @@ extension PeerOptions {
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000
         result.timing.stabilityMilliseconds = Int64(stabilityTimeoutSeconds) * 1000
         result.timing.quotaIsolationMilliseconds = Int64(settings.integer(.quotaIsolation)) * 1000
+        result.readableLevel = .ofThisProcess
         result.placement = PlacementOptions(settings)
         result.timing.replaceAfterMilliseconds = settings.replaceAfterMilliseconds
         // Frames may take only half of it, so that a link full of frames is still read.
@@ -37,4 +38,9 @@ extension PlacementOptions {
 
 extension Settings {
     var replaceAfterMilliseconds: Int64 { Int64(integer(.replaceAfter)) * 1000 }
+}
+
+extension FormatLevel {
+    /// With the variable, a debug build stands in for the next release.
+    static var ofThisProcess: FormatLevel { Environment.all["A2TEST_NEXT_RELEASE"] == nil ? .released : .newest }
 }

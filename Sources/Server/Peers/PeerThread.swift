@@ -206,6 +206,9 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .close(let link): close(link)
                 case .readLog(let link, let read): readLog(link, read)
                 case .endLogRead(let link): serving?.end(link: link)
+                case .writeFormatLevel(let level):
+                    shared.log?.keep(level)
+                    shared.node.backlog.formatLevel = level
                 case .keepMembers(let members): shared.log?.keep(members)
                 case .noteResumePoints(let points, let onceSynced):
                     shared.log?.keeper.note(points, onceSynced: onceSynced)

@@ -7,8 +7,9 @@
 ///
 /// A renewal writes one copy, syncs, writes the other, and syncs. So a crash tears at most one copy, and at rest both
 /// are equal: later corruption of one never restores an earlier lease. The copy with the higher sequence wins. When the
-/// payload outgrows the capacity, the whole file is replaced.
+/// payload outgrows the capacity, or the format level changes, the whole file is replaced.
 import Base
+import Replication
 
 public struct Identity: Equatable, Sendable {
     /// How the next start must interpret the end of this process.
@@ -30,6 +31,8 @@ public struct Identity: Equatable, Sendable {
     public var logPosition: UInt64 = 0
     /// The member table, in its own encoding.
     public var members: [UInt8] = []
+    /// No file of the directory has a higher one.
+    public var formatLevel = FormatLevel.first
 
     public init(owner: LogOwner, clusterName: String) {
         self.owner = owner
@@ -106,11 +109,11 @@ public struct IdentityFile<D: Disk>: ~Copyable {
     /// Identifies the file on disk, so that a copy can be detected. 0 if unknown.
     public var home: UInt64 { disk.home(file) }
 
-    /// Whether `new` can be written in place.
+    /// Whether `new` can be written in place. Leaves its copy in `scratch`.
     public mutating func hasRoom(for new: Identity) -> Bool {
         scratch.removeAll()
         IdentityFormat.encodeCopy(new, sequence: sequence + 1, to: &scratch)
-        return scratch.count <= capacity
+        return scratch.count <= capacity && new.formatLevel == identity.formatLevel
     }
 
     /// Writes `new`, durably. A failure is final.
@@ -122,9 +125,7 @@ public struct IdentityFile<D: Disk>: ~Copyable {
         precondition(
             new.logPosition >= identity.logPosition, "a log back from \(identity.logPosition) to \(new.logPosition)")
         isStopped = true
-        scratch.removeAll()
-        IdentityFormat.encodeCopy(new, sequence: sequence + 1, to: &scratch)
-        if scratch.count > capacity {
+        if !hasRoom(for: new) {
             capacity = IdentityFormat.capacity(for: new)
             try IdentityFormat.replace(path, in: directory, new, sequence: sequence + 1, capacity: capacity, on: disk)
             let replaced = try disk.open(path, for: .writing, permissions: FileNames.filePermissions)
@@ -160,8 +161,10 @@ public struct IdentityFile<D: Disk>: ~Copyable {
     }
 
     /// Reads the identity of `directory`, without opening it for writing.
-    public static func read(from directory: borrowing DataDirectory<D>) throws(StorageError) -> Identity {
-        try IdentityFormat.read(directory.identityPath, on: directory.disk).identity
+    public static func read(from directory: borrowing DataDirectory<D>, upTo level: FormatLevel = .newest)
+        throws(StorageError) -> Identity
+    {
+        try IdentityFormat.read(directory.identityPath, on: directory.disk, upTo: level).identity
     }
 }
 
@@ -194,7 +197,7 @@ enum IdentityFormat {
         _ path: String, in directory: String, _ identity: Identity, sequence: UInt64, capacity: Int, on disk: D
     ) throws(StorageError) {
         var out = ByteBuffer(capacity: headerBytes + 2 * capacity)
-        Preamble.append(magic, version: version, to: &out)
+        Preamble.append(magic, version: version, at: identity.formatLevel, to: &out)
         out.append(littleEndian: UInt64(capacity))
         out.append(littleEndian: checksum(out.view))
         out.append([UInt8](repeating: 0, count: headerBytes - usedHeaderBytes))
@@ -207,7 +210,7 @@ enum IdentityFormat {
     }
 
     static func read<D: Disk>(
-        _ path: String, on disk: D
+        _ path: String, on disk: D, upTo level: FormatLevel = .newest
     ) throws(StorageError) -> (identity: Identity, sequence: UInt64, capacity: Int) {
         let contents: FileContents
         do throws(StorageError) {
@@ -216,14 +219,15 @@ enum IdentityFormat {
             guard error.errno == StorageError.noEntry else { throw error }
             throw StorageError(.missing, path, "missing", advice: Advice.wholeDirectory)
         }
-        return try decode(contents.view, path: path)
+        return try decode(contents.view, path: path, upTo: level)
     }
 
     static func decode(
-        _ bytes: ByteView, path: String
+        _ bytes: ByteView, path: String, upTo readable: FormatLevel = .newest
     ) throws(StorageError) -> (identity: Identity, sequence: UInt64, capacity: Int) {
-        try Preamble.check(
-            bytes, magic, version: version, what: "an identity file", path: path, advice: Advice.wholeDirectory)
+        let level = try Preamble.level(
+            bytes, magic, version: version, upTo: readable, what: "an identity file", path: path,
+            advice: Advice.wholeDirectory)
         guard bytes.count >= headerBytes,
             checksum(bytes.slice(0, usedHeaderBytes - 4)) == bytes.word32(at: usedHeaderBytes - 4).littleEndian
         else {
@@ -239,10 +243,11 @@ enum IdentityFormat {
         }
         let first = copy(bytes.slice(headerBytes, capacity))
         let second = copy(bytes.slice(headerBytes + capacity, capacity))
-        guard let newest = (first?.sequence ?? 0) >= (second?.sequence ?? 0) ? first : second else {
+        guard var newest = (first?.sequence ?? 0) >= (second?.sequence ?? 0) ? first : second else {
             throw StorageError(
                 .damaged, path, at: headerBytes, "neither of its two copies can be read", advice: Advice.wholeDirectory)
         }
+        newest.identity.formatLevel = level
         return (newest.identity, newest.sequence, capacity)
     }
 

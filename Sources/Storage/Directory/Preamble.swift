@@ -3,7 +3,11 @@
 ///     magic(8) version(4) crc(4)
 ///
 /// This distinguishes a later version from corruption, whatever else that version changes.
+///
+/// The version of an identity file and of a snapshot rises with the format level, so an older binary refuses a whole
+/// data directory before it interprets anything else.
 import Base
+import Replication
 
 enum Preamble {
     static let byteCount = 16
@@ -16,10 +20,41 @@ enum Preamble {
         out.append(littleEndian: checksum(out.view.slice(start, 12)))
     }
 
+    /// `version` is that of the first level.
+    static func append(_ magic: StaticString, version: UInt32, at level: FormatLevel, to out: inout ByteBuffer) {
+        append(magic, version: version + UInt32(level.rawValue) - 1, to: &out)
+    }
+
+    /// Returns the file's level. `version` is that of the first level.
+    static func level(
+        _ bytes: ByteView, _ magic: StaticString, version: UInt32, upTo readable: FormatLevel, what: StaticString,
+        path: String, advice: [String]
+    ) throws(StorageError) -> FormatLevel {
+        let found = try self.version(bytes, magic, what: what, path: path, advice: advice)
+        let known = version + UInt32(readable.rawValue) - 1
+        guard let level = FormatLevel(rawValue: Int(found) - Int(version) + 1) else {
+            throw StorageError.unknownVersion(path, found: found, known: known)
+        }
+        guard level <= readable else {
+            throw StorageError(
+                .unknownVersion(found: found, known: known), path,
+                "written by a newer a2 at format level \(level) (file version \(found)); this a2 reads up to format "
+                    + "level \(readable) (file version \(known)), so use the newer release")
+        }
+        return level
+    }
+
     /// `what` is a noun with its article: "a log segment".
     static func check(
         _ bytes: ByteView, _ magic: StaticString, version: UInt32, what: StaticString, path: String, advice: [String]
     ) throws(StorageError) {
+        let found = try self.version(bytes, magic, what: what, path: path, advice: advice)
+        guard found == version else { throw StorageError.unknownVersion(path, found: found, known: version) }
+    }
+
+    private static func version(
+        _ bytes: ByteView, _ magic: StaticString, what: StaticString, path: String, advice: [String]
+    ) throws(StorageError) -> UInt32 {
         guard bytes.count >= byteCount else {
             throw StorageError(
                 .damaged, path, at: 0, "\(bytes.count) bytes are too short for \(what)", advice: advice)
@@ -40,7 +75,6 @@ enum Preamble {
                 "checksum mismatch in the first bytes: computed \(hexadecimal(crc)), stored \(hexadecimal(found))",
                 advice: advice)
         }
-        let other = bytes.word32(at: 8).littleEndian
-        guard other == version else { throw StorageError.unknownVersion(path, found: other, known: version) }
+        return bytes.word32(at: 8).littleEndian
     }
 }

@@ -10,6 +10,7 @@
 /// A *piece* is the bytes of one append: one block, or several if it exceeds the block size. Blocks are numbered from
 /// zero, so that a missing, repeated or moved one is detected. Every byte is covered by a checksum.
 import Base
+import Replication
 
 public struct SnapshotHeader: Equatable, Sendable {
     public static let version: UInt32 = 4
@@ -23,10 +24,13 @@ public struct SnapshotHeader: Equatable, Sendable {
     public var databaseCount: UInt32
     /// The log position when the snapshot began.
     public var start: UInt64
+    public var formatLevel: FormatLevel
 
     public init(
-        createdUnixMilliseconds: Int64, owner: LogOwner, clusterName: String, databaseCount: UInt32, start: UInt64
+        createdUnixMilliseconds: Int64, owner: LogOwner, clusterName: String, databaseCount: UInt32, start: UInt64,
+        formatLevel: FormatLevel = .first
     ) {
+        self.formatLevel = formatLevel
         self.createdUnixMilliseconds = createdUnixMilliseconds
         self.owner = owner
         self.clusterName = clusterName
@@ -37,7 +41,7 @@ public struct SnapshotHeader: Equatable, Sendable {
     func encode(to out: inout ByteBuffer) {
         precondition(clusterName.utf8.count < Self.clusterBytesMax, "a cluster name of \(clusterName.utf8.count) bytes")
         let from = out.count
-        Preamble.append(Self.magic, version: Self.version, to: &out)
+        Preamble.append(Self.magic, version: Self.version, at: formatLevel, to: &out)
         out.append(littleEndian: UInt32(Self.fixedBytes + clusterName.utf8.count + 4))
         out.append(littleEndian: createdUnixMilliseconds)
         out.append(littleEndian: owner.node)
@@ -55,8 +59,8 @@ public struct SnapshotHeader: Equatable, Sendable {
     static func decode(
         _ bytes: ByteView, path: String
     ) throws(StorageError) -> (header: SnapshotHeader, byteCount: Int) {
-        try Preamble.check(
-            bytes, magic, version: version, what: "a snapshot", path: path, advice: Advice.snapshot)
+        let level = try Preamble.level(
+            bytes, magic, version: version, upTo: .newest, what: "a snapshot", path: path, advice: Advice.snapshot)
         var reader = ByteReader(bytes.dropFirst(Preamble.byteCount))
         let length = Int(reader.littleEndian(UInt32.self))
         guard reader.isValid, length >= fixedBytes + 4, length <= fixedBytes + clusterBytesMax + 4,
@@ -82,7 +86,7 @@ public struct SnapshotHeader: Equatable, Sendable {
         }
         let header = SnapshotHeader(
             createdUnixMilliseconds: created, owner: owner, clusterName: reader.view(clusterBytes).string,
-            databaseCount: databases, start: start)
+            databaseCount: databases, start: start, formatLevel: level)
         return (header, length)
     }
 }

@@ -66,6 +66,8 @@ class Client:
 
 
 class Node:
+    command = [BINARY]
+
     def __init__(self, flags="", number=1):
         self.port, self.tls_port, self.peer_port, self.number = free_port(), free_port(), free_port(), number
         self.flags = f"""serve --node-id {number} --data-dir data{number} --threads 2 --bind 127.0.0.1 --port {self.port}
@@ -75,7 +77,7 @@ class Node:
 
     def start(self):
         with open(f"log{self.number}", "w") as log:
-            self.process = cleanup.enter_context(subprocess.Popen([BINARY, *self.flags], stdout=log, stderr=log))
+            self.process = cleanup.enter_context(subprocess.Popen([*self.command, *self.flags], stdout=log, stderr=log))
         cleanup.callback(self.process.kill)
         self.logs("serving")
         self.call = Client(self.port)

@@ -1,0 +1,72 @@
+/// Announces the levels that this node reads, and follows the cluster's format level through the member table.
+///
+/// The table precedes the frames on every link, so a node learns of a new level before it receives anything written at
+/// it. It persists the level before it writes at it, so an older binary never starts on data that it cannot read.
+import Base
+import NodeState
+import Replication
+
+final class FormatLevelKeeper: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = []
+    private var reviewedTableVersion: UInt64?
+
+    init(_ network: PeerNetwork) {
+        self.network = network
+        node.backlog.formatLevel = network.formatLevel
+    }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .membersChanged: review()
+        // The node discards its data, and must not raise the level of the next cluster that it joins.
+        case .startedOver:
+            reviewedTableVersion = nil
+            adopt(.first)
+        default: break
+        }
+    }
+
+    func tick(_ now: Moment) { review() }
+
+    /// A2.UPGRADE. The command has checked the members already, but by a report that may be out of date.
+    func raise(to level: FormatLevel) {
+        guard network.formation.isMember, level > network.formatLevel else { return }
+        review()
+        if let entry = network.members.present.first(where: { $0.formats.readable < level }) {
+            return log(
+                .warning,
+                "the format level stays at \(network.formatLevel), because \(entry.label) does not read level \(level): "
+                    + "upgrade it, then run 'a2 cluster upgrade' again")
+        }
+        if outdatedLinks(at: level).isEmpty { announce(level) }
+    }
+
+    private func review() {
+        guard reviewedTableVersion != network.members.version else { return }
+        announce(max(network.formatLevel, network.members.entries.formatLevel))
+    }
+
+    private func announce(_ level: FormatLevel) {
+        if level > network.formatLevel {
+            log(.notice, "the cluster's format level is now \(level): older releases cannot run this node any more")
+        }
+        adopt(level)
+        let isChanged = network.members.state(
+            written: level, readable: settings.readableLevel, of: replica, incarnation: network.incarnation)
+        reviewedTableVersion = network.members.version
+        if isChanged { network.tellTable() }
+    }
+
+    private func adopt(_ level: FormatLevel) {
+        guard level != network.formatLevel else { return }
+        network.formatLevel = level
+        // An older binary may have returned or joined while another member raised the level. Its next handshake says so.
+        for link in outdatedLinks(at: level) { network.close(link) }
+        network.actions.append(.writeFormatLevel(level))
+    }
+
+    private func outdatedLinks(at level: FormatLevel) -> [PeerLink] {
+        network.links.filter { $0.isEstablished && $0.protocolVersion < level.peerProtocol }
+    }
+}

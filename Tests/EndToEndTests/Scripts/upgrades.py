@@ -1,0 +1,162 @@
+"""A rolling upgrade of real nodes under load: upgrades.py BINARY NAME.
+
+The newer release is BINARY, which in a debug build stands in for the next one. The older release is A2_OLDER_BINARY,
+or else BINARY as it is."""
+import json, pathlib, struct, threading
+from nodes import *
+
+OLDER = [os.path.abspath(os.environ.get("A2_OLDER_BINARY", BINARY))]
+NEWER = ["env", "A2TEST_NEXT_RELEASE=1", BINARY]
+
+
+def info(node):
+    return dict(line.split(":", 1) for line in node.call("INFO everything").decode().splitlines() if ":" in line)
+
+
+def levels(nodes, field="a2_format_level"):
+    return [int(info(node)[field]) for node in nodes]
+
+
+def files(node):
+    return {path: path.read_bytes() for path in pathlib.Path(f"data{node.number}").rglob("*") if path.is_file()}
+
+
+class Load(threading.Thread):
+    """The client of one node. It moves away while its own node restarts, and any error fails the test."""
+
+    def __init__(self, node):
+        super().__init__(daemon=True)
+        self.node, self.rounds, self.failure, self.lock, self.client = node, 0, None, threading.Lock(), Client(node.port)
+        self.is_away = False
+        self.start()
+
+    def run(self):
+        while not self.failure:
+            with self.lock:
+                if not self.is_away:
+                    self.write()
+            time.sleep(0.05)
+
+    def write(self):
+        for line in f"INCR count:{self.rounds % 8}", "INCR strong:count", f"RPUSH list {self.node.number}:{self.rounds}":
+            try:
+                reply = self.client(line)
+            except redis.RedisError as error:
+                reply = repr(error)
+            if not isinstance(reply, int):
+                self.failure = f"node {self.node.number}: {line}: {reply}"
+        self.rounds += 1
+
+    def move(self, is_away):
+        with self.lock:
+            self.is_away, self.client = is_away, Client(self.node.port)
+
+
+class Cluster:
+    def __init__(self, flags):
+        Node.command, self.nodes = OLDER, []
+        for number in 1, 2, 3:
+            peers = "".join(f" --peer 127.0.0.1:{node.peer_port}" for node in self.nodes)
+            self.nodes.append(Node(f"--log-segment-bytes 1mb --strong-timeout 35000 {flags(number)} {peers}", number))
+            until(lambda: self.nodes[-1].call("A2.READY") == b"OK")
+        first = self.nodes[0]
+        self.wait_until_healthy()
+        until(lambda: first.call("A2.KEYSPACE CREATE s PREFIX strong:") == b"OK" or first.call("A2.KEYSPACE OF strong:") == b"s")
+        until(lambda: all(b"spare_nodes=1" in node.call("INFO strong") for node in self.nodes))
+        self.loads = [Load(node) for node in self.nodes]
+
+    def wait_until_healthy(self):
+        def is_healthy(node):
+            facts = info(node)
+            keyspaces = [value for value in facts.values() if "spare_nodes=" in value]
+            return (node.call("A2.READY") == b"OK" and facts["a2_peers_up"] == "2" and all("spare_nodes=1" in row for row in keyspaces)
+                    and facts.get("a2_moves", "0") == facts.get("a2_plan_pending", "0") == "0")
+        for node in self.nodes:
+            until(lambda: is_healthy(node))
+
+    def let_clients_write(self):
+        for load, rounds in [(load, load.rounds) for load in self.loads if not load.is_away]:
+            until(lambda: load.failure or load.rounds > rounds + 1)
+            assert not load.failure, load.failure
+
+    def install(self, command, index, while_stopped=lambda node: None):
+        node = self.nodes[index]
+        self.loads[index].move(True)
+        node.process.terminate()
+        assert node.process.wait() == 0
+        self.let_clients_write()
+        while_stopped(node)
+        node.command = command
+        node.start()
+        self.wait_until_healthy()
+        announced = lambda: [row[-1] for row in sorted(self.nodes[1].call("A2.FORMAT"))]
+        until(lambda: announced() == levels(self.nodes, "a2_format_level_max"))
+        self.loads[index].move(False)
+        self.let_clients_write()
+
+    def upgrade(self, flags):
+        return a2(f"cluster upgrade --node :{self.nodes[1].port} {flags}")
+
+    def check_data(self):
+        for load in self.loads:
+            load.move(True)
+        assert not any(load.failure for load in self.loads), [load.failure for load in self.loads]
+        elements = sorted(b"%d:%d" % (load.node.number, round) for load in self.loads for round in range(load.rounds))
+        for node in self.nodes:
+            until(lambda: sorted(node.call("LRANGE list 0 -1")) == elements)
+            until(lambda: sum(int(node.call(f"GET count:{key}") or 0) for key in range(8)) == len(elements))
+            assert int(node.call("GET strong:count")) == len(elements)
+            assert info(node)["a2_keys_diverged"] == "0"
+
+
+def refuse_older(node, old, new):
+    before = files(node)
+    refusal = subprocess.run([*OLDER, *node.flags], capture_output=True, text=True, timeout=50)
+    text = refusal.stdout + refusal.stderr
+    assert refusal.returncode == 5 and f"format level {new}" in text and f"format level {old}" in text, refusal
+    assert files(node) == before
+
+
+def roll(flags):
+    cluster = Cluster(flags)
+    nodes = cluster.nodes
+    old = levels(nodes)[0]
+    cluster.install(NEWER, 0)
+    new = levels(nodes, "a2_format_level_max")[0]
+    cluster.install(NEWER, 1)
+    cluster.install(OLDER, 0)
+    cluster.install(NEWER, 2)
+    if new > old:
+        refused = cluster.upgrade("--yes")
+        assert refused.returncode == 1 and "upgrade or remove node-1." in refused.stdout, refused
+        assert "reads format levels up to" in nodes[1].call(f"A2.UPGRADE {new}")
+    cluster.install(NEWER, 0)
+    if new > old:
+        assert "can be raised" in cluster.upgrade("--check").stdout and "Add --yes" in cluster.upgrade("").stderr
+    assert levels(nodes) == [old] * 3
+    raised = cluster.upgrade("--yes --json")
+    assert raised.returncode == 0 and json.loads(raised.stdout)["level"] == new, raised
+    until(lambda: levels(nodes) == [new] * 3)
+    cluster.let_clients_write()
+    # Its log has frames of both levels now.
+    cluster.install(NEWER, 1, lambda node: new > old and refuse_older(node, old, new))
+    cluster.check_data()
+    return nodes, old, new
+
+
+def rolling():
+    nodes, old, new = roll(lambda number: f"--region r{number}")
+    assert new > old or "A2_OLDER_BINARY" in os.environ, "a debug build has to offer a further level"
+    # A backup keeps its level, also through a restore.
+    for line in f"snapshot save --node :{nodes[0].port} -o backup.a2s", "snapshot restore backup.a2s --data-dir data4":
+        assert (done := a2(line)).returncode == 0, done
+    version = lambda path: struct.unpack("<I", open(path, "rb").read(12)[8:])[0]
+    assert version("data4/identity") == version("data1/identity")
+
+
+def rolling_spread():
+    """Part of .ci/nightly: it waits for partitions to move."""
+    roll(lambda number: "--copies 2")
+
+
+run(globals())
