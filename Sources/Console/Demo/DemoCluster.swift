@@ -1,4 +1,4 @@
-/// The three nodes of `a2 demo`: child processes on loopback, with delays and failures on their links.
+/// The nodes of `a2 demo`: child processes on loopback, with delays and failures on their links.
 import Base
 import Client
 import OS
@@ -11,18 +11,28 @@ final class DemoCluster {
     static let delayMilliseconds = [[0, 45, 80], [45, 0, 110], [80, 110, 0]]
 
     let scratch: ScratchDirectory
+    /// The first region then has two more nodes, and two copies of each partition.
+    let isSpread: Bool
+    /// A region's first node has the name of the region.
+    let names: [String]
     private var ports: [UInt16] = []
-    private var processes: [Subprocess?] = regions.map { _ in nil }
+    private var processes: [Subprocess?]
     /// Each is the set of its two ends.
     private var downLinks: Set<Set<Int>> = []
 
     private static let patienceMilliseconds: Int64 = 60_000
 
-    init() throws(SystemError) { scratch = try ScratchDirectory(prefix: "a2-demo") }
+    init(isSpread: Bool) throws(SystemError) {
+        (self.isSpread, names) = (isSpread, Self.regions + (isSpread ? ["eu2", "eu3"] : []))
+        processes = names.map { _ in nil }
+        scratch = try ScratchDirectory(prefix: "a2-demo")
+    }
 
-    var nodes: Range<Int> { Self.regions.indices }
+    var nodes: Range<Int> { names.indices }
 
-    func endpoint(_ node: Int) -> Endpoint { Endpoint(port: ports[node], name: Self.regions[node]) }
+    private func region(of node: Int) -> Int { node < Self.regions.count ? node : 0 }
+
+    func endpoint(_ node: Int) -> Endpoint { Endpoint(port: ports[node], name: names[node]) }
 
     func isRunning(_ node: Int) -> Bool { processes[node].map { $0.exitStatus == nil } ?? false }
 
@@ -34,6 +44,7 @@ final class DemoCluster {
                 for node in nodes { try spawn(node, directory: "\(scratch.path)/\(attempt)") }
                 for node in nodes { try waitUntilReady(node) }
                 try waitForLinks()
+                if isSpread { for node in nodes { try waitUntilPlaced(node) } }
                 return
             } catch ClientError.closed where attempt < 3 {
                 // Another program may have taken a port in the meantime.
@@ -54,10 +65,11 @@ final class DemoCluster {
     private func spawn(_ node: Int, directory: String) throws(SystemError) {
         self.directory = directory
         _ = RawFile.makeDirectory(directory, permissions: 0o700)
-        let (region, peerPorts) = (Self.regions[node], ports[nodes.count...])
+        let (name, peerPorts) = (names[node], ports[nodes.count...])
         let options: KeyValuePairs = [
-            "config": "/dev/null", "cluster": "demo", "node-id": "\(node + 1)", "name": region, "region": region,
-            "data-dir": "\(directory)/\(region)", "bind": "127.0.0.1", "port": "\(ports[node])",
+            "config": "/dev/null", "cluster": "demo", "node-id": "\(node + 1)", "name": name,
+            "region": Self.regions[region(of: node)], "copies": isSpread ? "2" : "all",
+            "data-dir": "\(directory)/\(name)", "bind": "127.0.0.1", "port": "\(ports[node])",
             "peer-port": "\(ports[nodes.count + node])",
             "peer": peerPorts.map { "127.0.0.1:\($0)" }.joined(separator: ","),
             "threads": "1", "maxclients": "256", "maxmemory": "256mb", "window-bytes": "4mb",
@@ -75,7 +87,7 @@ final class DemoCluster {
         Environment.all.filter { !$0.key.hasPrefix("A2") && $0.key != "REDISCLI_AUTH" }
     }
 
-    private func logPath(_ node: Int) -> String { "\(directory)/\(Self.regions[node]).log" }
+    private func logPath(_ node: Int) -> String { "\(directory)/\(names[node]).log" }
 
     func kill(_ node: Int) {
         processes[node]?.kill()
@@ -116,7 +128,12 @@ final class DemoCluster {
     /// Until the running nodes have each other's earlier writes. No link may be down.
     func waitForReplication() throws(ClientError) {
         let running = nodes.filter(isRunning)
-        for node in running { try run([request("WAIT \(running.count - 1) 30000")], on: node) }
+        for node in running { try run([replicationWait], on: node) }
+    }
+
+    /// For the other running holders of a partition. In a spread demo, one node is not among them.
+    var replicationWait: [[UInt8]] {
+        request("WAIT \(max(nodes.count(where: isRunning) - (isSpread ? 2 : 1), 0)) 30000")
     }
 
     func addDelays() throws { for node in nodes { try configureLinks(of: node, to: Array(nodes)) } }
@@ -126,7 +143,8 @@ final class DemoCluster {
         let commands = others.filter { $0 != node }.flatMap { other in
             let link = "A2.LINK \(other + 1) "
             return downLinks.contains([node, other])
-                ? [link + "DOWN"] : [link + "UP", link + "DELAY \(Self.delayMilliseconds[node][other])"]
+                ? [link + "DOWN"]
+                : [link + "UP", link + "DELAY \(Self.delayMilliseconds[region(of: node)][region(of: other)])"]
         }
         try run(commands.map { request($0) }, on: node)
     }
@@ -145,7 +163,7 @@ final class DemoCluster {
     private func waitForLinks() throws {
         for node in nodes where isRunning(node) {
             for other in nodes where other != node && isRunning(other) && !downLinks.contains([node, other]) {
-                try wait(for: node, "to link with \(Self.regions[other])") { _ in
+                try wait(for: node, "to link with \(names[other])") { _ in
                     try isLinked(node, other, in: ["outgoing", "incoming"], all: true)
                 }
             }
@@ -159,12 +177,19 @@ final class DemoCluster {
     func run(_ commands: [[[UInt8]]], on node: Int) throws(ClientError) -> [ReplyValue] {
         let connection = try Connection(endpoint(node), clientName: "a2-demo", isGivenUp: Session.isSignalled)
         let replies = try connection.pipeline(commands, timeoutMilliseconds: Int(Self.patienceMilliseconds))
-        if let error = replies.lazy.compactMap(\.errorText).first { throw .refused("\(Self.regions[node]): \(error)") }
+        if let error = replies.lazy.compactMap(\.errorText).first { throw .refused("\(names[node]): \(error)") }
         return replies
     }
 
     private func waitUntilReady(_ node: Int) throws {
         try wait(for: node, "to become ready") { node in try !run([request("A2.READY")], on: node).isEmpty }
+    }
+
+    private func waitUntilPlaced(_ node: Int) throws {
+        try wait(for: node, "to take its partitions") { node in
+            let info = InfoText(try run([request("INFO placement")], on: node)[0].text ?? "")
+            return info["a2_moves"] == "0" && info["a2_plan_pending"] == "0"
+        }
     }
 
     private func wait(for node: Int, _ goal: String, until isMet: (Int) throws -> Bool) throws {
@@ -174,10 +199,10 @@ final class DemoCluster {
             if let ended = nodes.first(where: { processes[$0]?.exitStatus != nil }) {
                 processes[ended] = nil
                 let line = (try? Files.read(logPath(ended)))?.split(separator: 0x0A).last ?? []
-                throw ClientError.closed("\(Self.regions[ended]) has stopped: \(String(decoding: line, as: UTF8.self))")
+                throw ClientError.closed("\(names[ended]) has stopped: \(String(decoding: line, as: UTF8.self))")
             }
             guard SystemClock.monotonicMilliseconds < deadline else {
-                throw ClientError.timeout("\(Self.regions[node]) has failed \(goal) in time")
+                throw ClientError.timeout("\(names[node]) has failed \(goal) in time")
             }
             MachineFacts.pause(milliseconds: 20)
         }

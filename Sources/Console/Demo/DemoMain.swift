@@ -17,7 +17,7 @@ public enum DemoMain {
             var plan = try ConsolePlan(
                 Arguments(.console, ["--port", "1"] + words),
                 environment: environment.merging(["A2_CONFIG": "/dev/null"]) { $1 })
-            let cluster = try DemoCluster()
+            let cluster = try DemoCluster(isSpread: arguments.has("spread"))
             defer { cluster.end() }
             let demo = try Demo(cluster, hasLoad: !arguments.has("no-load"))
             setenv("A2_CONSOLE_HISTORY", cluster.scratch.path + "/history", 1)
@@ -45,7 +45,7 @@ struct Demo {
     init(_ cluster: DemoCluster, hasLoad: Bool) throws {
         self.cluster = cluster
         try cluster.launch()
-        try cluster.run(DemoShop.sampleData + [request("WAIT 2 30000")], on: 0)
+        try cluster.run(DemoShop.sampleData + [cluster.replicationWait], on: 0)
         try cluster.run([request("A2.KEYSPACE CREATE locks PREFIX lock: COMMIT GLOBAL")], on: 0)
         try cluster.addDelays()
         if hasLoad { try shop.open(at: cluster.nodes.map(cluster.endpoint)) }
@@ -53,11 +53,16 @@ struct Demo {
     }
 
     var welcome: String {
-        let nodes = cluster.nodes.map { "  \(DemoCluster.regions[$0])  redis-cli -p \(cluster.endpoint($0).port)\n" }
+        let nodes = cluster.nodes.map { "  \(cluster.names[$0])  redis-cli -p \(cluster.endpoint($0).port)\n" }
+        let tour =
+            cluster.isSpread
+            ? "placement, forwarding and the loss of a node" : "a conflict, a lock, digests and an undo"
         return "Three regions are running, 45 to 110 ms apart, with the data of a small shop.\n"
-            + "Keys that begin with lock: are strong, and all others are CRDTs.\n" + nodes.joined() + """
+            + "Keys that begin with lock: are strong, and all others are CRDTs.\n"
+            + (cluster.isSpread ? "The region eu spreads two copies of them over three nodes: see :placement.\n" : "")
+            + nodes.joined() + """
 
-                  :tour     a conflict, a lock, digests and an undo, in two minutes
+                  :tour     \(tour), in two minutes
                   :top      watch the cluster        @ap GET visits   ask another region
                   :cut ap   disconnect a region      :heal            reconnect it
                   :kill us  crash a node             :start us        restart it
@@ -71,10 +76,11 @@ struct Demo {
     func run(_ name: String, _ words: [[UInt8]], _ session: Session) -> Int32? {
         guard let row = ConsoleCommand.demo.first(where: { $0.name == name }) else { return nil }
         let texts = words.map { String(decoding: $0, as: UTF8.self) }
-        if let unknown = texts.first(where: { !DemoCluster.regions.contains($0) }), !row.arguments.isEmpty {
-            return session.fail("there is no node '\(unknown)'; the demo has eu, us and ap", ExitStatus.usage)
+        if let unknown = texts.first(where: { !cluster.names.contains($0) }), !row.arguments.isEmpty {
+            let names = cluster.names.dropLast().joined(separator: ", ") + " and \(cluster.names.last ?? "")"
+            return session.fail("there is no node '\(unknown)'; the demo has \(names)", ExitStatus.usage)
         }
-        let nodes = texts.compactMap { DemoCluster.regions.firstIndex(of: $0) }
+        let nodes = texts.compactMap { cluster.names.firstIndex(of: $0) }
         do {
             let outcome: String
             switch (name, texts.count) {
@@ -100,7 +106,7 @@ struct Demo {
     }
 
     private func kill(_ node: Int, _ session: Session) throws(ClientError) -> String {
-        let name = DemoCluster.regions[node]
+        let name = cluster.names[node]
         guard cluster.isRunning(node) else { throw .refused("\(name) is not running; :start \(name) starts it") }
         cluster.kill(node)
         var outcome = "\(name) was killed; :start \(name) restarts it."
@@ -108,7 +114,7 @@ struct Demo {
             let other = cluster.nodes.first(where: cluster.isRunning)
         {
             try session.connect(to: cluster.endpoint(other))
-            outcome += " The console is now on \(DemoCluster.regions[other])."
+            outcome += " The console is now on \(cluster.names[other])."
         }
         return outcome
     }
@@ -117,6 +123,6 @@ struct Demo {
         let stopped = nodes.filter { !cluster.isRunning($0) }
         guard !stopped.isEmpty else { throw ClientError.refused("nothing to start; :kill NODE stops a node") }
         try cluster.restart(stopped)
-        return stopped.map { DemoCluster.regions[$0] }.joined(separator: ", ") + ": recovered from the log, and ready."
+        return stopped.map { cluster.names[$0] }.joined(separator: ", ") + ": recovered from the log, and ready."
     }
 }

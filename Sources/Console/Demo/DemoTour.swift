@@ -17,7 +17,40 @@ struct DemoTour {
         case refused(String)
     }
 
-    private static let steps: [(title: String, text: String, actions: [Action])] = [
+    private typealias Step = (title: String, text: String, actions: [Action])
+
+    private static let spreadSteps: [Step] = [
+        (
+            "Partitions are spread",
+            "Keys belong to 256 partitions. In eu, each partition lives on two of the three nodes, so more nodes hold "
+                + "more data. us and ap have one node each, which holds everything.",
+            [.line(":placement")]
+        ),
+        (
+            "Any node answers",
+            "A node forwards each command to the home of its key, so clients need not know where the data is.",
+            [.line("@eu SET tickets 100"), .line("@eu2 DECRBY tickets 3"), .line("@eu3 GET tickets")]
+        ),
+        (
+            "Keys that change together share a tag",
+            "As in Redis Cluster, an atomic command needs its keys in one slot. MGET, MSET and DEL work across slots.",
+            [
+                .refused("@eu RENAME tickets seats"), .line("@eu SET {hall}tickets 50"),
+                .line("@eu2 RENAME {hall}tickets {hall}seats"), .line("@eu3 MGET tickets {hall}seats"),
+            ]
+        ),
+        (
+            "A node fails",
+            "The other holders of its partitions take over. :placement shows the copies that are missing.",
+            [.replication, .line(":kill eu2"), .line("@eu MGET tickets {hall}seats"), .line(":placement")]
+        ),
+        (
+            "It returns", "It recovers from its log, and fetches the writes that it has missed.",
+            [.line(":start eu2"), .line("@eu2 GET tickets"), .line(":placement")]
+        ),
+    ]
+
+    private static let steps: [Step] = [
         (
             "Every region accepts writes",
             "A node replies at once and replicates afterwards. WAIT returns when that many peers have the write. "
@@ -73,13 +106,14 @@ struct DemoTour {
         let wasSure = session.settings.isSure
         session.settings.isSure = true
         defer { session.settings.isSure = wasSure }
+        let steps = demo.cluster.isSpread ? Self.spreadSteps : Self.steps
         return try demo.shop.paused {
             try demo.cluster.run([request("DEL tickets buyers"), request("DEL lock:payout")], on: 0)
             try demo.cluster.waitForReplication()
-            for (number, step) in Self.steps.enumerated() {
+            for (number, step) in steps.enumerated() {
                 if number > 0, !goesOn() { return ExitStatus.success }
                 say("")
-                say("\(number + 1)/\(Self.steps.count)  \(step.title)", .strong)
+                say("\(number + 1)/\(steps.count)  \(step.title)", .strong)
                 say(step.text)
                 for action in step.actions {
                     let status = try perform(action)

@@ -143,6 +143,13 @@ def demo():
     assert output.endswith("\n1") and os.listdir(host.root) == ["bin"] and not host.processes(), output
 
 
+def demo_spread():
+    """Part of .ci/nightly: it starts five nodes, and waits for their partitions to move."""
+    output = machine("laptop")("TMPDIR=$PWD a2 demo --spread -c :tour")
+    for text in "eu: every partition has 2 copies", "CROSSSLOT", "{hall}seats\n97\n50\n", "short of 2 copies", "That is the tour":
+        assert text in output, f"{text}\n{output}"
+
+
 def demo_killed():
     host = machine("laptop")
     for number in signal.SIGKILL, signal.SIGINT:
