@@ -34,6 +34,17 @@ import Testing
         }
     }
 
+    @Test("Every test that a2-guarantees(7) cites exists")
+    func evidence() throws {
+        let page = try #require(SourceTree.all.first { $0.path == "man/a2-guarantees.7" })
+        let cited = page.text.matches(of: /\.Li (\w+Tests)\/(\w+)/)
+        #expect(cited.count > 20)
+        for match in cited {
+            let files = SourceTree.swift.filter { $0.path.hasSuffix("/\(match.1).swift") }
+            #expect(files.contains { $0.text.contains("func \(match.2)(") }, "\(match.0)")
+        }
+    }
+
     @Test("A retired term is found in any case and across lines, but not inside another word")
     func retiredWords() {
         let page = SourceFile(path: "man/a.1", text: "A timestamp.\nStamps, and the repair\nladder.\nA cutoff.\n")

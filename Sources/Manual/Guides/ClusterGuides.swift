@@ -114,7 +114,14 @@ extension Guide {
         name: "upgrade", summary: "restart or upgrade the nodes without downtime",
         text: #"""
             Restart one node at a time. A node that shuts down first sends its remaining writes to its peers, and
-            catches up by itself when it returns. Its clients use another node in the meantime.
+            catches up by itself when it returns. Its clients use another node in the meantime. Read a2-changes(7) of
+            the new release first.
+
+            A cluster has one format level, which covers its files, its links and its merge rules. A release reads all
+            levels up to its own, and writes the level of the cluster. So old and new nodes work together, and the old
+            release can return, until you raise the level in the last step.
+
+            # Replace the binaries
 
             Begin with a healthy cluster and a backup:
 
@@ -133,9 +140,33 @@ extension Guide {
                 us$ a2 cluster status --wait 5m
                 Cluster 'a2' is healthy.
 
-            Continue with the next machine only after status has succeeded. Nodes whose versions have different peer
-            protocols do not link, and status shows that as the reason. Each keeps accepting writes, and they merge
-            once all nodes run the same version.
+            Continue with the next machine only after status has succeeded. To return to the old release, install it
+            and restart the node in the same way.
+
+            # Raise the format level
+
+            Run the new release for as long as you may want to return. This shows which level each node writes and
+            reads, and changes nothing:
+
+                eu$ a2 cluster upgrade --check
+                NAME  ID  RELEASE  WRITES  READS UP TO
+                The format level is ...
+
+            Then raise the level. Features that need it become available, and there is no way back but the backup. A
+            release without a new level needs no such step, and the command says so.
+
+                eu$ a2 cluster upgrade --yes
+                The format level ...
+
+            It refuses until every member has announced the new level. A member that is down counts with the release
+            that it last ran, and adopts the level when it returns. Upgrade or remove a member that is still old.
+
+            # If an old release starts too late
+
+            On a data directory or a snapshot of a higher level, it names both levels, changes nothing and exits. If
+            its own directory still has the old level, it runs, but its peers refuse it and a2 cluster status shows both
+            levels as the reason. Its writes are kept, and merge once it runs the new release. A new node with an old
+            release cannot join.
             """#,
-        seeAlso: ["a2-cluster(1)", "a2-guide-backup(7)", "a2-replication(7)"])
+        seeAlso: ["a2-cluster(1)", "a2-changes(7)", "a2-guide-backup(7)", "a2-replication(7)"])
 }
