@@ -269,7 +269,7 @@ def quorum():
         # The writes pass their catch-up, and then wait for the pause.
         admin = Client(home.port)
         assert admin("CLIENT PAUSE 60000 WRITE") == b"OK"
-        lines = [f"GET {far}r", f"INCR {far}u", f"GET {far}r", f"INCR {far}u", "PING"]
+        lines = [f"GET {far}r", f"INCR {far}doubted", f"GET {far}r", f"INCR {far}doubted", "PING"]
         client.wire.send_packed_command(client.wire.pack_commands([line.split() for line in lines]))
         until(lambda: b"flags=b" in admin("CLIENT LIST"))
         for node in holders - {home}:
@@ -277,10 +277,10 @@ def quorum():
         assert admin("CLIENT UNPAUSE") == b"OK"
         replies = [client.read() for _ in lines]
         assert [reply[:9] for reply in replies] == [b"1", "UNCERTAIN", b"1", "UNCERTAIN", b"PONG"], replies
-        assert client(f"INCR {far}u").startswith("NOQUORUM") and admin("CONFIG SET strong-timeout 5000") == b"OK"
+        assert client(f"INCR {far}doubted").startswith("NOQUORUM") and admin("CONFIG SET strong-timeout 5000") == b"OK"
         for node in holders - {home}:
             node.process.send_signal(signal.SIGCONT)
-    patiently(lambda: first.call(f"GET {far}u") == b"4")
+    patiently(lambda: first.call(f"GET {far}doubted") == b"4")
 
 
 def frozen():
