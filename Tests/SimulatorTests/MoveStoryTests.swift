@@ -22,6 +22,7 @@
     ///     1|2     their links break              34:12      nodes 3 and 4 plan the holders 1 and 2
     ///     1$      its disk stops syncing         1!         it crashes and returns; 1~ it does so after twenty heartbeats
     ///     1#      it returns without its disk    1#2        it loses its disk, and 2 expels it
+    ///     1*      it writes a key that every node holds
     private final class MoveStory {
         let cluster: Cluster
         private var increments: [(key: Int, stamp: Stamp, amount: Int64)] = []
@@ -93,6 +94,7 @@
             let others = numbers.map { $0 - 1 }.filter { $0 != actor }
             switch sign {
             case "+", "-": write(actor, key: numbers[0], deletes: sign == "-")
+            case "*": writeSharedKey(actor)
             case ">": for other in others { cluster.cuts[actor][other] = true }
             case "=": for other in others { cluster.heal(actor, other) }
             case "|": for other in others { disconnect(actor, other) }
@@ -148,6 +150,15 @@
             cluster.planTurn(index, in: 0)
         }
 
+        private func writeSharedKey(_ index: Int) {
+            guard let node = cluster.slots[index].node else { return }
+            node.core.setClock(cluster.moment(index).unixMilliseconds)
+            cluster.renewLease(index)
+            _ = node.core.run(["SET", "{a2}story", "1"].map { Array($0.utf8) })
+            cluster.drain(index)
+            cluster.planTurn(index, in: 0)
+        }
+
         /// Each key has the surviving increments that no surviving delete has seen.
         private func judge() {
             for node in cluster.members.compactMap({ cluster.slots[$0].node }) where node.phase(Self.partition).isHeld {
@@ -185,6 +196,7 @@
             Rule("newAnswer", .acceptsOldAnswers, "1>2 1+0 t8 1>3 3:23 t3 3-0"),
             Rule("onDisk", .actsBeforeDisk, "4$ 4>1 4|1 4:24 t6 2>1 4+0 t1 4:12 4! 4=1 t8"),
             Rule("ownFences", .takesAnyFences, "1>2 1+0 t2 2|3 t4 2>1 2+1 1|2"),
+            Rule("reportedFences", .takesEarlierFences, "1234:13 t12 3>1 3+0 t4 3>2 2:123 t4 4>1 4* t1 1>2 3=2 t3 4=1 t2"),
             Rule("oneCut", .countsSharersOnly, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
             Rule("settled", .dropsAtOnce, "1+0 3:23 t8 1>23 1-0 1:23 t3 1|2 1|3"),
             Rule("settleCut", .dropsAtOwnCut, "1+0 3:23 t8 1>23 1-0 1:23 t6 4>1 4:24 t6 1=23 t6 4=1 t6"),

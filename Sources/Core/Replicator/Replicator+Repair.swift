@@ -188,7 +188,8 @@ extension Replicator {
             let known = link.receiving.comparison.finish(), link.receiving.comparison.coversHolding
         else { return }
         if let peer = link.peer { finishDepartures(with: peer.replica) }
-        guard hasConfirmedAll(link), coversOwnPartitions(link.receiving.comparison.confirmedAtReport) else { return }
+        let confirmedThen = faults.contains(.takesEarlierFences) ? .all : link.receiving.comparison.confirmedAtReport
+        guard hasConfirmedAll(link), coversOwnPartitions(confirmedThen) else { return }
         for stamp in known.stamps where stamp.replica != replica {
             // The peer's own fence may be ahead of the frames it has sent; its heartbeats arrive in order with them.
             if link.receiving.isResumed, stamp.replica == link.peer?.replica { continue }
