@@ -213,9 +213,14 @@ extension Cluster {
         note("node \(slots[index].number) leaves")
         counts.departures += 1
         node.stack.request(.leave, moment(index))
-        (node.isOutside, node.isAskedToLeave) = (true, true)
+        expectDeparture(index, node)
         obey(index)
         planTurn(index, in: 0)
+    }
+
+    /// The operator stops the node once it has left.
+    func expectDeparture(_ index: Int, _ node: ClusterNode) {
+        (node.isOutside, node.isAskedToLeave) = (true, true)
         queue.insert(.stop(node: index), at: now + 6000)
     }
 

@@ -396,6 +396,7 @@ public final class Cluster {
                     if text.hasPrefix("every reachable member has") { checkDeparture(index, node) }
                     if text.contains("replica id can be reused") { counts.namesFreed += 1 }
                     if text.contains("a reused generation") { counts.namesTaken += 1 }
+                    if text.hasPrefix("this node continues to leave") { expectDeparture(index, node) }
                     noteRefusal(index, node, text)
                     obeyOperator(index, node, text)
                     if severity == .error, !isExpected(text) { fail("node \(slots[index].number) says: \(text)") }

@@ -296,6 +296,21 @@
             #expect(scenario.cluster.failures == [])
         }
 
+        @Test("A node that restarts after A2.LEAVE still leaves") func leavesAfterRestart() {
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
+                ($0.copies, $0.durablePercent, $0.timing.planDelayMilliseconds) = (2, 100, 1000)
+            }
+            scenario.pass(8000)
+            scenario.node(0).stack.request(.leave, scenario.cluster.moment(0))
+            scenario.cluster.planTurn(0, in: 0)
+            scenario.pass(300)
+            #expect(!scenario.node(0).hasLeft)
+            scenario.restart(0, seeds: [1])
+            scenario.pass(15_000)
+            #expect(scenario.node(0).hasLeft)
+            #expect(scenario.cluster.failures == [])
+        }
+
         @Test("An older quota is not written in a partition that takes no clients") func strandedQuota() throws {
             let world = QuotaWorld(nodes: 3, adjust: { $0.copies = 3 })
             for _ in 0..<100

@@ -92,10 +92,7 @@ final class ChaosSchedule {
         let one = members[random.below(members.count)]
         let region = cluster.members(inRegion: cluster.slots[one.slot].region)
         let isRegional = roll < 4 && region.count < members.count && fault != .disk
-        let victims = fault == .kill && roll == 0 ? members : isRegional ? region : [one]
-        // A restart cancels A2.LEAVE.
-        guard fault == .kill, case .leaving(let leaver) = cluster.change else { return victims }
-        return victims == [leaver] ? Array(cluster.steadyMembers.prefix(1)) : victims.filter { $0 != leaver }
+        return fault == .kill && roll == 0 ? members : isRegional ? region : [one]
     }
 
     private func begin(_ fault: ChaosFault, _ victims: [Member]) throws(BenchFailure) {

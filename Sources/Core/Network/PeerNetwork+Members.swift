@@ -23,6 +23,13 @@ extension PeerNetwork {
         statePlacement()
     }
 
+    /// Call at startup, before the node states its options. Its stored row is the only record of an A2.LEAVE.
+    func resumeDraining() {
+        guard members.present.contains(where: { isOurs($0) && $0.placement.isLeaving }) else { return }
+        membership.drain()
+        log(.notice, "this node continues to leave the cluster; to cancel that, change its weight")
+    }
+
     func place(_ options: PlacementOptions) {
         if options.weight != settings.placement.weight, options.weight > 0 { membership.stopDraining() }
         settings.placement = options

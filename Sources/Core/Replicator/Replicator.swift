@@ -77,6 +77,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         // A restored directory has no member table.
         let wasStandalone =
             !network.members.replicas.isEmpty && !recovery.isCopy && !recovery.isUnsure && executor.isStandalone
+        network.resumeDraining()
         network.admitThisNode()
         // The process may have stopped between taking a new generation and leaving the previous one.
         for former in network.members.present where network.isOurs(former) && former.replica != replica {

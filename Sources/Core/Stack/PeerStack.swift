@@ -77,7 +77,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         }
         network.runDetector(now)
         if quotas.isClockSetBack(now) { quotas.reviewShares(now) }
-        if network.membership.isDraining, network.isDrained { leave(now) }
+        if network.membership.isDraining, !replicator.recovery.isAsking, network.isDrained { leave(now) }
         let hasMore = network.tick(now)
         replicator.releaseLargeFrames()
         network.keepMembers()
