@@ -275,6 +275,19 @@ extension Cluster {
     func noteRefusal(_ index: Int, _ node: ClusterNode, _ text: String) {
         let name = "node \(node.replica) (\(node.settings.name)) at"
         if text.contains(name), text.contains("accepted writes under a replica id") { node.isRefused = true }
+        if text.hasPrefix("a peer refused the link"), text.contains("may have the only copy") { node.needsExpel = true }
+    }
+
+    private func giveUpLostCopies() {
+        guard let index = members.first(where: { slots[$0].node.map { $0.needsExpel && !$0.isComplete } == true }),
+            let witness = members.first(where: { slots[$0].node?.isComplete == true })
+        else { return }
+        note("node \(slots[witness].number) gives up the copies of node \(slots[index].number)")
+        counts.departures += 1
+        slots[index].node?.needsExpel = false
+        slots[witness].node?.stack.request(.expel(node: slots[index].number, isForced: true), moment(witness))
+        obey(witness)
+        planTurn(witness, in: 0)
     }
 
     /// A node that is refused for good is started empty, as its log says.
@@ -352,6 +365,7 @@ extension Cluster {
             advance(to: now + 400)
             round += 1
             if round % 10 == 0 { expelTheGone() }
+            if round % 10 == 3 { giveUpLostCopies() }
             if round % 10 == 5 { restartTheRefused() }
             if round % 10 == 7 { retireTheNameless() }
             if round % 20 == 18 { helpTheWaiting() }

@@ -72,6 +72,8 @@ final class ClusterNode {
     var hasLeft: Bool { lines.contains { $0.text.hasSuffix("it has left the cluster and can be stopped") } }
     /// A member refuses it for its name: the operator has to start it empty.
     var isRefused = false
+    /// It has lost the only copy of a partition, and may join once the operator has given that up.
+    var needsExpel = false
     /// What it has last given to be kept.
     var cluster: KeptCluster
     var isUnsure: Bool

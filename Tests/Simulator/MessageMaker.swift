@@ -52,6 +52,7 @@ public struct MessageMaker {
     mutating func claims() -> HandshakeClaims {
         var claims = HandshakeClaims(clusterID: ClusterID(rawValue: wide()), horizon: stamp())
         (claims.isUnsure, claims.isJoining, claims.hasAssignedID) = (flag(), flag(), flag())
+        claims.isDurable = flag()
         claims.companions = list { $0.wide() }
         return claims
     }

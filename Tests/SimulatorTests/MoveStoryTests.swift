@@ -196,7 +196,9 @@
             Rule("newAnswer", .acceptsOldAnswers, "1>2 1+0 t8 1>3 3:23 t3 3-0"),
             Rule("onDisk", .actsBeforeDisk, "4$ 4>1 4|1 4:24 t6 2>1 4+0 t1 4:12 4! 4=1 t8"),
             Rule("ownFences", .takesAnyFences, "1>2 1+0 t2 2|3 t4 2>1 2+1 1|2"),
-            Rule("reportedFences", .takesEarlierFences, "1234:13 t12 3>1 3+0 t4 3>2 2:123 t4 4>1 4* t1 1>2 3=2 t3 4=1 t2"),
+            Rule(
+                "reportedFences", .takesEarlierFences, "1234:13 t12 3>1 3+0 t4 3>2 2:123 t4 4>1 4* t1 1>2 3=2 t3 4=1 t2"
+            ),
             Rule("oneCut", .countsSharersOnly, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
             Rule("settled", .dropsAtOnce, "1+0 3:23 t8 1>23 1-0 1:23 t3 1|2 1|3"),
             Rule("settleCut", .dropsAtOwnCut, "1+0 3:23 t8 1>23 1-0 1:23 t6 4>1 4:24 t6 1=23 t6 4=1 t6"),
@@ -253,7 +255,8 @@
             #expect(node.core.node.cluster.holdings.view.partitionsHeldOnly(by: 3).isEmpty)
         }
 
-        @Test("A node warns of the partitions that begin empty after their last holder was lost") func lostPartition() {
+        @Test("An empty node replaces the last holder of a partition only after a forced expel, and warns of the loss")
+        func lostPartition() throws {
             let story = MoveStory(without: [])
             func warnings() -> [String] {
                 story.cluster.slots.compactMap(\.node).flatMap(\.lines).map(\.text).filter {
@@ -263,6 +266,12 @@
             story.run("1+0 1234:4 t12")
             #expect(warnings() == [])
             story.run("4# t30")
+            let joiner = try #require(story.cluster.slots[3].node)
+            #expect(!joiner.isComplete && warnings() == [])
+            #expect(joiner.lines.contains { $0.text.contains("may have the only copy of 1 partitions") })
+            story.cluster.slots[0].node?.stack.request(.expel(node: 4, isForced: true), story.cluster.moment(0))
+            story.cluster.obey(0)
+            story.run("t40")
             #expect(warnings().count == 1 && warnings().allSatisfy { $0.contains("[\(MoveStory.partition)]") })
         }
 

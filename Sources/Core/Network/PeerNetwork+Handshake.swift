@@ -17,6 +17,7 @@ extension PeerNetwork {
         var claims = HandshakeClaims(clusterID: formation.clusterID)
         claims.isJoining = formation.isJoining
         claims.hasAssignedID = !settings.isNodeNumberGiven
+        claims.isDurable = node.backlog.log != nil
         claims.companions = peers.map(\.identity.incarnation) + storedResumePoints.map(\.incarnation)
         describeData(&claims)
         claims.companions = Set(claims.companions).subtracting([incarnation]).sorted()
@@ -75,6 +76,7 @@ extension PeerNetwork {
         facts.holders = nodeIDs.holders(members)
         facts.linksWithPeers = linksWithPeers
         if holdings.isAnnouncing { facts.holding = holdings.own }
+        if holdings.isSpread { facts.soleCopyCounts = soleCopyCounts }
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in
             peer.resumePosition.map {
@@ -85,6 +87,19 @@ extension PeerNetwork {
         // The disk may have resume points of peers that this run has not met.
         facts.resumePoints += storedResumePoints.filter { peer($0.replica) == nil }
         return facts
+    }
+
+    /// Only for members without a link, since no other can be replaced.
+    private var soleCopyCounts: [UInt8: Int] {
+        let view = node.cluster.holdings.view
+        var counts: [UInt8: Int] = [:]
+        for member in members.present.map(\.replica)
+        where member.node != replica.node && downstream(from: member) == nil {
+            if case let count = view.partitionsHeldOnly(by: member.node).count, count > 0 {
+                counts[member.node] = count
+            }
+        }
+        return counts
     }
 
     func advance(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {

@@ -63,9 +63,9 @@ extension Guide {
             The alert A2CopiesMissing, a2 cluster status and :placement report missing copies. A2.PLACEMENT shows one
             partition's holders, and what its move waits for.
 
-            An empty node that starts with a member's id replaces that member at once. If the member had the only copy
-            of a partition, as with --copies 1, the partition begins empty, and the node logs a warning. So make sure
-            that the data directory is mounted before a node starts.
+            An empty node that starts with a member's id replaces that member. If the member may have the only copy of
+            a partition, as with --copies 1, the cluster refuses the new node, because the real data directory may only
+            not be mounted. A2.EXPEL ID FORCE gives up those keys and lets it join. With --ephemeral it joins at once.
 
             # Read and write with a quorum
 

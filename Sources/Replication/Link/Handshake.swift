@@ -41,7 +41,7 @@ public enum HandshakeRole: Sendable {
 
 public struct Handshake: Sendable {
     /// That of the first format level. A node speaks the protocols from its cluster's level to its binary's.
-    public static let lowestProtocol: UInt8 = 14
+    public static let lowestProtocol: UInt8 = 15
     public static let highestProtocol = FormatLevel.released.peerProtocol
 
     private enum State: Sendable {

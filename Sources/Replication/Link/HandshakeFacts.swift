@@ -24,6 +24,8 @@ public struct HandshakeFacts: Sendable {
     public var linksWithPeers = true
     /// This node's holding, if its cluster is spread.
     public var holding: Holding?
+    /// By node id, the number of partitions of which that member may have the only copy.
+    public var soleCopyCounts: [UInt8: Int] = [:]
 
     public init(
         table: MemberTable = MemberTable(), connected: [PeerIdentity] = [], resumePoints: [ResumePoint] = []
@@ -43,6 +45,7 @@ public struct HandshakeFacts: Sendable {
         try checkGone(theirs)
         if claims.isJoining, claims.hasAssignedID { try checkHolder(theirs) }
         for other in connected { try Self.checkDuplicate(theirs, other) }
+        if claims.isJoining, claims.isDurable { try checkSoleCopies(theirs) }
         try checkPast(theirs, isUnsure: claims.isUnsure)
         try checkCompanions(claims.companions, of: theirs)
     }
@@ -54,6 +57,16 @@ public struct HandshakeFacts: Sendable {
         else { return }
         throw Refusal(
             .idTaken, "the node id of \(theirs.label) belongs to \(holder.name): the node will request another id")
+    }
+
+    /// A new directory replaces the member with its node id for good, although the real one may only not be mounted.
+    private func checkSoleCopies(_ theirs: PeerIdentity) throws(Refusal) {
+        let node = theirs.replica.node
+        guard !knows(theirs), let count = soleCopyCounts[node] else { return }
+        throw Refusal(
+            .busy,
+            "node \(node) has started with an empty data directory, and its former one may have the only copy of "
+                + "\(count) partitions: start it with that one, or give up their keys with A2.EXPEL \(node) FORCE")
     }
 
     /// A node admitted only by an expelled node holds writes below the local cut that the cut never covered. If a

@@ -163,6 +163,8 @@ public struct HandshakeClaims: Equatable, Sendable {
     public var isJoining = false
     /// Its id comes from the cluster, and not from --node-id.
     public var hasAssignedID = false
+    /// It has a data directory.
+    public var isDurable = false
     /// The incarnations of the nodes that it counts as members, or has linked with.
     public var companions: [UInt128] = []
 

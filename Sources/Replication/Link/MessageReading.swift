@@ -243,11 +243,11 @@ extension ByteReader {
             return HandshakeClaims()
         }
         var claims = HandshakeClaims(clusterID: ClusterID(rawValue: littleEndian(UInt128.self)), horizon: stamp())
-        guard let isUnsure = flag(), let isJoining = flag(), let hasAssignedID = flag(),
+        guard let isUnsure = flag(), let isJoining = flag(), let hasAssignedID = flag(), let isDurable = flag(),
             let companions = list(atMost: .max, { $0.littleEndian(UInt128.self) })
         else { return nil }
         (claims.isUnsure, claims.isJoining, claims.hasAssignedID) = (isUnsure, isJoining, hasAssignedID)
-        claims.companions = companions
+        (claims.isDurable, claims.companions) = (isDurable, companions)
         skipAdditions(of: protocolVersion)
         return claims
     }

@@ -239,7 +239,9 @@ extension ByteBuffer {
     private mutating func append(_ claims: HandshakeClaims) {
         append(littleEndian: claims.clusterID?.rawValue ?? 0)
         append(littleEndian: claims.horizon.rawValue)
-        for flag in [claims.isUnsure, claims.isJoining, claims.hasAssignedID] { append(UInt8(flag ? 1 : 0)) }
+        for flag in [claims.isUnsure, claims.isJoining, claims.hasAssignedID, claims.isDurable] {
+            append(UInt8(flag ? 1 : 0))
+        }
         append(varint: claims.companions.count)
         for incarnation in claims.companions { append(littleEndian: incarnation) }
     }
