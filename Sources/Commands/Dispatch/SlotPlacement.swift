@@ -13,7 +13,7 @@ public enum SlotPlacement {
     public enum Merge: Sendable {
         /// An array with one element for each key.
         case values
-        case sum, allSucceed, concatenation, anyKey
+        case sum, allSucceed, anySucceeds, concatenation, anyKey
     }
 
     /// It needs no partition, or only the one that every node holds.
@@ -47,6 +47,7 @@ public enum SlotPlacement {
         "flushdb": .everyHome(.allSucceed), "flushall": .everyHome(.allSucceed), "scan": .scan,
         "clusterscan": .clusterScan, "cluster|countkeysinslot": .slotScan, "cluster|getkeysinslot": .slotScan,
         "wait": .wait, "waitaof": .wait, "sort": .sort, "sort_ro": .sort, "a2.meta": .copy, "a2.debug|corrupt": .copy,
+        "script|kill": .everyHome(.anySucceeds), "function|kill": .everyHome(.anySucceeds),
     ]
 
     /// By `CommandSpec.index`.
@@ -68,10 +69,10 @@ public enum SlotPlacement {
         if case .copy = kinds[command.pointee.index] { true } else { false }
     }
 
-    /// Whether cluster clients send it to every node and add up the replies.
-    public static func listsKeys(_ command: Command.Reference) -> Bool {
+    /// Whether cluster clients send it to every node and combine the replies.
+    public static func isSentToEveryNode(_ command: Command.Reference) -> Bool {
         switch kinds[command.pointee.index] {
-        case .scan, .everyHome(.concatenation), .everyHome(.sum): true
+        case .scan, .everyHome(.concatenation), .everyHome(.sum), .everyHome(.anySucceeds): true
         default: false
         }
     }

@@ -138,8 +138,8 @@ final class ForwardedBatch {
         case .everyHome(let merge):
             appendWhole(.partitions(.all))
             item.merge = ReplyMerge(merge, order: [])
-            if merge == .concatenation || merge == .anyKey {
-                for keys in session.pointee.strong.gathered ?? [] { appendAnswered(keys) }
+            if merge != .sum, merge != .allSucceed {
+                for reply in session.pointee.strong.gathered ?? [] { appendAnswered(reply) }
             }
         case .scan(let partition):
             appendWhole(.scan(partition: partition))

@@ -7,7 +7,7 @@ enum ReplyMerge {
     case single
     /// For each key, the reply whose next element is its value.
     case values(order: [Int])
-    case sum, allSucceed, concatenation, anyKey
+    case sum, allSucceed, anySucceeds, concatenation, anyKey
     /// The pages of a SCAN, in order.
     case scan
     /// The integer of WAIT, or each integer of WAITAOF.
@@ -63,6 +63,7 @@ enum ReplyMerge {
         case .values: self = .values(order: order)
         case .sum: self = .sum
         case .allSucceed: self = .allSucceed
+        case .anySucceeds: self = .anySucceeds
         case .concatenation: self = .concatenation
         case .anyKey: self = .anyKey
         }
@@ -77,6 +78,11 @@ enum ReplyMerge {
 
     func write(_ replies: [ByteView], mayWrite: Bool, _ random: inout SeededRandom, to output: inout ByteBuffer) {
         let errors = replies.filter { $0.raw.first == UInt8(ascii: "-") }
+        if case .anySucceeds = self {
+            let success = replies.first { $0.raw.first == UInt8(ascii: "+") }
+            let obstacle = errors.first { !$0.raw.starts(with: "-NOTBUSY ".utf8) }
+            return output.append(success ?? obstacle ?? errors.first ?? replies[0])
+        }
         if let first = errors.first {
             let uncertain = errors.first { $0.raw.starts(with: "-UNCERTAIN ".utf8) }
             guard mayWrite, uncertain == nil, errors.count < replies.count else {
@@ -104,7 +110,7 @@ enum ReplyMerge {
             output.append("\r\n" as StaticString)
         }
         switch self {
-        case .single, .allSucceed: output.append(replies[0])
+        case .single, .allSucceed, .anySucceeds: output.append(replies[0])
         case .values(let order):
             guard numbers(after: "*") != nil else { return false }
             header("*", order.count)

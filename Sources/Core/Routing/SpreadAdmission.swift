@@ -35,8 +35,10 @@ struct SpreadAdmission {
             }
             if partitions.intersects(routes.down) { return .reject(.clusterDown) }
             return partitions.isSubset(of: local) ? runHere(partitions, confinement: .noKey) : .forward(placement)
+        // A script on this node has to be killable whatever has happened to the others.
+        case .everyHome(.anySucceeds) where node.scripts.isAnyLong || !routes.down.isEmpty: return nil
         case .everyHome, .scan:
-            if mayRedirect, node.cluster.routing.listsOwnSlots, SlotPlacement.listsKeys(command) { return nil }
+            if mayRedirect, node.cluster.routing.listsOwnSlots, SlotPlacement.isSentToEveryNode(command) { return nil }
             if case .everyHome = placement, !routes.down.isEmpty { return .reject(.clusterDown) }
             return .forward(placement)
         case .writtenHomes: return .forward(placement)

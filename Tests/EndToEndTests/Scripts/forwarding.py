@@ -177,6 +177,14 @@ def check_transactions(call, second, here, far, other):
     assert call("ACL SETUSER limited on >pass +@all -incr ~*") == b"OK"
 
 
+def check_script_kill(first, home, far):
+    assert first.call("SCRIPT KILL").startswith("NOTBUSY") and home.call("CONFIG SET busy-reply-threshold 10") == b"OK"
+    runner = Client(first.port)
+    runner.send("EVAL", "while true do end", 1, f"{far}s")
+    until(lambda: first.call("SCRIPT KILL") == b"OK")
+    assert "killed" in runner.read() and home.call("CONFIG SET busy-reply-threshold 5000") == b"OK"
+
+
 def check_listeners(cluster, here, far):
     first, home = cluster.nodes[:2]
     call, waiter = first.call, Client(first.port)
@@ -234,6 +242,7 @@ def commands():
     check_transactions(first.call, cluster.nodes[2].call, here, far, other)
     denied = first.user("limited")("EVAL", "return redis.call('incr', KEYS[1])", 1, f"{far}s")
     assert "permission" in denied or "can't run" in denied, denied
+    check_script_kill(first, cluster.nodes[1], far)
     check_listeners(cluster, here, far)
     check_cluster_clients(cluster, far)
     first.call("CONFIG SET redirect no")
