@@ -96,7 +96,7 @@ import Testing
             "Sources/Server/Log/LogPump.swift": "guarded by its lock",
             "Sources/Server/Process/PartitionLocks.swift": "the locks themselves",
             "Sources/Server/Scripts/ScriptThread.swift": "a job belongs to one thread at a time, and travels by mail",
-            "Sources/Server/Strong/DirectSocket.swift": "it belongs to one thread at a time, and travels by mail",
+            "Sources/Server/Strong/DirectSocket.swift": "it travels by mail, and its TLS session is behind a lock",
             "Sources/Server/Log/Store.swift": "of a directory's own nothing ever changes",
             "Sources/Storage/Directory/Disk.swift": "bytes of a file, which nobody changes",
             "Tests/CommandsTests/NodeHarness.swift": "one thread runs the commands under test",

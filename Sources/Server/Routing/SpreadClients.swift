@@ -370,8 +370,7 @@ final class SpreadClients {
     private func exchangeParcels(_ loop: EventLoop) {
         guard !parcels.isEmpty || forwarder.hasOutputs else { return }
         let all = exchange(&parcels, with: []) + forwarder.takeParcels()
-        let remote = all.filter { $0.link != .loopback }
-        if !remote.isEmpty { shared.voting.mailbox.post(.forward(remote)) }
+        shared.voting.forward(all)
         for parcel in all where parcel.link == .loopback { receive(parcel.bytes, on: .loopback, loop) }
     }
 }
@@ -388,7 +387,7 @@ extension ProcessState {
                 else { return true }
                 // The loop may have ended, and the origin would have to take the request for uncertain.
                 if isDraining.load(ordering: .acquiring), let refusal = ForwardedMessage.refusal(of: bytes) {
-                    voting.mailbox.post(.forward([(link, refusal)]))
+                    voting.forward([(link, refusal)])
                 } else {
                     forLoops[loop].append(event)
                 }

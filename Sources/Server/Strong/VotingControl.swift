@@ -12,8 +12,6 @@ enum VotingThreadMessage: Sendable {
     case disk([DiskReply])
     case link(DirectSocket)
     case peers(DirectPeers)
-    /// Each is dropped if its link has closed, and never sent on a later one.
-    case forward([(link: LinkEnd, bytes: [UInt8])])
     case fail(LinkEnd, reason: String)
     /// Its node sends no heartbeats. If this link is silent too, requests should not wait for it any longer.
     case closeIfSilent(LinkEnd)
@@ -44,6 +42,8 @@ final class VotingControl: Sendable {
     let hasRetired = Atomic<Bool>(false)
     let isDiskRunning = Atomic<Bool>(false)
     let host: Host
+    /// Those of the open links. Only the voting thread changes it.
+    let outputs = Guarded<[LinkEnd: DirectOutput]>([:])
     private let isStarted = Atomic<Bool>(false)
     private let isRetiring = Atomic<Bool>(false)
     private let listenerBox = Guarded<Listener>({ _ in })
@@ -79,6 +79,19 @@ final class VotingControl: Sendable {
         guard !inputs.isEmpty else { return }
         mailbox.post(contentsOf: inputs.lazy.map { .input($0) })
         startOnce()
+    }
+
+    /// A parcel is dropped if its link has closed, and never sent on a later one.
+    func forward(_ parcels: [(link: LinkEnd, bytes: [UInt8])]) {
+        var links: [LinkEnd] = []
+        for (link, _) in parcels where !links.contains(link) { links.append(link) }
+        for link in links {
+            guard let output = outputs.withLock({ $0[link] }) else { continue }
+            let (count, needsVotingThread) = output.send(
+                parcels: parcels.compactMap { $0.link == link ? $0.bytes : nil })
+            host.peers.outputBytes.add(UInt64(count), ordering: .relaxed)
+            if needsVotingThread { mailbox.wakeUp.signal() }
+        }
     }
 
     func adopt(_ socket: DirectSocket) {

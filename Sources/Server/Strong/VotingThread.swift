@@ -57,7 +57,7 @@ final class VotingThread {
             carryOut(output)
             timeout = max(deadline - now, 0)
             for socket in sockets {
-                if socket.mayHaveInput || socket.canSend || socket.hasEnded { timeout = 0 }
+                if socket.mayHaveInput || socket.output.canSend || socket.hasEnded { timeout = 0 }
                 if let due = socket.delayedUntilMilliseconds { timeout = min(timeout, max(due - now, 0)) }
             }
         }
@@ -67,7 +67,7 @@ final class VotingThread {
         guard event.token != Self.wakeUpToken else { return readMailbox() }
         guard let socket = sockets.first(where: { $0.end.link == event.token }) else { return }
         if event.isReadable { socket.mayHaveInput = true }
-        if event.isWritable { socket.hasRoom = true }
+        if event.isWritable { socket.output.noteRoom() }
         if event.isClosed { socket.isClosing = true }
     }
 
@@ -79,8 +79,6 @@ final class VotingThread {
                 consensus.take(input)
             case .disk(let replies): for reply in replies { consensus.take(reply) }
             case .link(let socket): adopt(socket)
-            case .forward(let parcels):
-                for (link, bytes) in parcels { sockets.first { $0.end == link }?.queue(.parcel(bytes)) }
             case .fail(let link, let reason): sockets.first { $0.end == link }?.fail(reason)
             case .closeIfSilent(let link): sockets.first { $0.end == link }?.isSuspected = true
             case .peers(let peers):
@@ -94,7 +92,7 @@ final class VotingThread {
     /// The followers get the entries before this node's disk does, so that all syncs overlap.
     private func carryOut(_ output: ConsensusOutput) {
         for end in output.abandonedLinks { sockets.first { $0.end == end }?.fail("it has fallen silent") }
-        for (message, node) in output.messages { sockets.first { $0.end.node == node }?.queue(message) }
+        for (message, node) in output.messages { sockets.first { $0.end.node == node }?.output.queue(message) }
         for socket in sockets {
             let sent = socket.send()
             if sent > 0 { control.host.peers.outputBytes.add(UInt64(sent), ordering: .relaxed) }
@@ -130,16 +128,19 @@ final class VotingThread {
     }
 
     private func adopt(_ socket: DirectSocket) {
-        guard isAllowed(socket.end.node), (try? poller.add(socket.descriptor, token: UInt64(socket.end.link))) != nil
+        let token = UInt64(socket.end.link)
+        guard isAllowed(socket.end.node), (try? poller.add(socket.output.descriptor, token: token)) != nil
         else { return notifyPeerThread(.closed(link: socket.end.link)) }
         for old in sockets where old.end.node == socket.end.node { close(old) }
         sockets.append(socket)
+        control.outputs.withLock { $0[socket.end] = socket.output }
         socket.heardMilliseconds = now
         if socket.isAnnounced { consensus.linkOpened(socket.end) }
     }
 
     private func close(_ socket: DirectSocket) {
         sockets.removeAll { $0 === socket }
+        control.outputs.withLock { $0[socket.end] = nil }
         consensus.linkClosed(socket.end.node)
         notifyPeerThread(.closed(link: socket.end.link))
     }
