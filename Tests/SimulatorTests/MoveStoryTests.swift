@@ -197,7 +197,7 @@
             Rule("onDisk", .actsBeforeDisk, "4$ 4>1 4|1 4:24 t6 2>1 4+0 t1 4:12 4! 4=1 t8"),
             Rule("ownFences", .takesAnyFences, "1>2 1+0 t2 2|3 t4 2>1 2+1 1|2"),
             Rule(
-                "reportedFences", .takesEarlierFences, "1234:13 t12 3>1 3+0 t4 3>2 2:123 t4 4>1 4* t1 1>2 3=2 t3 4=1 t2"
+                "reportedFences", .takesEarlierFences, "1234:13 t12 3>1 3+0 t4 3>2 2:123 t4 4>1 4* t1 1>2 3=2 t3 1=2 t2"
             ),
             Rule("oneCut", .countsSharersOnly, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
             Rule("settled", .dropsAtOnce, "1+0 3:23 t8 1>23 1-0 1:23 t3 1|2 1|3"),
@@ -315,8 +315,9 @@
             scenario.pass(300)
             #expect(!scenario.node(0).hasLeft)
             scenario.restart(0, seeds: [1])
+            let restarted = scenario.node(0)
             scenario.pass(15_000)
-            #expect(scenario.node(0).hasLeft)
+            #expect(restarted.hasLeft)
             #expect(scenario.cluster.failures == [])
         }
 
