@@ -6,6 +6,9 @@ extension EndToEnd {
         @Test("Any node answers every kind of command, or refuses it by name")
         func commands() throws { try runSteps("commands", of: "forwarding.py") }
 
+        @Test("Another region serves the keys of a lost holder, but not with the consistency quorum")
+        func regionalQuorum() throws { try runSteps("regional_quorum", of: "forwarding.py") }
+
         @Test("Setting copies disconnects the clients that track by prefix")
         func becomingSpread() throws { try runSteps("becoming_spread", of: "forwarding.py") }
 

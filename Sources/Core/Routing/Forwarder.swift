@@ -181,11 +181,17 @@ public final class Forwarder {
             return events.append(.progressed(address, output: output))
         }
         if let since = client.refusedSinceMilliseconds, now - since >= RouteTable.patienceMilliseconds {
-            answerPending(batch, with: .clusterDown)
+            answerPending(batch, with: batch.template.consistency == .quorum ? .noQuorumInRegion : .clusterDown)
         }
         var (index, isPending) = (0, false)
         while index < batch.pieces.count {
-            if batch.pieces[index].state == .pending { assign(index, of: batch, client) }
+            if batch.pieces[index].state == .pending {
+                if client.interruption != nil || mayAssign(batch.pieces[index], of: batch) {
+                    assign(index, of: batch, client)
+                } else {
+                    client.refusedSinceMilliseconds = client.refusedSinceMilliseconds ?? now
+                }
+            }
             if batch.pieces[index].state == .pending { isPending = true }
             if isPending, client.parts.isEmpty, batch.hasLargeReplies { break }
             index += 1
@@ -198,6 +204,18 @@ public final class Forwarder {
     private func wait(_ client: ForwardingClient, now: Int64) {
         waiting.append(client)
         nextTickMilliseconds = min(nextTickMilliseconds, now + Self.retryMilliseconds)
+    }
+
+    /// A home forms its quorums in its own region, so one elsewhere could miss the quorum writes of this region.
+    @inline(__always)
+    private func mayAssign(_ piece: ForwardedBatch.Piece, of batch: ForwardedBatch) -> Bool {
+        guard batch.template.consistency == .quorum else { return true }
+        switch piece.target {
+        case .slot(let slot): return !routes.inOtherRegion.contains(slot / Slots.perPartition)
+        case .scan(let partition): return !routes.inOtherRegion.contains(partition)
+        case .partitions(let partitions): return !routes.inOtherRegion.intersects(partitions)
+        case .shared, .link: return true
+        }
     }
 
     private func assign(_ index: Int, of batch: ForwardedBatch, _ client: ForwardingClient) {
@@ -474,4 +492,9 @@ public final class Forwarder {
         let isBusy = routes.isHandingOver || !waiting.isEmpty
         nextTickMilliseconds = max(min(isBusy ? now : .max, nextTimeoutMilliseconds), now + Self.retryMilliseconds)
     }
+}
+
+extension CommandError {
+    fileprivate static let noQuorumInRegion = CommandError.fixed(
+        "NOQUORUM No copy of the key in this region is in reach; nothing was changed. See A2.PEERS and A2.PLACEMENT")
 }

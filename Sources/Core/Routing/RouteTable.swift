@@ -41,6 +41,8 @@ public final class RouteTable {
     /// The partitions that have had no holder in reach for too long.
     private(set) var down = PartitionSet()
     private(set) var moving = PartitionSet()
+    /// The partitions whose home is in another region.
+    private(set) var inOtherRegion = PartitionSet()
     /// By node, also after it has left: the partitions that it held last.
     private(set) var lastHeld: [UInt8: PartitionSet] = [:]
     var messages: [(link: LinkEnd, id: UInt64, content: ForwardedMessage.Content)] = []
@@ -130,7 +132,8 @@ public final class RouteTable {
         for handover in handovers where !isLinked(handover.from) { install(handover.to, for: handover.partitions) }
         handovers.removeAll { !isLinked($0.from) || !isLinked($0.to) }
         moving = handovers.reduce(PartitionSet()) { $0.union($1.partitions) }
-        (atHome, down, steady) = (PartitionSet(), PartitionSet(), PartitionSet())
+        (atHome, down, steady, inOtherRegion) = (PartitionSet(), PartitionSet(), PartitionSet(), PartitionSet())
+        let distant = Set(view.holders.lazy.filter { $0.distance > 0 }.map(\.node))
         for partition in wanted.indices where !moving.contains(partition) {
             let (home, age) = (wanted[partition], now - changedMilliseconds[partition])
             if home == 0 {
@@ -139,6 +142,7 @@ public final class RouteTable {
             }
             if homes[partition] != home { beginHandover(of: partition) }
             guard homes[partition] == home else { continue }
+            if distant.contains(home) { inOtherRegion.insert(partition) }
             if home == view.own { atHome.insert(partition) }
             if age >= Self.steadyMillisecondsMin { steady.insert(partition) }
         }

@@ -292,6 +292,23 @@ def quorum():
     patiently(lambda: first.call(f"GET {far}doubted") == b"4")
 
 
+def regional_quorum():
+    nodes = [Node("--copies 1 --region eu")]
+    for number, region in (2, "eu"), (3, "us"):
+        nodes.append(Node(f"--copies 1 --region {region} --peer 127.0.0.1:{nodes[0].peer_port}", number))
+    first, home, distant = nodes
+    patiently(lambda: all(map(is_placed, nodes)) and len(holdings(first)) + len(holdings(home)) == 257)
+    key = next(f"k{n}" for n in range(999) if first.call(f"CLUSTER KEYSLOT k{n}") // 64 not in holdings(first))
+    client = Client(first.port)
+    assert client("A2.CONSISTENCY QUORUM") == b"OK"
+    until(lambda: client(f"SET {key} 1") == b"OK")
+    until(lambda: distant.call(f"GET {key}") == b"1")
+    home.process.kill()
+    until(lambda: first.call(f"GET {key}") == b"1")
+    assert [reply[:8] for reply in pipeline(client, f"GET {key}", f"SET {key} 2")] == ["NOQUORUM"] * 2
+    assert distant.call(f"GET {key}") == b"1"
+
+
 def frozen():
     cluster = Cluster(3, "--copies 2")
     first, home = cluster.nodes[:2]
