@@ -17,10 +17,10 @@ public struct ByteBuffer: ~Copyable {
 
     public init(capacity: Int = 256) {
         self.capacity = max(capacity, 16)
-        base = .allocate(capacity: self.capacity)
+        base = bytes(at: malloc(self.capacity))
     }
 
-    deinit { base.deallocate() }
+    deinit { free(base) }
 
     @inlinable
     public var count: Int { tail - head }
@@ -50,10 +50,15 @@ public struct ByteBuffer: ~Copyable {
             while wanted - readable < length {
                 wanted = wanted < 1 << 20 ? wanted * 2 : wanted + max(wanted / 2, length)
             }
-            let larger = UnsafeMutablePointer<UInt8>.allocate(capacity: wanted)
-            a2_memory_copy(larger, base + head, readable)
-            base.deallocate()
-            base = larger
+            if head == 0, readable >= 1 << 20 {
+                // The allocator remaps a large block. Copying a gigabyte would stall the thread for seconds.
+                base = bytes(at: realloc(base, wanted))
+            } else {
+                let larger = bytes(at: malloc(wanted))
+                a2_memory_copy(larger, base + head, readable)
+                free(base)
+                base = larger
+            }
             capacity = wanted
         }
         head = 0
@@ -109,9 +114,9 @@ public struct ByteBuffer: ~Copyable {
     /// Releases capacity above `limit` if the buffer is empty.
     public mutating func shrink(to limit: Int) {
         guard isEmpty, capacity > limit else { return }
-        base.deallocate()
+        free(base)
         capacity = max(limit, 16)
-        base = .allocate(capacity: capacity)
+        base = bytes(at: malloc(capacity))
         head = 0
         tail = 0
     }
@@ -177,4 +182,9 @@ public struct ByteBuffer: ~Copyable {
         assert(offset >= 0 && offset + MemoryLayout<Word>.size <= count, "patched past the tail")
         UnsafeMutableRawPointer(base + head + offset).storeBytes(of: value.littleEndian, as: Word.self)
     }
+}
+
+private func bytes(at allocation: UnsafeMutableRawPointer?) -> UnsafeMutablePointer<UInt8> {
+    guard let allocation else { fatalError("out of memory") }
+    return allocation.assumingMemoryBound(to: UInt8.self)
 }

@@ -50,6 +50,7 @@ import Testing
 
     @Test("The process is given up only where nothing else is left") func givingUp() {
         let exemptions = Exemptions([
+            "Sources/Base/ByteBuffer.swift": "an allocation has failed, as it can for any Swift array",
             "Sources/Engine/Table/CountedBlock.swift": "the same, for a value that the node has promised to keep",
             "Sources/OS/HugePages.swift": "without memory there is nothing to go on with, and the reason must be seen",
             "Tests/CRDTTests/Cluster.swift": "a record that its own encoder wrote",

@@ -9,8 +9,8 @@ import NodeState
 import Replication
 
 extension Executor {
-    /// A body too large for the ring is stored outside it. `spare` is a copy of the body, made before locking a
-    /// partition.
+    /// A body too large for the ring is stored outside it. `spare` has the same bytes as the body, and saves
+    /// copying them while a partition is locked.
     func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, spare: SpareCopy? = nil) {
         guard node.backlog.log != nil else { return }
         context.pointee.logEntriesWritten &+= 1
@@ -59,6 +59,11 @@ final class SpareCopy {
         bytes = ByteBuffer(capacity: view.count)
         bytes.append(view)
     }
+
+    init(owning bytes: consuming ByteBuffer) { self.bytes = bytes }
+
+    /// Valid until `take`.
+    var view: ByteView { bytes.view }
 
     func take() -> ByteBuffer { exchange(&bytes, with: ByteBuffer()) }
 }

@@ -110,10 +110,13 @@ extension Executor {
     private static var briefJoinCellsMax: Int { 2048 }
     static var sliceCellsMax: Int { 256 }
 
-    /// Joins a peer's state into the partition.
+    /// Joins a peer's state into the partition. The log takes the buffer over.
     mutating func join(
-        _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnWrites: Bool
+        _ partition: Int, state bytes: consuming ByteBuffer, limit: Stamp, adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
+        let spare = SpareCopy(owning: bytes)
+        defer { withExtendedLifetime(spare) {} }
+        let state = spare.view
         // A join reads the whole state and examines every local cell.
         locking.acquire(partition)
         let isRehearsal = partitions[partition].pointee.causal.takesLargePaths
@@ -130,7 +133,6 @@ extension Executor {
             takesLong = slice(of: partition) { walk.cellsLeft } > Self.briefJoinCellsMax
         }
         defer { if let walk { slice(of: partition) { walk.discard() } } }
-        let spare = walk != nil && node.backlog.log != nil ? SpareCopy(state) : nil
         if takesLong { node.process.reserveForJoin(partition) }
         defer { if takesLong { node.process.reserveForJoin(nil) } }
         return Self.reserving(node.backlog.log, upTo: limit) { limit in
@@ -158,7 +160,7 @@ extension Executor {
     }
 
     private mutating func joinReserved(
-        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy?, limit: Stamp, adoptsOwnWrites: Bool
+        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy, limit: Stamp, adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
         locking.acquire(partition)
         defer { locking.release(partition) }

@@ -128,7 +128,7 @@ extension Replicator {
         let ownBefore = executor.versions(partition)[replica]
         let senderPhase = link.receiving.question.statePhase.take() ?? .absent
         let outcome = executor.join(
-            partition, state: link.state.pointee.view, limit: network.latestFollowed(now),
+            partition, state: exchange(&link.state.pointee, with: ByteBuffer()), limit: network.latestFollowed(now),
             adoptsOwnWrites: recovery.isAsking)
         switch outcome {
         case .ahead:
@@ -136,7 +136,6 @@ extension Replicator {
             network.counters.framesAhead &+= 1
             repair.postpone(
                 request: request, link: link.number, until: now.monotonicMilliseconds + settings.timing.gapMilliseconds)
-            link.state.pointee.removeAll()
             link.receiving.stateRequest = nil
             return
         case .joined(let keysChanged):
@@ -157,8 +156,6 @@ extension Replicator {
         #if DEBUG
             if faults.contains(.stateCountsForAll) { claimAll(link) }
         #endif
-        link.state.pointee.removeAll()
-        link.state.pointee.shrink(to: 1 << 20)
         link.receiving.stateRequest = nil
         _ = repair.finish(request: request, link: link.number)
         retry(partition, now)

@@ -52,7 +52,8 @@ extension Guide {
 
             Limits: the copies are even up to 100 nodes in a region, and the homes up to 60. A cluster has at most 255
             nodes. One partition must fit into a node's memory twice, and all its commands run on one node: a huge or
-            hot {tag} does not spread.
+            hot {tag} does not spread. A node stores a new partition in one step, during which it replicates nothing
+            and may be reported as suspect; a gigabyte takes several seconds.
 
             # When a node is down
 
