@@ -30,6 +30,10 @@ proc owner::sum {one other} {
 }
 
 proc owner::mergeInfo {own others} {
+    # A test derives maxmemory from this, and the node that it knows may not have applied its writes yet.
+    if {[regexp {\nused_memory:(\d+)} $own -> here] && [regexp {\nused_memory:(\d+)} $others -> there]} {
+        regsub {\nused_memory:\d+} $own "\nused_memory:[expr {max($here, $there)}]" own
+    }
     foreach line [split $others "\r\n"] {
         set pattern {^((?:cmdstat|errorstat|latency_percentiles_usec)_[^:]+|total_error_replies):(.*)}
         # The calls of this file are not the test's.
