@@ -150,6 +150,8 @@ enum StoreFailure: Error, CustomStringConvertible {
 
     private static func exitStatus(_ error: StorageError) -> Int32 {
         if error.isCorruption { return ExitStatus.corruptData }
+        // Only another binary helps, so a service manager must not start this one again.
+        if case .unknownVersion = error.kind { return ExitStatus.configuration }
         // A missing or inaccessible directory is a configuration error.
         guard case .system(let errno) = error.kind, [ENOTDIR, EACCES, EPERM, EROFS, ENOENT, EEXIST].contains(errno)
         else { return ExitStatus.negative }

@@ -113,7 +113,7 @@ def refuse_older(node, old, new):
     before = files(node)
     refusal = subprocess.run([*OLDER, *node.flags], capture_output=True, text=True, timeout=50)
     text = refusal.stdout + refusal.stderr
-    assert refusal.returncode == 5 and f"format level {new}" in text and f"format level {old}" in text, refusal
+    assert refusal.returncode == 6 and f"format level {new}" in text and f"format level {old}" in text, refusal
     assert files(node) == before
 
 
