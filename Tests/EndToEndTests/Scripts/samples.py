@@ -24,7 +24,7 @@ ROUNDS = [
       "XADD K:stream 4-1 f d", f"EXPIREAT K:expiring {FAR + 5}", "GEOADD K:geo 12.5 41.9 rome", "INCRBYFLOAT K:float 1"]),
 ]
 READS = ["MGET K:string K:counter K:float K:float2 K:text K:bits K:expiring", "EXPIRETIME K:expiring", "PFCOUNT K:log",
-         "HMGET K:hash a b both n", "HEXPIRETIME K:hash FIELDS 2 a b", "SORT K:set ALPHA", "ZRANGE K:zset 0 -1 WITHSCORES",
+         "HMGET K:hash a b both n", "HEXPIRETIME K:hash FIELDS 2 a b", "SORT_RO K:set ALPHA", "ZRANGE K:zset 0 -1 WITHSCORES",
          "LRANGE K:list 0 -1", "ZRANGE K:geo 0 -1 WITHSCORES", "ZRANGE K:places 0 -1", "XRANGE K:stream - +", "XPENDING K:stream g",
          "TYPE K:contested", "SCARD K:large", "GET {a2}stock", "ACL USERS", "FCALL_RO answer 0", "A2.DIGEST PARTITIONS"]
 STRONG_READS = ["A2.GET strong:lock", "LRANGE strong:jobs 0 -1", "HGET strong:hash f"]
@@ -72,9 +72,11 @@ def whole_messages(data):
 
 
 def record():
-    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "clock.so", TESTS / "EndToEndTests/Shims/set_clock.c"], check=True)
+    # The directory must not count as a copy later, or it would serve nothing before every member has answered.
+    shims = [TESTS / f"EndToEndTests/Shims/{name}.c" for name in ("set_clock", "no_birth_time")]
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "shims.so", *shims], check=True)
     write("offset", str(RECORDED_AT - int(time.time())))
-    Node.command = ["env", f"LD_PRELOAD={os.getcwd()}/clock.so", "SET_CLOCK_FILE=offset", BINARY]
+    Node.command = ["env", f"LD_PRELOAD={os.getcwd()}/shims.so", "SET_CLOCK_FILE=offset", BINARY]
     recorders, nodes = [Recorder(number) for number in (1, 2, 3)], []
     peers = " ".join(f"--peer {recorder.address}" for recorder in recorders)
     for number, region in (1, "eu"), (2, "us"), (3, "us"):
@@ -139,15 +141,19 @@ def expect(node, expected, tag):
         time.sleep(0.1)
 
 
+def unpack(folder):
+    shutil.rmtree("data2", ignore_errors=True)
+    subprocess.run(["tar", "--no-same-owner", "-xzf", folder / "data.tar.gz"], check=True)
+
+
 def read():
     folders = sorted(TESTS.glob("Samples/level-*"))
     assert folders, "there are no samples"
     for folder in folders:
         expected = json.loads((folder / "expected.json").read_text())
-        shutil.rmtree("data2", ignore_errors=True)
-        subprocess.run(["tar", "--no-same-owner", "-xzf", folder / "data.tar.gz"], check=True)
-        for line in "snapshot save --data-dir data2 --partial -o kept.a2s --force", "snapshot verify kept.a2s", "inspect log data2":
-            assert (done := a2(line)).returncode == 0, done
+        unpack(folder)
+        for line in "snapshot save --data-dir data2 --partial -o NAME.a2s", "snapshot verify NAME.a2s", "inspect log --data-dir data2":
+            assert (done := a2(line.replace("NAME", folder.name))).returncode == 0, done
         node = Node(f"{FLAGS} --region us", 2)
         level = dict(zip(*[iter(node.call("A2.FORMAT")[0])] * 2))[b"level-max"]
         assert [each.name for each in folders] == sorted(f"level-{n + 1}" for n in range(level)), "each level needs its samples"
@@ -155,7 +161,10 @@ def read():
         with socket.create_connection(("127.0.0.1", node.peer_port)) as link:
             link.sendall((folder / "link-upstream").read_bytes())
             expect(node, expected["merged"], expected["tag"])
-        # The other voters are gone.
+        # The old clock readings on that link have made the node reject writes, and so the recovery of the keyspace.
+        node.process.kill(), node.process.wait()
+        unpack(folder)
+        node.start()
         until(lambda: node.call("A2.KEYSPACE RECOVER s FORCE") == b"OK")
         expect(node, expected["strong"], expected["tag"])
         node.process.kill(), node.process.wait()
