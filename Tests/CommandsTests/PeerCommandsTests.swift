@@ -150,6 +150,9 @@ struct PeerCommandsTests {
             ("A2.INVITE us 0f 60 payload", "-ERR the digest must be 64 lower-case hexadecimal digits"),
             ("A2.REDEEM secret", "-ERR an invitation can be redeemed only over TLS"),
             ("A2.DEBUG CORRUPT", "-ERR wrong number of arguments for 'a2.debug|corrupt' command"),
+            ("A2.DEBUG CLOCK 3600001", "-ERR the shift must be between -3600000 and 3600000 milliseconds"),
+            ("A2.DEBUG DISK EMPTY", "-ERR syntax error"),
+            ("A2.UPGRADE 0", "-ERR a format level is between 1 and 200"),
             ("A2.DEBUG NOPE", "-ERR unknown subcommand 'NOPE'. Try A2.DEBUG HELP."),
         ])
     func refusals(_ command: String, _ expected: String) {
@@ -184,6 +187,12 @@ struct PeerCommandsTests {
         #expect(harness("A2.PEERS") == "+QUEUED")
         #expect(harness("EXEC").hasPrefix("*1 *3 *44 $2 id"))
         #expect(harness.requests.isEmpty)
+    }
+
+    @Test("A2.FORMAT lists the levels of this node and of the present members")
+    func formats() {
+        let reply = harness()("A2.FORMAT")
+        #expect(reply.hasPrefix("*3 *8 $2 id :1 $4 name") && reply.hasSuffix("$5 level :1 $9 level-max :1"), "\(reply)")
     }
 
     @Test("A2.DEBUG tells what it can do")

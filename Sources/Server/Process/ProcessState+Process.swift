@@ -92,6 +92,14 @@ extension ProcessInterface {
         shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
         simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
         secretBytes = { Entropy.bytes($0) }
+        log = { level, text in
+            let levels: [LogLevel] = [.debug, .info, .notice, .warning]
+            box.logger?.log(levels[level], text)
+        }
+        useSystemFiles()
+    }
+
+    private mutating func useSystemFiles() {
         readFile = { (path) throws(ValueError) in
             do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }
         }
@@ -99,10 +107,6 @@ extension ProcessInterface {
             do throws(SystemError) { try Files.replace(path, with: contents, permissions: 0o600) } catch {
                 throw ValueError(error.description)
             }
-        }
-        log = { level, text in
-            let levels: [LogLevel] = [.debug, .info, .notice, .warning]
-            box.logger?.log(levels[level], text)
         }
     }
 }
