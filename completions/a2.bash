@@ -22,7 +22,7 @@ _a2() {
         -c | --command) return ;;
         --color) words="auto always never" ;;
         esac
-        [[ -n $words ]] || words="-c --command --no-load --json --color -q --quiet -h --help"
+        [[ -n $words ]] || words="-c --command --no-load --spread --json --color -q --quiet -h --help"
         ;;
     "serve "*)
         case $previous in
@@ -199,8 +199,19 @@ _a2() {
         esac
         [[ -n $words ]] || words="--force --stopped --yes --no-input --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
+    "cluster upgrade")
+        case $previous in
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--check --yes --no-input --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        ;;
     "cluster ")
-        words="init status add join replace remove help -h --help"
+        words="init status add join replace remove upgrade help -h --help"
         ;;
     "console "*)
         index=2
@@ -312,6 +323,15 @@ _a2() {
         esac
         [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum --targets --local --connections-per-node --duration --key-prefix --seed --faults --drain-timeout --keep --json --help"
         ;;
+    "bench chaos")
+        case $previous in
+        --local | --copies | --duration | --rate | --seed | --faults | --plant | --drain-timeout) return ;;
+        --binary) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--local --copies --binary --dir --duration --rate --seed --faults --plant --drain-timeout --json -h --help"
+        ;;
     "bench versus")
         case $previous in
         --user | -a | --password | --sni | --dbnum | -c | --clients | -P | --pipeline | --threads | --rounds | --duration | -n | --requests | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --threshold) return ;;
@@ -349,7 +369,7 @@ _a2() {
         [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads --speed -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
         ;;
     "bench ")
-        words="run load converge linearizable versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
+        words="run load converge linearizable chaos versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
         ;;
     "snapshot save")
         case $previous in
@@ -582,10 +602,10 @@ _a2() {
         [[ -n $words ]] || words="-h --help"
         ;;
     "help cluster")
-        words="init status add join replace remove"
+        words="init status add join replace remove upgrade"
         ;;
     "help bench")
-        words="run load converge linearizable versus compare replay"
+        words="run load converge linearizable chaos versus compare replay"
         ;;
     "help snapshot")
         words="save status verify restore diff convert import-rdb export-rdb"

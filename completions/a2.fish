@@ -4,11 +4,11 @@ function __a2_is
     set -l words (commandline -opc)
     set -l path $words[2]
     switch "$words[2] $words[3]"
-        case 'cluster init' 'cluster status' 'cluster add' 'cluster join' 'cluster replace' 'cluster remove' 'help cluster'
+        case 'cluster init' 'cluster status' 'cluster add' 'cluster join' 'cluster replace' 'cluster remove' 'cluster upgrade' 'help cluster'
             set path $words[2] $words[3]
         case 'cluster -*'
             set path cluster -
-        case 'bench run' 'bench load' 'bench converge' 'bench linearizable' 'bench versus' 'bench compare' 'bench replay' 'help bench'
+        case 'bench run' 'bench load' 'bench converge' 'bench linearizable' 'bench chaos' 'bench versus' 'bench compare' 'bench replay' 'help bench'
             set path $words[2] $words[3]
         case 'bench -*'
             set path bench -
@@ -31,7 +31,7 @@ end
 complete -c a2 -f
 complete -c a2 -n '__a2_is' -a demo -d 'Try a cluster of three regions on this machine.'
 complete -c a2 -n '__a2_is' -a serve -d 'Run a node.'
-complete -c a2 -n '__a2_is' -a cluster -d 'Set up a cluster, check it, and add, replace or remove nodes.'
+complete -c a2 -n '__a2_is' -a cluster -d 'Set up a cluster, check it, upgrade it, and add, replace or remove nodes.'
 complete -c a2 -n '__a2_is' -a console -d 'Run commands on one or more nodes, interactively or from a script.'
 complete -c a2 -n '__a2_is' -a top -d 'Show the health, load and problems of a cluster, live.'
 complete -c a2 -n '__a2_is' -a bench -d 'Measure throughput, latency and convergence.'
@@ -48,6 +48,7 @@ complete -c a2 -n '__a2_is' -l version -s V -d 'Print the version.'
 
 complete -c a2 -n '__a2_is demo' -s c -l command -x -d 'Run a line as if it were typed, and exit after the last one.'
 complete -c a2 -n '__a2_is demo' -l no-load -d 'Do not run the simulated clients.'
+complete -c a2 -n '__a2_is demo' -l spread -d 'Add the nodes eu2 and eu3, and spread two copies of the data over the nodes of eu.'
 complete -c a2 -n '__a2_is demo' -l json -d 'Print JSON.'
 complete -c a2 -n '__a2_is demo' -l color -x -a 'auto always never' -d 'When to use color. With auto, only on a terminal and without NO_COLOR. Default: auto.'
 complete -c a2 -n '__a2_is demo' -s q -l quiet -d 'Print results only.'
@@ -186,6 +187,7 @@ complete -c a2 -n '__a2_is cluster' -a add -d 'Print the command that sets up a 
 complete -c a2 -n '__a2_is cluster' -a join -d 'Set up and start a node, with the command that add or replace has printed.'
 complete -c a2 -n '__a2_is cluster' -a replace -d 'Print the command that sets up the successor of a lost node.'
 complete -c a2 -n '__a2_is cluster' -a remove -d 'Remove a node from the cluster.'
+complete -c a2 -n '__a2_is cluster' -a upgrade -d 'Raise the format level, once every member runs the new release.'
 complete -c a2 -n '__a2_is cluster' -s h -l help -d 'Show help and exit.'
 
 complete -c a2 -n '__a2_is cluster init' -l address -x -d 'Name or IP address at which peers and clients reach this machine. Further ones are only added to the certificate. Default: an address of this machine.'
@@ -503,6 +505,26 @@ complete -c a2 -n '__a2_is cluster remove' -l insecure -d 'Do not verify the ser
 complete -c a2 -n '__a2_is cluster remove' -l json -d 'Print JSON.'
 complete -c a2 -n '__a2_is cluster remove' -l help -d 'Show help and exit.'
 
+complete -c a2 -n '__a2_is cluster upgrade' -l check -d 'Only show the levels, and whether the level can be raised.'
+complete -c a2 -n '__a2_is cluster upgrade' -l yes -d 'Answer yes to every prompt.'
+complete -c a2 -n '__a2_is cluster upgrade' -l no-input -d 'Never prompt; fail if an action needs confirmation.'
+complete -c a2 -n '__a2_is cluster upgrade' -l node -x -d 'Node to connect to: a name, HOST:PORT, :PORT or a URI; see a2 help connections. May be repeated.'
+complete -c a2 -n '__a2_is cluster upgrade' -s h -l host -x -d 'Host name or address of the server. Default: 127.0.0.1.'
+complete -c a2 -n '__a2_is cluster upgrade' -s p -l port -x -d 'TCP port of the server. Default: 6379.'
+complete -c a2 -n '__a2_is cluster upgrade' -l user -x -d 'User to authenticate as. Default: default.'
+complete -c a2 -n '__a2_is cluster upgrade' -s a -l password -x -d 'Password. Other local users can see it in the process list, so prefer --askpass, --password-file or REDISCLI_AUTH.'
+complete -c a2 -n '__a2_is cluster upgrade' -l askpass -d 'Ask for the password on the terminal.'
+complete -c a2 -n '__a2_is cluster upgrade' -l password-file -r -F -d 'File whose first line is the password.'
+complete -c a2 -n '__a2_is cluster upgrade' -l tls -d 'Use TLS for every server. The other TLS flags imply it, except for a redis:// URI that is given together with a rediss:// one.'
+complete -c a2 -n '__a2_is cluster upgrade' -l sni -x -d 'Server name to verify the certificate against. Default: the host.'
+complete -c a2 -n '__a2_is cluster upgrade' -l cacert -r -F -d 'CA certificate to verify the server against. Default: the system\'s CAs.'
+complete -c a2 -n '__a2_is cluster upgrade' -l cacertdir -x -a '(__fish_complete_directories)' -d 'Directory of CA certificates.'
+complete -c a2 -n '__a2_is cluster upgrade' -l cert -r -F -d 'Client certificate.'
+complete -c a2 -n '__a2_is cluster upgrade' -l cert-key -r -F -d 'Private key of the client certificate.'
+complete -c a2 -n '__a2_is cluster upgrade' -l insecure -d 'Do not verify the server\'s certificate.'
+complete -c a2 -n '__a2_is cluster upgrade' -l json -d 'Print JSON.'
+complete -c a2 -n '__a2_is cluster upgrade' -l help -d 'Show help and exit.'
+
 complete -c a2 -n '__a2_is console' -s h -l host -x -d 'Host name or address of the server. Default: 127.0.0.1.'
 complete -c a2 -n '__a2_is console' -s p -l port -x -d 'TCP port of the server. Default: 6379.'
 complete -c a2 -n '__a2_is console' -s s -l socket -r -F -d 'Unix socket of the server, instead of host and port.'
@@ -586,6 +608,7 @@ complete -c a2 -n '__a2_is bench' -a run -d 'Send requests and measure throughpu
 complete -c a2 -n '__a2_is bench' -a load -d 'Fill a server with keys.'
 complete -c a2 -n '__a2_is bench' -a converge -d 'Measure replication lag and check that nodes converge.'
 complete -c a2 -n '__a2_is bench' -a linearizable -d 'Check that a strong keyspace behaves like one server while nodes fail.'
+complete -c a2 -n '__a2_is bench' -a chaos -d 'Check the guarantees of a2 on a local cluster under mixed faults.'
 complete -c a2 -n '__a2_is bench' -a versus -d 'Determine which of two servers is faster.'
 complete -c a2 -n '__a2_is bench' -a compare -d 'Compare two reports.'
 complete -c a2 -n '__a2_is bench' -a replay -d 'Replay commands recorded with MONITOR.'
@@ -753,6 +776,19 @@ complete -c a2 -n '__a2_is bench linearizable' -l drain-timeout -x -d 'Time limi
 complete -c a2 -n '__a2_is bench linearizable' -l keep -d 'Do not delete the test keys afterwards.'
 complete -c a2 -n '__a2_is bench linearizable' -l json -r -F -d 'Write a full report as JSON; - is standard output.'
 complete -c a2 -n '__a2_is bench linearizable' -l help -d 'Show help and exit.'
+
+complete -c a2 -n '__a2_is bench chaos' -l local -x -d 'Size of the cluster at the start. Default: 3x3.'
+complete -c a2 -n '__a2_is bench chaos' -l copies -x -d 'Copies of each partition in a region. Default: 2.'
+complete -c a2 -n '__a2_is bench chaos' -l binary -r -F -d 'The a2 that the nodes run. Default: this one.'
+complete -c a2 -n '__a2_is bench chaos' -l dir -x -a '(__fish_complete_directories)' -d 'Create this directory for the nodes\' data and logs, and keep it.'
+complete -c a2 -n '__a2_is bench chaos' -l duration -x -d 'Duration of the run, which is extended until each fault has occurred once. Default: 60s.'
+complete -c a2 -n '__a2_is bench chaos' -l rate -x -d 'The most calls per second of all clients. Default: 300.'
+complete -c a2 -n '__a2_is bench chaos' -l seed -x -d 'Random seed of the faults and the commands.'
+complete -c a2 -n '__a2_is bench chaos' -l faults -x -d 'The faults to choose from: kill (SIGKILL), pause (SIGSTOP), cut (a network partition), slow (delayed links), disk (a full disk), clock (a step of up to ten seconds), join and leave. Default: all.'
+complete -c a2 -n '__a2_is bench chaos' -l plant -x -d 'Test the checks: lost-write deletes an acknowledged write, and stale-read shows a client an overwritten value of a strong key. The run then has to fail.'
+complete -c a2 -n '__a2_is bench chaos' -l drain-timeout -x -d 'Time limit for the cluster to recover after a fault. Default: 60s.'
+complete -c a2 -n '__a2_is bench chaos' -l json -r -F -d 'Write a full report as JSON; - is standard output.'
+complete -c a2 -n '__a2_is bench chaos' -s h -l help -d 'Show help and exit.'
 
 complete -c a2 -n '__a2_is bench versus' -l user -x -d 'User to authenticate as. Default: default.'
 complete -c a2 -n '__a2_is bench versus' -s a -l password -x -d 'Password. Other local users can see it in the process list, so prefer --askpass, --password-file or REDISCLI_AUTH.'
@@ -1204,8 +1240,8 @@ complete -c a2 -n '__a2_is version' -s h -l help -d 'Show help and exit.'
 
 complete -c a2 -n '__a2_is help' -a 'demo serve cluster console top bench snapshot migrate inspect certificates generate completions version help first-cluster connections backup replace partition undo strong spread upgrade moving-from-redis'
 complete -c a2 -n '__a2_is help' -s h -l help -d 'Show help and exit.'
-complete -c a2 -n '__a2_is help cluster' -a 'init status add join replace remove'
-complete -c a2 -n '__a2_is help bench' -a 'run load converge linearizable versus compare replay'
+complete -c a2 -n '__a2_is help cluster' -a 'init status add join replace remove upgrade'
+complete -c a2 -n '__a2_is help bench' -a 'run load converge linearizable chaos versus compare replay'
 complete -c a2 -n '__a2_is help snapshot' -a 'save status verify restore diff convert import-rdb export-rdb'
 complete -c a2 -n '__a2_is help inspect' -a 'log segments snapshot key history digest versions peers node doctor'
 complete -c a2 -n '__a2_is help certificates' -a 'authority server client'

@@ -6,7 +6,7 @@ import Testing
 @testable import Bench
 
 @Suite struct ChaosLedgerTests {
-    private let entries: [Int: Expectation] = [1: .present, 2: .removed, 3: .refused, 4: .unknown]
+    private let entries: [Int: ExpectedEffect] = [1: .present, 2: .removed, 3: .refused, 4: .unknown]
 
     private func verdicts(_ reading: KeyReading) -> [String] {
         ChaosLedger.discrepancies(entries, reading).map { String($0.prefix { $0 != ":" }) }
