@@ -185,6 +185,15 @@ final class DemoCluster {
         try wait(for: node, "to become ready") { node in try !run([request("A2.READY")], on: node).isEmpty }
     }
 
+    /// A node's report of its peers is a moment old.
+    func waitForMissingCopies() throws {
+        for node in nodes where isRunning(node) && region(of: node) == 0 {
+            try wait(for: node, "to notice the missing copies") { node in
+                InfoText(try run([request("INFO placement")], on: node)[0].text ?? "")["a2_partitions_short"] != "0"
+            }
+        }
+    }
+
     private func waitUntilPlaced(_ node: Int) throws {
         try wait(for: node, "to take its partitions") { node in
             let info = InfoText(try run([request("INFO placement")], on: node)[0].text ?? "")

@@ -12,6 +12,8 @@ struct DemoTour {
         case line(String)
         /// Waits, without output, until all regions have each other's writes.
         case replication
+        /// Waits, without output, until the spread region reports them.
+        case missingCopies
         case undo
         /// A line whose error is the point of the step.
         case refused(String)
@@ -42,7 +44,10 @@ struct DemoTour {
         (
             "A node fails",
             "The other holders of its partitions take over. :placement shows the copies that are missing.",
-            [.replication, .line(":kill eu2"), .line("@eu MGET tickets {hall}seats"), .line(":placement")]
+            [
+                .replication, .line(":kill eu2"), .line("@eu MGET tickets {hall}seats"), .missingCopies,
+                .line(":placement"),
+            ]
         ),
         (
             "It returns", "It recovers from its log, and fetches the writes that it has missed.",
@@ -149,6 +154,7 @@ struct DemoTour {
             let status = try perform(.line(line))
             return status == ExitStatus.negative ? ExitStatus.success : status
         case .replication: try demo.cluster.waitForReplication()
+        case .missingCopies: try demo.cluster.waitForMissingCopies()
         case .undo:
             let words = [
                 "snapshot", "restore", "--until", "flush", "--into", ":\(demo.cluster.endpoint(1).port)", "--limit",
