@@ -176,7 +176,9 @@ extension Cluster {
         let (marks, end) = (node.core.node.cluster.acknowledgements, node.core.node.backlog.end)
         for (partition, stamp) in writtenStamps(node) where !spreading.hasLostDisk {
             for other in members where other != index && slots[other].lives == 1 {
-                guard let peer = slots[other].node, !peer.dropped.contains(partition),
+                // A node that has not joined yet has a provisional id, which may be a member's.
+                guard let peer = slots[other].node, peer.cluster.id == node.cluster.id,
+                    !peer.dropped.contains(partition),
                     marks.has(.applied, node: peer.replica.node, upTo: end, in: partition),
                     !peer.versions(partition).covers(stamp)
                 else { continue }
