@@ -98,6 +98,10 @@ extension EndToEnd {
             2 cluster join NODE token
             1 cluster remove none --node NODE
             3 cluster remove none --node NOBODY
+            0 cluster upgrade --check --node NODE
+            2 cluster upgrade extra
+            3 cluster upgrade --check --node NOBODY
+            4 cluster upgrade --check --node GUARDED
             2 demo extra
             0 demo --no-load -c PING
             0 top NODE
@@ -106,6 +110,8 @@ extension EndToEnd {
             2 migrate
             3 migrate NOBODY --into NODE
             2 bench linearizable extra
+            2 bench chaos --faults flood
+            2 bench chaos --local 0x1
             0 generate alerts
             2 generate debian
             2 version 1
