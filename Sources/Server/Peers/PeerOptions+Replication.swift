@@ -41,6 +41,6 @@ extension Settings {
 }
 
 extension FormatLevel {
-    /// With the variable, a debug build stands in for the next release.
+    /// If A2TEST_NEXT_RELEASE is set, a debug build also reads the trial format level, for tests of upgrades.
     static var ofThisProcess: FormatLevel { Environment.all["A2TEST_NEXT_RELEASE"] == nil ? .released : .newest }
 }
