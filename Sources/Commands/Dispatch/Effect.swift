@@ -2,6 +2,7 @@
 import Base
 import NodeState
 
+/// Every command resets its effect, so large payloads are indirect: they would make that a call that releases them.
 public enum Effect {
     case none
     /// Run what MULTI queued.
@@ -12,7 +13,7 @@ public enum Effect {
     case watch
     case unwatch
     /// A request that only the server can carry out.
-    case host(HostRequest)
+    indirect case host(HostRequest)
     /// The server requests made by a transaction's commands, in order.
     case hostList([OrderedRequest])
     /// Nothing was executed. A script or copy is slow or needs a reserved partition, so the script thread must run it.
