@@ -11,7 +11,7 @@ let digestCommands: [Command] = [
         arguments: "[PARTITIONS | partition [BUCKETS | bucket] | KEYSPACE name] [WITHVERSIONS] [KEYS]",
         summary:
             "Computes a checksum of the keys, values and expiration times in all data, one partition or one bucket. Nodes with equal data have equal checksums. Without arguments it includes the nearest copy of each strong keyspace. In a spread cluster it covers only the partitions that this node holds, and is null for the others.",
-        since: "0.1.0", group: "a2", complexity: "O(N) for N keys and elements in the partitions covered.",
+        since: "0.9.0", group: "a2", complexity: "O(N) for N keys and elements in the partitions covered.",
         conflict: "equal on all nodes that have applied the same writes", handler: digest)
 ]
 

@@ -8,13 +8,13 @@ let formatCommands: [Command] = [
     Command(
         name: "A2.FORMAT", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative],
         summary: "Shows for each member the format level that it writes, and the highest that its binary reads.",
-        since: "0.1.0", group: "a2", complexity: "O(N) for N members.",
+        since: "0.9.0", group: "a2", complexity: "O(N) for N members.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: format),
     Command(
         name: "A2.UPGRADE", arity: 2, flags: [.admin, .noScript, .noMulti, .stale], arguments: "level",
         summary:
             "Raises the cluster's format level, if every member has announced that it reads that level. Older releases cannot run a node of the cluster afterwards.",
-        since: "0.1.0", group: "a2", complexity: "O(N) for N members.", conflict: "the higher level wins",
+        since: "0.9.0", group: "a2", complexity: "O(N) for N members.", conflict: "the higher level wins",
         handler: upgrade),
 ]
 

@@ -10,12 +10,12 @@ let invitationCommands: [Command] = [
         arguments: "name secret-sha256 seconds payload",
         summary:
             "Keeps a payload in this node's memory until A2.REDEEM fetches it or it expires. Replaces an earlier invitation of the same name. Used by a2 cluster add.",
-        since: "0.1.0", group: "a2", conflict: "affects only this node", handler: invite),
+        since: "0.9.0", group: "a2", conflict: "affects only this node", handler: invite),
     Command(
         name: "A2.REDEEM", arity: 2, flags: [.noAuth, .noScript, .noMulti, .stateful], arguments: "secret",
         summary:
             "Returns the payload of the invitation with this secret, and deletes the invitation. Needs TLS and no password. Used by a2 cluster join.",
-        since: "0.1.0", group: "a2", conflict: "works only on the node that has the invitation", handler: redeem),
+        since: "0.9.0", group: "a2", conflict: "works only on the node that has the invitation", handler: redeem),
 ]
 
 @Sendable

@@ -15,62 +15,62 @@ let peerCommands: [Command] = [
         name: "A2.EXPEL", arity: -2, flags: steeringFlags, arguments: "node-id [FORCE] [DEAD]",
         summary:
             "Permanently removes a node from the cluster. Do not expel a node that will return. FORCE does not wait for the other members; DEAD declares the node stopped, which releases its quota shares at once.",
-        since: "0.1.0", group: "a2",
+        since: "0.9.0", group: "a2",
         conflict: "expelling a node twice is harmless; its writes that reached no other member are lost",
         handler: expel),
     Command(
         name: "A2.INIT", arity: 1, flags: steeringFlags,
         summary:
             "Founds a new, empty cluster on a node that waits for its peers, unless one of them answers as a member.",
-        since: "0.1.0", group: "a2", conflict: "on two nodes that cannot reach each other it founds two clusters",
+        since: "0.9.0", group: "a2", conflict: "on two nodes that cannot reach each other it founds two clusters",
         handler: initialize),
     Command(
         name: "A2.LEAVE", arity: 1, flags: steeringFlags,
         summary:
             "Permanently removes this node from the cluster, after the other members have received its writes. In a spread cluster it first serves on until they have taken its partitions; a restart or a new weight cancels that.",
-        since: "0.1.0",
+        since: "0.9.0",
         group: "a2", conflict: "the other nodes keep this node's earlier writes", handler: leave),
     Command(
         name: "A2.LINK", arity: -3, flags: steeringFlags.union(.protected),
         arguments: "node-id <UP | DOWN | DELAY milliseconds>",
         summary: "Takes the links to a peer down, brings them up, or delays their incoming messages. Meant for tests.",
-        since: "0.1.0", group: "a2", conflict: "affects only this node's end of the links", handler: link),
+        since: "0.9.0", group: "a2", conflict: "affects only this node's end of the links", handler: link),
     Command(
         name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative],
         summary: "Shows each peer's identity, membership, link state, replication lag and unacknowledged writes.",
-        since: "0.1.0", group: "a2", complexity: "O(N) for N peers.",
+        since: "0.9.0", group: "a2", complexity: "O(N) for N peers.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: peers),
     Command(
         name: "A2.SYNC", arity: -1, flags: steeringFlags, arguments: "[node-id]",
         summary: "Starts anti-entropy with one peer or with all: compares checksums and repairs the keys that differ.",
-        since: "0.1.0", group: "a2",
+        since: "0.9.0", group: "a2",
         complexity:
             "O(1) for the reply. The comparison runs in the background, in O(N) for N keys and elements in the partitions that changed since the last one.",
         conflict: "if a key differs, both nodes keep the later write", handler: sync),
     Command(
         name: "A2.DEBUG", arity: -2, flags: .protected,
         summary: "Groups the subcommands that inject faults, for tests.",
-        since: "0.1.0", group: "a2", complexity: "See each subcommand.",
+        since: "0.9.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
                 name: "CLOCK", arity: 3, flags: steeringFlags.union(.protected), arguments: "milliseconds",
                 summary: "Shifts the time of day that this process sees, by up to an hour. 0 ends the shift.",
-                since: "0.1.0", group: "a2", conflict: "affects only this node, until it restarts", handler: shiftClock),
+                since: "0.9.0", group: "a2", conflict: "affects only this node, until it restarts", handler: shiftClock),
             Command(
                 name: "CORRUPT", arity: 3, flags: [.admin, .noScript, .protected],
                 keys: [.one("RW UPDATE", at: 2)], arguments: "key",
                 summary: "Alters a value on this node without replicating the change, to test anti-entropy.",
-                since: "0.1.0", group: "a2",
+                since: "0.9.0", group: "a2",
                 conflict: "affects only this node, until anti-entropy makes the nodes equal again",
                 handler: corrupt),
             Command(
                 name: "DISK", arity: 3, flags: steeringFlags.union(.protected), arguments: "<FULL | FREE>",
                 summary: "Makes the data directory behave as on a full disk, where no file can grow, or ends that.",
-                since: "0.1.0", group: "a2", conflict: "affects only this node, until it restarts",
+                since: "0.9.0", group: "a2", conflict: "affects only this node, until it restarts",
                 handler: simulateDisk),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Lists the subcommands with their arguments.", since: "0.1.0", group: "a2",
+                summary: "Lists the subcommands with their arguments.", since: "0.9.0", group: "a2",
                 handler: debugHelp),
         ]),
 ]

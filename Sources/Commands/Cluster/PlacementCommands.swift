@@ -10,12 +10,12 @@ let placementCommands: [Command] = [
         arguments: "[LOCAL | QUORUM]",
         summary:
             "Shows or chooses how many copies this connection's commands involve: only the one that runs them, or a majority of those in the region. A quorum read sees every quorum write that finished before it in the region, but two concurrent SET NX can both succeed.",
-        since: "0.1.0", group: "a2", categories: "@connection", handler: consistency),
+        since: "0.9.0", group: "a2", categories: "@connection", handler: consistency),
     Command(
         name: "A2.FORWARD", arity: 1, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
         summary:
             "Declares that this connection is no Redis Cluster client. Whatever redirect and cluster-enabled say, it never gets MOVED, and its SCAN, KEYS and DBSIZE cover all slots.",
-        since: "0.1.0", group: "a2", categories: "@connection"
+        since: "0.9.0", group: "a2", categories: "@connection"
     ) { call in
         call.session.spread.seesWholeKeyspace = true
         call.reply.ok()
@@ -24,7 +24,7 @@ let placementCommands: [Command] = [
         name: "A2.PLACEMENT", arity: -1, flags: [.admin, .loading, .stale, .informative], arguments: "[partition]",
         summary:
             "Shows the members with their zones and weights, and for each partition its planned holders in this region, the phase of every copy, and what a move of this node waits for.",
-        since: "0.1.0", group: "a2", complexity: "O(N) per partition, for N members.",
+        since: "0.9.0", group: "a2", complexity: "O(N) per partition, for N members.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: placement),
 ]
 

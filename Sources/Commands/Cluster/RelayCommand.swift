@@ -10,7 +10,7 @@ let relayCommands: [Command] = [
         arguments: "node-id numwords word [word ...]",
         summary:
             "Runs read-only inspection commands on a peer, over the peer link, and returns an array of their replies. Each command is preceded by its number of words. The user needs permission for each of them.",
-        since: "0.1.0", group: "a2", complexity: "That of the commands, plus one round trip to the peer.",
+        since: "0.9.0", group: "a2", complexity: "That of the commands, plus one round trip to the peer.",
         conflict: "shows the state of the named node", tips: "nondeterministic_output", handler: relay)
 ]
 

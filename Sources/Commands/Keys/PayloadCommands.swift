@@ -37,7 +37,7 @@ let payloadCommands: [Command] = [
         keys: [.one("OW UPDATE")],
         arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         summary: "Works like RESTORE, but concurrent writes on other nodes take precedence over the restored value.",
-        since: "0.1.0", group: "a2", complexity: "The same as RESTORE.",
+        since: "0.9.0", group: "a2", complexity: "The same as RESTORE.",
         conflict:
             "a concurrently written value or field wins regardless of timestamps; increments add up",
         categories: "@keyspace @dangerous", handler: restoreYielding),

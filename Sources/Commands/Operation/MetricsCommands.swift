@@ -12,7 +12,7 @@ import Synchronization
 let metricsCommands: [Command] = [
     Command(
         name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor],
-        summary: "Reports this node's metrics in the Prometheus text format, as /metrics does.", since: "0.1.0",
+        summary: "Reports this node's metrics in the Prometheus text format, as /metrics does.", since: "0.9.0",
         group: "a2",
         categories: "@dangerous"
     ) { call in
@@ -24,7 +24,7 @@ let metricsCommands: [Command] = [
     Command(
         name: "A2.READY", arity: 1, flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor],
         summary: "Replies OK if this node is ready for clients, otherwise with an error that gives the reason.",
-        since: "0.1.0",
+        since: "0.9.0",
         group: "a2",
         handler: ready),
 ]

@@ -11,17 +11,17 @@ let quotaCommands: [Command] = [
         arguments: "key limit seconds [FIXED | BUCKET burst] [APPROX]",
         summary:
             "Defines a quota of limit tokens per window of seconds, shared by all regions; 0 seconds defines a budget that never refills. APPROX denies only when this node knows that the limit is reached, so the cluster can exceed it by the replication lag, or by one limit per region during a network partition.",
-        since: "0.1.0", group: "quota", conflict: "quotas with the same name merge, and the later definition wins",
+        since: "0.9.0", group: "quota", conflict: "quotas with the same name merge, and the later definition wins",
         handler: set),
     Command(
         name: "QUOTAGET", arity: -2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key [DETAILS]",
         summary:
             "Reports a quota's limit, window and remaining tokens. DETAILS adds its state and each node's share.",
-        since: "0.1.0", group: "quota", tips: "nondeterministic_output", handler: get),
+        since: "0.9.0", group: "quota", tips: "nondeterministic_output", handler: get),
     Command(
         name: "QUOTADEL", arity: 2, flags: [.write, .fast], keys: [.one("RM DELETE")], arguments: "key",
         summary: "Deletes a quota. Deleting and redefining it does not make spent tokens available any sooner.",
-        since: "0.1.0", group: "quota",
+        since: "0.9.0", group: "quota",
         conflict: "a concurrent QUOTASET survives"
     ) { call in
         call.reply.integer(call.key(1).type == .quota && call.key(1).deleteAndNotify() ? 1 : 0)

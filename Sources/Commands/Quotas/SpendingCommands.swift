@@ -15,21 +15,21 @@ let spendingCommands: [Command] = [
         arguments: "key limit seconds [amount]",
         summary:
             "Takes tokens from a quota, creating the quota if the key is missing. Replies with the remaining tokens, or -1 if the request is denied.",
-        since: "0.1.0", group: "quota", conflict: spendingConflict, handler: increment),
+        since: "0.9.0", group: "quota", conflict: spendingConflict, handler: increment),
     Command(
         name: "QUOTATAKE", arity: -3, flags: [.write, .denyOutOfMemory, .movableKeys],
         keys: [KeySpec(countedAt: 1, "RW ACCESS UPDATE")],
         arguments: "numkeys key [key ...] [AMOUNT amount] [DRYRUN] [WAIT milliseconds]",
         summary:
             "Takes tokens from all of the given quotas or from none. Replies with limited (0 or 1), limit, remaining, retry-ms, reset-ms and the 0-based index of the most restrictive key.",
-        since: "0.1.0", group: "quota", complexity: "O(1) per key.", conflict: spendingConflict,
+        since: "0.9.0", group: "quota", complexity: "O(1) per key.", conflict: spendingConflict,
         handler: takeAll),
     Command(
         name: "CL.THROTTLE", arity: -5, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key max-burst count seconds [amount]",
         summary:
             "Takes tokens from a token bucket, with the interface of redis-cell. Replies with limited (0 or 1), limit, remaining, and the seconds until retry and until reset.",
-        since: "0.1.0", group: "quota", conflict: spendingConflict, handler: throttle),
+        since: "0.9.0", group: "quota", conflict: spendingConflict, handler: throttle),
 ]
 
 private enum Verdict {

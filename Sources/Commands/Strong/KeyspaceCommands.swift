@@ -11,53 +11,53 @@ let keyspaceCommands: [Command] = [
     Command(
         name: "A2.KEYSPACE", arity: -2,
         summary: "Groups the subcommands for strong keyspaces, whose keys are linearizable through every node.",
-        since: "0.1.0", group: "a2", complexity: "See each subcommand.",
+        since: "0.9.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
                 name: "CREATE", arity: -3, flags: changing,
                 arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node-id [node-id ...]]",
                 summary:
                     "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet, and all members must be up.",
-                since: "0.1.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
+                since: "0.9.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "of two overlapping keyspaces at most one is created", handler: create),
             Command(
                 name: "DROP", arity: -3, flags: changing.union(.mayReplicate), arguments: "name [FORCE]",
                 summary:
                     "Deletes a keyspace and its keys. With FORCE it needs no quorum, and nodes that have not heard of the drop may still acknowledge writes.",
-                since: "0.1.0", group: "a2", handler: drop),
+                since: "0.9.0", group: "a2", handler: drop),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Lists the subcommands with their arguments.", since: "0.1.0", group: "a2"
+                summary: "Lists the subcommands with their arguments.", since: "0.9.0", group: "a2"
             ) { $0.replyHelpFromRows() },
             Command(
                 name: "INFO", arity: 3, flags: showing, arguments: "name",
                 summary: "Shows a keyspace's owner, its voters with their lag, and the failures that they survive.",
-                since: "0.1.0", group: "a2", conflict: "shows the keyspace as this node sees it",
+                since: "0.9.0", group: "a2", conflict: "shows the keyspace as this node sees it",
                 categories: "@dangerous", tips: "nondeterministic_output", handler: info),
             Command(
                 name: "LIST", arity: 2, flags: showing, summary: "Shows every keyspace, as A2.KEYSPACE INFO does.",
-                since: "0.1.0", group: "a2", complexity: "O(N) for N keyspaces.",
+                since: "0.9.0", group: "a2", complexity: "O(N) for N keyspaces.",
                 conflict: "shows the keyspaces as this node sees them", categories: "@dangerous",
                 tips: "nondeterministic_output", handler: list),
             Command(
                 name: "OF", arity: 3, flags: [.stale, .fast, .informative], arguments: "key",
                 summary: "Names the strong keyspace of a key in the selected database, or replies null for a CRDT key.",
-                since: "0.1.0", group: "a2", handler: keyspaceOfKey),
+                since: "0.9.0", group: "a2", handler: keyspaceOfKey),
             Command(
                 name: "OWNER", arity: 4, flags: changing, arguments: "name <node-id | AUTO>",
                 summary:
                     "Hands a keyspace over to a voter and keeps it there. With AUTO the owner follows the traffic.",
-                since: "0.1.0", group: "a2", handler: owner),
+                since: "0.9.0", group: "a2", handler: owner),
             Command(
                 name: "RECOVER", arity: 4, flags: changing, arguments: "name FORCE",
                 summary:
                     "Continues a keyspace from this node's log after its quorum is lost for good. Acknowledged writes that this node lacks are lost.",
-                since: "0.1.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
+                since: "0.9.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
                 conflict: "run it on one node only", handler: recover),
             Command(
                 name: "VOTERS", arity: -4, flags: changing, arguments: "name <node-id [node-id ...] | AUTO>",
                 summary: "Replaces the voters of a keyspace. With AUTO they follow the members of the cluster.",
-                since: "0.1.0", group: "a2", complexity: "O(N) for N bytes that new voters have to copy.",
+                since: "0.9.0", group: "a2", complexity: "O(N) for N bytes that new voters have to copy.",
                 handler: voters),
         ]),
     Command(
@@ -65,7 +65,7 @@ let keyspaceCommands: [Command] = [
         arguments: "<CONSISTENT | LOCAL | NEAREST>",
         summary:
             "Chooses who answers this connection's reads of strong keys: the owner with a quorum, a voter of this region, or the nearest voter. The last two may lag, but never behind what the connection has seen.",
-        since: "0.1.0", group: "a2", categories: "@connection", handler: chooseReadMode),
+        since: "0.9.0", group: "a2", categories: "@connection", handler: chooseReadMode),
 ]
 
 @Sendable

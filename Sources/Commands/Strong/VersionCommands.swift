@@ -14,24 +14,24 @@ let versionCommands: [Command] = [
     Command(
         name: "A2.GET", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key",
         summary: "Replies with the value and the version of a string in a strong keyspace, or with null.",
-        since: "0.1.0", group: "a2", categories: "@string", handler: get),
+        since: "0.9.0", group: "a2", categories: "@string", handler: get),
     Command(
         name: "A2.SET", arity: -3, flags: [.write, .denyOutOfMemory], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key value [IFVER version] [PX milliseconds]",
         summary:
             "Writes a string in a strong keyspace and replies with its new version. With IFVER it fails unless the key has that version, where 0 means absent; in MULTI that rolls back the whole transaction.",
-        since: "0.1.0", group: "a2", conflict: linearizable, categories: "@string", handler: set),
+        since: "0.9.0", group: "a2", conflict: linearizable, categories: "@string", handler: set),
     Command(
         name: "A2.DEL", arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")],
         arguments: "key [IFVER version]",
         summary:
             "Deletes a key in a strong keyspace. With IFVER it fails like A2.SET unless the key is a string with that version.",
-        since: "0.1.0", group: "a2", conflict: linearizable, categories: "@string", handler: delete),
+        since: "0.9.0", group: "a2", conflict: linearizable, categories: "@string", handler: delete),
     Command(
         name: "A2.SCAN", arity: -3, flags: [.readOnly], arguments: "start end [LIMIT count] [REV]",
         summary:
             "Lists the keys from start to before end in byte order, within the strong keyspace of start; an empty end means all the rest. The reply ends with the next start, or with REV the next end.",
-        since: "0.1.0", group: "a2",
+        since: "0.9.0", group: "a2",
         complexity: "O(log N + M) for M of N keys. The first call on a voter sorts the names, in O(N log N).",
         categories: "@keyspace", handler: scanRange),
 ]

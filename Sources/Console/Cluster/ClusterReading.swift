@@ -69,7 +69,7 @@ struct NodeReading: Equatable {
     var replica = ""
     var region = ""
     var cluster = ""
-    /// "a2 0.1.0", "Redis 7.2.4".
+    /// "a2 0.9.0", "Redis 7.2.4".
     var version = ""
     var roundTripMilliseconds: Double?
     /// How far its clock is ahead of the console's.
