@@ -9,22 +9,22 @@ import NodeState
 import Replication
 
 extension Executor {
-    /// A body too large for the ring is stored outside it. `spare` has the same bytes as the body, and saves
+    /// A body too large for the ring is stored outside it. `owned` has the same bytes as the body, and saves
     /// copying them while a partition is locked.
-    func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, spare: SpareCopy? = nil) {
+    func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, owned: LogBody? = nil) {
         guard node.backlog.log != nil else { return }
         context.pointee.logEntriesWritten &+= 1
         if head.count + body.count <= min(node.backlog.frameBytesMax, 1 << 20) {
             return node.backlog.append(head, body, kind)
         }
-        node.backlog.append(head, beside: (spare ?? SpareCopy(body)).take(), kind)
+        node.backlog.append(head, beside: (owned ?? LogBody(body)).take(), kind)
     }
 
-    func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView, spare: SpareCopy? = nil) {
+    func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView, owned: LogBody? = nil) {
         var head = ByteBuffer(capacity: 8)
         head.append(partition: partition)
         head.append(flags.rawValue)
-        enter(.state, head.view, state, spare: spare)
+        enter(.state, head.view, state, owned: owned)
     }
 
     func enterKeyStates(_ partition: Int, _ states: ByteView) {
@@ -51,8 +51,8 @@ extension Executor {
     }
 }
 
-/// A copy of an entry's body, for the log to own.
-final class SpareCopy {
+/// An entry's body, which the log can take over.
+final class LogBody {
     private var bytes: ByteBuffer
 
     init(_ view: ByteView) {

@@ -110,13 +110,19 @@ extension Executor {
     private static var briefJoinCellsMax: Int { 2048 }
     static var sliceCellsMax: Int { 256 }
 
-    /// Joins a peer's state into the partition. The log takes the buffer over.
+    /// Call before the first piece of a state. Nil unless it is the base of an empty partition.
+    func stageBase(_ partition: Int) -> StagedBase? {
+        slice(of: partition) { StagedBase(for: partitions[partition], context.pointee) }
+    }
+
+    /// Joins a peer's state into the partition. The log takes the buffer over. `staged` has loaded the same state.
     mutating func join(
-        _ partition: Int, state bytes: consuming ByteBuffer, limit: Stamp, adoptsOwnWrites: Bool
+        _ partition: Int, state bytes: consuming ByteBuffer, staged: StagedBase? = nil, limit: Stamp,
+        adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
-        let spare = SpareCopy(owning: bytes)
-        defer { withExtendedLifetime(spare) {} }
-        let state = spare.view
+        let body = LogBody(owning: bytes)
+        defer { withExtendedLifetime(body) {} }
+        let state = body.view
         // A join reads the whole state and examines every local cell.
         locking.acquire(partition)
         let isRehearsal = partitions[partition].pointee.causal.takesLargePaths
@@ -136,8 +142,7 @@ extension Executor {
         if takesLong { node.process.reserveForJoin(partition) }
         defer { if takesLong { node.process.reserveForJoin(nil) } }
         return Self.reserving(node.backlog.log, upTo: limit) { limit in
-            joinReserved(
-                partition, state: state, walk, spare, limit: limit, adoptsOwnWrites: adoptsOwnWrites)
+            joinReserved(partition, walk, staged, body, limit: limit, adoptsOwnWrites: adoptsOwnWrites)
         }
     }
 
@@ -160,20 +165,21 @@ extension Executor {
     }
 
     private mutating func joinReserved(
-        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy, limit: Stamp, adoptsOwnWrites: Bool
+        _ partition: Int, _ walk: JoinWalk?, _ staged: StagedBase?, _ body: LogBody, limit: Stamp, adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
+        let state = body.view
         locking.acquire(partition)
         defer { locking.release(partition) }
         defer { tellListeners() }
         let outcome =
-            walk?.finish(limit: limit, context)
+            walk?.finish(limit: limit, context) ?? staged?.install(in: partitions[partition], limit: limit, context)
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
         if case .joined = outcome {
             // A node that takes a partition back continues its own frames there.
             if adoptsOwnWrites || partitions[partition].pointee.phase == .filling {
                 partitions[partition].pointee.causal.adoptOwnWrites()
             }
-            enterState(partition, adoptsOwnWrites ? .adoptsOwnWrites : [], state, spare: spare)
+            enterState(partition, adoptsOwnWrites ? .adoptsOwnWrites : [], state, owned: body)
         }
         writeAmendments(partition)
         node.memory.report(partitions[partition])

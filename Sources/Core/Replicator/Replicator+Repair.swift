@@ -122,13 +122,17 @@ extension Replicator {
         if link.receiving.stateRequest != request {
             link.receiving.stateRequest = request
             link.state.pointee.removeAll()
+            link.receiving.stagedBase =
+                network.holdings.filling.contains(partition) ? executor.stageBase(partition) : nil
         }
         link.state.pointee.append(body)
+        link.receiving.stagedBase?.load(body, executor.context.pointee)
         guard isLast else { return }
         let ownBefore = executor.versions(partition)[replica]
         let senderPhase = link.receiving.question.statePhase.take() ?? .absent
         let outcome = executor.join(
-            partition, state: exchange(&link.state.pointee, with: ByteBuffer()), limit: network.latestFollowed(now),
+            partition, state: exchange(&link.state.pointee, with: ByteBuffer()),
+            staged: link.receiving.stagedBase.take(), limit: network.latestFollowed(now),
             adoptsOwnWrites: recovery.isAsking)
         switch outcome {
         case .ahead:

@@ -178,6 +178,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     private func forget(_ link: PeerLink, addsCounts: Bool) {
         repair.removeAll(link: link.number)
         link.sending.fromLog?.end(link)
+        link.receiving.stagedBase = nil
         guard let identity = link.peer else { return }
         if addsCounts {
             network.change(identity.replica) {

@@ -21,7 +21,7 @@ public final class ExpiredRemoval {
     private(set) var selected: [DatabaseKey] = []
     /// Cells in which a concurrent DEL has left only an EXPIRE, by their latest stamp. No scan finds them, because
     /// their entries have no deadline.
-    private var orphans = StampQueue<DatabaseKey>()
+    var orphans = StampQueue<DatabaseKey>()
     /// The cursor of `searchExpired`.
     private var database = 0
     private var position: UInt64 = 0

@@ -90,6 +90,30 @@ public struct Partition: ~Copyable {
         tables.deallocate()
     }
 
+    /// Exchanges the cells and all that describes them. The causal state and the clients' registrations stay, and so
+    /// does the address of the tables, from which loops prefetch without the lock.
+    mutating func exchangeCells(with other: inout Partition) {
+        precondition(hashSeed == other.hashSeed && databaseCount == other.databaseCount, "partitions of two nodes")
+        for database in 0..<databaseCount {
+            swap(&changeableTable(database).pointee, &other.changeableTable(database).pointee)
+        }
+        swap(&arena, &other.arena)
+        swap(&resurrectedKeys, &other.resurrectedKeys)
+        swap(&unsettled, &other.unsettled)
+        swap(&waitingCounters, &other.waitingCounters)
+        swap(&spentResets, &other.spentResets)
+        swap(&packer, &other.packer)
+        swap(&collections, &other.collections)
+        swap(&names, &other.names)
+        swap(&ownedBytes, &other.ownedBytes)
+        swap(&shownBytes, &other.shownBytes)
+        swap(&owningEntries, &other.owningEntries)
+        swap(&tableBytes, &other.tableBytes)
+        swap(&earliestDeadlineMilliseconds, &other.earliestDeadlineMilliseconds)
+        swap(&removal.orphans, &other.removal.orphans)
+        watches.markAllWritten()
+    }
+
     /// A table for mutation. Under ThreadSanitizer the compiler treats a change of `tables[database]` as an access to
     /// the whole partition, and rejects or crashes on `&arena` in the same call.
     @inline(__always)

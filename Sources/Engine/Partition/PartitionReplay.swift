@@ -59,17 +59,21 @@ extension Partition {
         digestCache.invalidate()
     }
 
+    /// An empty partition of the same node.
+    func blankCopy() -> Partition {
+        var blank = Partition(
+            index: index, replica: replica, databases: databaseCount, hashSeed: hashSeed, pages: pages)
+        blank.causal = CausalState(replica, isStandalone: isStandalone)
+        blank.phase = phase
+        blank.collections.packing = collections.packing
+        return blank
+    }
 }
 
 extension UnsafeMutablePointer<Partition> {
     /// Resets the partition to empty, for the same replica.
     public func startOver() {
-        var fresh = Partition(
-            index: pointee.index, replica: pointee.replica, databases: pointee.databaseCount,
-            hashSeed: pointee.hashSeed, pages: pointee.pages)
-        fresh.causal = CausalState(pointee.replica, isStandalone: pointee.isStandalone)
-        fresh.phase = pointee.phase
-        fresh.collections.packing = pointee.collections.packing
+        let fresh = pointee.blankCopy()
         deinitialize(count: 1)
         initialize(to: fresh)
     }

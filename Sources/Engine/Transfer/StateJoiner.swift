@@ -21,7 +21,7 @@ struct StateJoiner {
     /// Salted hashes of the sender's names; not kept if the partition was empty. Looked up, never iterated.
     private var names: Set<UInt64> = []
     private let keepsNames: Bool
-    private let partition: UnsafeMutablePointer<Partition>
+    var partition: UnsafeMutablePointer<Partition>
     var context: UnsafeMutablePointer<ExecutionContext>
     private let faults: Faults
     /// Neither side has pending removes.

@@ -9,9 +9,11 @@ public struct StateLoader {
     /// The encoded head, which makes each piece a state that can be validated by itself.
     private var head: [UInt8] = []
     /// Nil for a state that began before the first write.
-    private var joiner: StateJoiner?
-    private var latestWrite = Stamp.zero
-    private var hasEnd = false
+    private(set) var joiner: StateJoiner?
+    /// As in `StateDocument`, for the pieces so far.
+    private(set) var latestWrite = Stamp.zero
+    private(set) var latestStamp = Stamp.zero
+    private(set) var hasEnd = false
 
     public init(into partition: UnsafeMutablePointer<Partition>) {
         precondition(
@@ -46,6 +48,7 @@ public struct StateLoader {
     {
         let document = try StateDocument(state, databases: partition.pointee.databaseCount)
         latestWrite = max(latestWrite, document.latestWrite)
+        latestStamp = max(latestStamp, document.latestStamp)
         partition.pointee.causal.clock.observe(latestWrite)
         joiner?.context = context
         for slice in document.slices { joiner?.join(slice) }
