@@ -31,6 +31,8 @@ final class LogPump: @unchecked Sendable {
     /// The backlog position up to which everything is in the batch or written.
     private var position: UInt64
     var batch = ByteBuffer(capacity: 1 << 20)
+    /// The body of the batch's last entry, if that is large. Copying a gigabyte would make the peers' frames wait.
+    private var batchTail: LargeBody?
     private var batchEntries = 0
     /// Transactions that the batch has begun but not ended. They must not be split across batches.
     private var openGroups = 0
@@ -212,7 +214,7 @@ final class LogPump: @unchecked Sendable {
                 if let beside = control.buffer.takeBeside(position) {
                     // Give a large entry its own batch, if the preceding one can be written.
                     _ = try flushWhole(now)
-                    try take(entry.length, kind, beside)
+                    take(entry.length, kind, beside)
                 } else {
                     LogEntry.appendHead(kind: kind, length: entry.length, into: &batch)
                     backlog.copy(position, entry.length, into: &batch)
@@ -223,7 +225,7 @@ final class LogPump: @unchecked Sendable {
             }
             position = entry.next
             control.buffer.consume(upTo: position)
-            if batch.count >= Self.batchBytesMax, try !flushWhole(now) { return }
+            if batch.count >= Self.batchBytesMax || batchTail != nil, try !flushWhole(now) { return }
         }
         if try flushWhole(now), openGroups == 0 { batch.shrink(to: 4 * Self.batchBytesMax) }
     }
@@ -234,10 +236,11 @@ final class LogPump: @unchecked Sendable {
         return try flush(now)
     }
 
-    private func take(_ length: Int, _ kind: Int, _ beside: LargeBody) throws(StorageError) {
+    private func take(_ length: Int, _ kind: Int, _ beside: LargeBody) {
+        assert(batchTail == nil, "an entry after the tail of a batch")
         LogEntry.appendHead(kind: kind, length: length + beside.view.count, into: &batch)
         backlog.copy(position, length, into: &batch)
-        batch.append(beside.view)
+        if openGroups == 0 { batchTail = beside } else { batch.append(beside.view) }
     }
 
     /// Returns whether there was room.
@@ -245,7 +248,9 @@ final class LogPump: @unchecked Sendable {
         if now < nextFlushMilliseconds { return false }
         writer.writesAhead = control.buffer.isSynchronous.load(ordering: .relaxed)
         do throws(StorageError) {
-            try writer.append(batch.view, entryCount: batchEntries, unixMilliseconds: SystemClock.wallMilliseconds)
+            try writer.append(
+                batch.view, followedBy: batchTail?.view ?? .empty, entryCount: batchEntries,
+                unixMilliseconds: SystemClock.wallMilliseconds)
         } catch {
             guard error.isFull else { throw error }
             noteFull(error, now)
@@ -254,7 +259,7 @@ final class LogPump: @unchecked Sendable {
             return false
         }
         batch.removeAll()
-        batchEntries = 0
+        (batchTail, batchEntries) = (nil, 0)
         writtenPosition = position
         lastWriteMilliseconds = now
         counts.batches &+= 1

@@ -138,11 +138,13 @@ public struct LogWriter<D: Disk>: ~Copyable {
     }
 
     public mutating func append(
-        _ content: ByteView, entryCount: Int, unixMilliseconds: Int64
+        _ content: ByteView, followedBy tail: ByteView = .empty, entryCount: Int, unixMilliseconds: Int64
     ) throws(StorageError) {
         var failure: StorageError?
-        withUnsafePointer(to: content) {
-            let pieces = UnsafeBufferPointer(start: $0, count: 1)
+        withUnsafeTemporaryAllocation(of: ByteView.self, capacity: 2) { room in
+            room.initializeElement(at: 0, to: content)
+            room.initializeElement(at: 1, to: tail)
+            let pieces = UnsafeBufferPointer(rebasing: room[..<(tail.isEmpty ? 1 : 2)])
             do throws(StorageError) {
                 try append(pieces, entryCount: entryCount, unixMilliseconds: unixMilliseconds)
             } catch { failure = error }
