@@ -35,6 +35,7 @@ extension Subcommand {
         manual: ManualNotes(
             exitStatuses: [
                 (ExitStatus.success, "The node was shut down cleanly."),
+                (ExitStatus.negative, "The data directory cannot be read or written."),
                 (ExitStatus.network, "The node cannot listen on an address."),
             ],
             environment: [
