@@ -22,6 +22,10 @@ let isForDebugger = ProcessInfo.processInfo.environment["A2_DEBUGGER"] != nil
 /// `A2_UNOPTIMIZED=1` shortens the rebuild after a change in a low module, and slows the tests that search seeds.
 let isUnoptimized = isForDebugger || ProcessInfo.processInfo.environment["A2_UNOPTIMIZED"] != nil
 
+/// `A2_WHOLE_MODULE=1` compiles each module in one piece. That shortens a debug build from scratch, as in .ci/run, and
+/// lengthens the rebuild after an edit.
+let isWholeModule = ProcessInfo.processInfo.environment["A2_WHOLE_MODULE"] != nil
+
 let settings: [SwiftSetting] =
     [
         .swiftLanguageMode(.v6),
@@ -32,14 +36,18 @@ let settings: [SwiftSetting] =
         .unsafeFlags(["-cross-module-optimization", "-enforce-exclusivity=unchecked"], .when(configuration: .release)),
         // ThreadSanitizer does not see the futex inside Synchronization.Mutex: OS/Lock becomes a pthread mutex.
     ] + (threadSanitizer ? [.define("A2_THREAD_SANITIZER")] : [])
-    + (isForDebugger ? [] : [.unsafeFlags(["-gline-tables-only"])])
+    // For the frontend, because SwiftPM's later -g overrides an option of the driver.
+    + (isForDebugger ? [] : [.unsafeFlags(["-Xfrontend", "-gline-tables-only"])])
+    // Without threads the compiler writes one object file, and SwiftPM expects one for each source file.
+    + (isWholeModule
+        ? [.unsafeFlags(["-whole-module-optimization", "-num-threads", "2"], .when(configuration: .debug))] : [])
 
 /// The simulator and the differential tests spend their time in these modules, so a debug build optimizes them too.
 /// Assertions stay on, and files still compile one by one, so a rebuild after an edit stays short.
 /// Storage is not listed: compiled this way by Swift 6.3, a `DataDirectory` does not release its lock when it ends.
 let optimizedForTests: Set = [
-    "Base", "CRDT", "RESP", "Replication", "Engine", "RDB", "NodeState", "Commands", "Core", "Simulator", "TestSupport",
-    "CRDTTests", "Consensus",
+    "Base", "CRDT", "RESP", "Replication", "Engine", "NodeState", "Commands", "Core", "Simulator", "CRDTTests",
+    "Consensus",
 ]
 
 func settings(of name: String) -> [SwiftSetting] {
@@ -53,7 +61,7 @@ func settings(of name: String) -> [SwiftSetting] {
         return settings + [.unsafeFlags(flags, .when(configuration: .release))]
     }
     guard !isUnoptimized, optimizedForTests.contains(name) else { return settings }
-    return settings + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
+    return settings + [.unsafeFlags(["-Osize", "-assert-config", "Debug"], .when(configuration: .debug))]
 }
 
 func module(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
