@@ -224,6 +224,9 @@ private func leave(_ call: inout Invocation) throws(CommandError) {
     {
         throw .fixed("ERR no other node of this region can take the partitions: give one of them a weight above 0")
     }
+    if call.node.cluster.holdings.isSpread, call.node.cluster.source.report.order?.node == call.node.replica.node {
+        throw .fixed("ERR This node follows a Redis server for the cluster: finish a2 migrate, or run REPLICAOF NO ONE")
+    }
     call.ask(.leave)
 }
 

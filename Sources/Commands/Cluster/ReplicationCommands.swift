@@ -54,6 +54,9 @@ private func follow(_ call: inout Invocation) throws(CommandError) {
             throw .fixed("ERR Invalid master host: give a name or an IP address, and a password as masterauth")
         }
         if let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .built("ERR \(obstacle)") }
+        if node.cluster.withLock({ $0.isDraining }) {
+            throw .fixed("ERR This node is leaving the cluster: send the command to another node")
+        }
         order = SourceOrder(
             id: call.randomWord(), node: node.replica.node, isForced: isForced, host: arguments[1].string, port: port)
     }

@@ -48,7 +48,12 @@ final class PlanFollower: PeerProtocol {
         defer { noteReadiness() }
         guard isSpread || network.plan != nil || network.holdings.isSpread else { return }
         let overdue = overdueMembers(now)
-        guard network.plan?.members != followed || overdue != replaced else { return }
+        let follower = node.cluster.source.report.order.map(\.node).flatMap { id in
+            followed.first { $0.node == id }?.node
+        }
+        guard network.plan?.members != followed || overdue != replaced || network.plan?.follower != follower else {
+            return
+        }
         for member in overdue.subtracting(replaced).sorted() {
             log(
                 .warning,
@@ -56,7 +61,7 @@ final class PlanFollower: PeerProtocol {
                     + "nodes take copies of its partitions (replace-after). If it will not return, see a2 help replace")
         }
         replaced = overdue
-        network.plan = Placement(members: followed, replaced: replaced)
+        network.plan = Placement(members: followed, replaced: replaced, follower: follower)
         node.cluster.plans.publish(network.plan)
         network.notify(.planChanged)
         if network.membership.isDraining, network.members.present.allSatisfy({ $0.replica.node == replica.node }) {

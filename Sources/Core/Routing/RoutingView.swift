@@ -71,7 +71,7 @@ public struct RoutingView: Equatable {
         guard isSpread else { return Array(repeating: own, count: Slots.partitionCount) }
         let reachable = holders.filter { $0.node == own || isLinked($0.node) }
         return (0..<Slots.partitionCount).map { partition in
-            let planned = plan?.holders(of: partition) ?? []
+            let planned = plan?.homes(of: partition) ?? []
             func rank(_ holder: Holder) -> (Int, Int, Int) {
                 let trouble = (holder.isResponsive ? 0 : 2) + (holder.takesWrites ? 0 : 1)
                 return (trouble, holder.distance, planned.firstIndex(of: holder.node) ?? planned.count)

@@ -44,9 +44,9 @@ extension Guide {
             If a hosted service refuses PSYNC, set its notify-keyspace-events to AE. The node then copies each key
             again when it changes, which is slow for large keys that change often.
 
-            A cluster that has --copies or a strong keyspace cannot follow. Add them after the switch, as a2 help spread
-            describes. If the data does not fit on one node, stop the writers and copy it once with a2 snapshot
-            import-rdb.
+            A cluster that has a strong keyspace cannot follow: add it after the switch. With --copies, the node that
+            follows holds all keys until the switch. If they do not fit on one node, stop the writers and copy them
+            once with a2 snapshot import-rdb.
 
             # When the follower stops
 

@@ -11,9 +11,9 @@ extension Guide {
             As in Redis Cluster, the keys of a transaction, of a script and of most commands with several keys must
             then share a hash slot: give them a common {tag}. MGET, MSET, DEL, UNLINK, EXISTS and TOUCH work across
             slots, but not atomically. Quotas need the tag {a2}. A script without KEYS cannot use keys, and KEYS, SCAN,
-            DBSIZE, FLUSHALL and WAIT cannot run in a transaction or a script. REPLICAOF, Redis replicas and CLIENT
-            TRACKING BCAST are refused. MONITOR and SLOWLOG show a command at its home, and notify-keyspace-events has
-            to be set on every node.
+            DBSIZE, FLUSHALL and WAIT cannot run in a transaction or a script. Redis replicas and CLIENT TRACKING
+            BCAST are refused. MONITOR and SLOWLOG show a command at its home, and notify-keyspace-events has to be set
+            on every node.
 
             # Set it up
 
@@ -33,8 +33,9 @@ extension Guide {
             joins with it, already spreads its whole region; the others log a warning. Of several numbers the highest
             counts, and copies all on every node brings the full copies back.
 
-            a2 migrate needs a node with all keys, so set copies after the switch. Data that does not fit into one
-            node is copied with a2 snapshot import-rdb --into, while the source's clients are stopped.
+            During a2 migrate, the node that follows the source holds all keys, and serves its region's reads. It
+            drops the extra partitions after the switch. Data that does not fit into one node is copied with
+            a2 snapshot import-rdb --into, while the source's clients are stopped.
 
             # Size it
 
@@ -52,8 +53,7 @@ extension Guide {
 
             Limits: the copies are even up to 100 nodes in a region, and the homes up to 60. A cluster has at most 255
             nodes. One partition must fit into a node's memory twice, and all its commands run on one node: a huge or
-            hot {tag} does not spread. A node stores a new partition in one step, during which it replicates nothing
-            and may be reported as suspect; a gigabyte takes several seconds.
+            hot {tag} does not spread.
 
             # When a node is down
 

@@ -57,12 +57,30 @@ final class ShardWriter {
             guard run.isActive else { throw .cancelled }
             if let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .stop(obstacle) }
             let now = SystemClock.wallMilliseconds
-            if node.systemGate == nil, run.host.mayWrite(now), node.scripts.long.withLock({ $0 == nil }) {
+            if try holdsAllPartitions(), node.systemGate == nil, run.host.mayWrite(now),
+                node.scripts.long.withLock({ $0 == nil })
+            {
                 return client.setClock(now)
             }
             try keepAlive()
             MigrationHost.sleep(milliseconds: 2)
         }
+    }
+
+    /// On spread data the node first takes the partitions that it lacks; see `Placement.follower`.
+    private func holdsAllPartitions() throws(FollowFailure) -> Bool {
+        guard node.cluster.holdings.isSpread else { return true }
+        let view = node.cluster.holdings.view
+        if view.waits.contains(where: { $0.reason == .memory }) {
+            throw .stop(
+                "this node needs all partitions, and they exceed 80% of maxmemory: raise it, then repeat REPLICAOF")
+        }
+        return view.own.confirmed == .all
+    }
+
+    /// Checked under the lock, because the holding that `awaitTurn` has read may be that of an earlier order.
+    private static func move(of visit: PartitionVisit) -> FollowFailure? {
+        visit.partition.pointee.phase.takesClients ? nil : .link("a partition is moving to this node")
     }
 
     /// Stores the position that `body` leaves, together with its writes. Nothing is written if it throws.
@@ -72,6 +90,11 @@ final class ShardWriter {
         client.begin()
         do throws(FollowFailure) {
             guard run.isActive else { throw .cancelled }
+            if node.cluster.holdings.isSpread {
+                for partition in 0..<Slots.partitionCount {
+                    if let move = Self.move(of: client.held(partition)) { throw move }
+                }
+            }
             try body(&position)
         } catch {
             client.rollBack()
@@ -137,6 +160,14 @@ final class ShardWriter {
             try keepAlive()
             MigrationHost.sleep(milliseconds: 2)
         }
+        try awaitTurn()
+        // REPLICAOF could count only the keys of the partitions that this node had then.
+        let isFirstTransfer = position.loadedUnder == 0 && !position.isLoading
+        if node.cluster.holdings.isSpread, isFirstTransfer, !run.order.isForced, hasKeys {
+            throw .stop(
+                "this cluster has keys, which the source's keys would replace. Run REPLICAOF NO ONE to keep them, or "
+                    + "REPLICAOF with FORCE to replace them")
+        }
         if isEmpty, !run.order.isForced || position.loadedUnder == run.order.id, hasKeys {
             throw .stop(
                 "the source has no keys, perhaps after a restart without its data. The keys here were kept. Run "
@@ -176,12 +207,13 @@ final class ShardWriter {
 
     /// The order is checked under the lock, so no key is written after a client's first write to it.
     private func write(in partition: Int, _ body: (PartitionVisit) -> Void) throws(FollowFailure) {
-        let isActive = client.visit(partition) { visit in
-            guard run.isActive else { return false }
+        let failure = client.visit(partition) { visit -> FollowFailure? in
+            guard run.isActive else { return .cancelled }
+            if let move = Self.move(of: visit) { return move }
             body(visit)
-            return true
+            return nil
         }
-        if !isActive { throw .cancelled }
+        if let failure { throw failure }
     }
 
     /// Throws if this node cannot hold the key.

@@ -78,7 +78,7 @@ public struct StoredSource {
 public struct ShardProgress: Sendable {
     public enum Phase: String, Sendable {
         case connecting
-        /// For the other members to reject their clients' writes.
+        /// For the other members to reject their clients' writes, and on spread data for this node to hold all partitions.
         case waiting
         case receiving, loading, following
     }
@@ -141,11 +141,12 @@ public enum RedisRole { case primary, replica }
 extension Node {
     /// Why this cluster cannot have that role toward a Redis server; nil if it can.
     public func obstacleToRedisReplication(as role: RedisRole) -> String? {
-        if cluster.holdings.isSpread {
-            return
-                "this cluster spreads its data (copies is set), and Redis' replication protocol needs a node with all keys"
+        switch role {
+        case .primary where cluster.holdings.isSpread:
+            "this cluster spreads its data (copies is set), and a Redis replica needs a node with all keys"
+        case .replica where cluster.keyspaces.isInUse:
+            "this cluster has a strong keyspace, which cannot follow a Redis server"
+        default: nil
         }
-        return role == .replica && cluster.keyspaces.isInUse
-            ? "this cluster has a strong keyspace, which cannot follow a Redis server" : nil
     }
 }

@@ -96,8 +96,9 @@ private final class Move {
     private func check() throws {
         let check = try SourceCheck(source, tool)
         check.print(tool)
-        var limits = [("the node", Int64(try node.connection.setting("maxmemory") ?? "") ?? 0)]
-        // Every member has all keys, and one that evicts removes them everywhere.
+        let ownLimit = Int64(try node.connection.setting("maxmemory") ?? "") ?? 0
+        var limits = [(name: "the node", bytes: ownLimit, dataBytes: ownLimit)]
+        // A member that evicts keys removes them everywhere.
         let survey = try? MemberSurvey(node.connection.endpoint)
         if survey == nil { tool.print("note: the other members could not be listed: check their maxmemory yourself") }
         for member in survey?.members ?? [] where member.id != survey?.first.id {
@@ -105,10 +106,15 @@ private final class Move {
                 tool.print("note: \(member.name) does not answer this tool: check its maxmemory yourself")
                 continue
             }
-            limits.append((member.name, info.integer("maxmemory") ?? 0))
+            // On spread data its limit applies to its share of the keys.
+            let planned = min(max(info.integer("a2_partitions_planned") ?? .max, 1), Int64(Slots.partitionCount))
+            let limit = min(max(info.integer("maxmemory") ?? 0, 0), 1 << 52)
+            limits.append((member.name, limit, limit * Int64(Slots.partitionCount) / planned))
         }
-        let tooLow = limits.filter { $0.1 > 0 && $0.1 < check.estimatedBytes }
-        for (name, limit) in tooLow { tool.print("obstacle: \(name)'s maxmemory is \(String(humanBytes: Int(limit)))") }
+        let tooLow = limits.filter { $0.bytes > 0 && $0.dataBytes < check.estimatedBytes }
+        for (name, limit, _) in tooLow {
+            tool.print("obstacle: \(name)'s maxmemory is \(String(humanBytes: Int(limit)))")
+        }
         guard tooLow.isEmpty && check.obstacles.isEmpty || tool.has("ignore-obstacles") else {
             throw ToolFailure.refused("nothing was changed: remove the obstacles, or add --ignore-obstacles")
         }
@@ -119,6 +125,7 @@ private final class Move {
         guard address.socketPath == nil else {
             throw UsageError("the node connects by TCP: give --source-address HOST:PORT")
         }
+        try requireNoSpreadKeys()
         if let password = endpoint.password {
             _ = try node.connection.ask("CONFIG", "SET", "masterauth", password, "masteruser", endpoint.user ?? "")
         }
@@ -127,6 +134,16 @@ private final class Move {
         let reply = try node.connection.call(command + (tool.has("force") ? .init(words: "FORCE") : []))
         guard let error = reply.errorText else { return }
         throw ToolFailure.refused("\(node.connection.endpoint): \(error.replacing("FORCE", with: "--force"))")
+    }
+
+    /// On spread data the follower finds other nodes' keys only after the whole cluster has begun to reject writes.
+    private func requireNoSpreadKeys() throws {
+        let info = try node.connection.info()
+        guard info.integer("a2_spread") == 1, info["a2_source"] == nil, !tool.has("force") else { return }
+        let members = (try? MemberSurvey(node.connection.endpoint))?.members.compactMap(\.info) ?? [info]
+        guard members.contains(where: { info in (0..<16).contains { info["db\($0)"] != nil } }) else { return }
+        throw ToolFailure.refused(
+            "the cluster has keys, which the source's keys would replace. Add --force to allow that")
     }
 
     /// The result still lists the keys that could not be compared.

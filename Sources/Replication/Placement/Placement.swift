@@ -19,10 +19,15 @@ public struct Placement: Equatable, Sendable {
     public let members: [Member]
     /// The planned holders of each partition, without substitutes. It is at most the number of nodes with weight.
     public let copies: Int
+    /// The member that follows a Redis server. It applies one stream to all keys, so meanwhile it holds every partition
+    /// beside the usual holders, and is the home of all.
+    public let follower: UInt8?
     private var planned: [[UInt8]]
 
     /// `replaced`: members that have been dead for so long that their partitions get substitutes.
-    public init(members: [Member], replaced: Set<UInt8> = []) {
+    /// `follower` is ignored unless it is one of the members.
+    public init(members: [Member], replaced: Set<UInt8> = [], follower: UInt8? = nil) {
+        self.follower = members.first { $0.node == follower }?.node
         self.members = members.sorted { $0.node < $1.node }
         assert(Set(members.map(\.node)).count == members.count, "a node is planned once")
         let candidates = Candidate.list(self.members)
@@ -34,6 +39,8 @@ public struct Placement: Equatable, Sendable {
         planned = planner.holders.map { $0.map { candidates[$0].node } }
         let weighted = planned[Self.sharedPartition]
         planned[Self.sharedPartition] += self.members.map(\.node).filter { !weighted.contains($0) }
+        guard let added = self.follower else { return }
+        planned = planned.map { $0.contains(added) ? $0 : $0 + [added] }
     }
 
     public init(_ table: MemberTable, region: String, replaced: Set<UInt8> = []) {
@@ -56,16 +63,22 @@ public struct Placement: Equatable, Sendable {
     public func holders(of partition: Int) -> [UInt8] { planned[partition] }
 
     public func substitutes(of partition: Int) -> [UInt8] {
-        partition == Self.sharedPartition ? [] : Array(planned[partition].dropFirst(copies))
+        partition == Self.sharedPartition ? [] : planned[partition].dropFirst(copies).filter { $0 != follower }
     }
 
     public func isPlanned(_ partition: Int, on node: UInt8) -> Bool { planned[partition].contains(node) }
 
     public func partitions(of node: UInt8) -> [Int] { planned.indices.filter { isPlanned($0, on: node) } }
 
+    /// The planned holders, in the order in which they become the home.
+    public func homes(of partition: Int) -> [UInt8] {
+        guard let follower else { return planned[partition] }
+        return [follower] + planned[partition].filter { $0 != follower }
+    }
+
     /// The first planned holder that can take clients.
     public func home(of partition: Int, where isServing: (UInt8) -> Bool) -> UInt8? {
-        planned[partition].first(where: isServing)
+        homes(of: partition).first(where: isServing)
     }
 }
 

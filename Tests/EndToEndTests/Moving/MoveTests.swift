@@ -70,6 +70,34 @@ extension EndToEnd {
             #expect(try mesh.connect(1).texts("INCR n") == ["4"])
         }
 
+        @Test("A spread cluster follows through one node, which drops its extra partitions after the switch")
+        func spread() throws {
+            let (source, mesh) = (try RedisServer(), try DurableMesh(3, extra: ["--copies", "1"]))
+            let (redis, node) = (try source.connect(), try mesh.connect(0))
+            func phases() throws -> [Character] {
+                let lines = try node.texts("INFO everything")[0].split(whereSeparator: \.isNewline)
+                return Array(lines.first { $0.hasPrefix("a2_partition_phases:") }?.suffix(256) ?? "")
+            }
+            func heldCount() throws -> Int { try phases().count { $0 == "c" } }
+            try eventually("the data is spread") {
+                try heldCount() < 100 && node.texts("INFO everything")[0].contains("a2_moves:0")
+            }
+            // The follower has to find a key that only another node holds.
+            let foreign = try (0..<100).first { try phases()[Int(node.texts("CLUSTER KEYSLOT \($0)")[0])! / 64] != "c" }
+            try eventually("it is written") { try node.texts("SET \(foreign ?? 0) old") == ["OK"] }
+            #expect(try redis.call("EVAL", Self.filling, "0").isNull)
+            let line = "migrate \(source.address) --into \(mesh.address(0)) --yes"
+            #expect(try runTool(line).output.contains("Add --force"))
+            #expect(try node.texts("REPLICAOF 127.0.0.1 \(source.port)") == ["OK"])
+            try eventually("it stops") { try node.replication("a2_source_failure").contains("this cluster has keys") }
+            #expect(try node.texts("A2.LEAVE")[0].contains("follows a Redis server"))
+            let result = try runTool(line + " --force")
+            #expect(result.output.contains("switched: writes were paused"), "\(result)")
+            try eventually("the extra partitions are dropped") { try heldCount() < 100 }
+            try expectNoDifference(source.address, mesh.address(2))
+            #expect(try mesh.connect(1).texts("INCR after") == ["1"])
+        }
+
         @Test("Keys that would be evicted, or that the user cannot see, fail the tools") func lostKeys() throws {
             let (source, server) = (try RedisServer(), try ServerProcess.start(.a2))
             let (node, address) = (try server.connect(), "127.0.0.1:\(server.port)")
