@@ -50,12 +50,12 @@ import Testing
         }
         #expect(pieces > 2)
         #expect(install(base) == nodes[2].take(from: nodes[0]))
-        #expect(names.map(nodes[1].shown) == names.map(nodes[0].shown))
         func summary(_ partition: UnsafeMutablePointer<Partition>) -> String {
             "\(partition.pointee.versions) \(partition.pointee.keyCount) \(partition.pointee.unsettled.count) "
                 + "\(partition.pointee.earliestDeadlineMilliseconds) \(partition.pointee.owningEntries)"
         }
         #expect(summary(taker) == summary(nodes[2].partition))
+        #expect(names.map(nodes[1].shown) == names.map(nodes[0].shown))
     }
 
     @Test("A frame that was applied meanwhile is not overwritten") func frameMeanwhile() throws {
