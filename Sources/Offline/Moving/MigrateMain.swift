@@ -48,7 +48,7 @@ private final class Move {
         guard try connection.info()["a2_version"] != nil else {
             throw UsageError("\(connection.endpoint) is not an a2 node")
         }
-        target = try LiveRedis(connection, ImportRules(tool), tool)
+        target = try LiveRedis(connection, ImportRules(tool), tool, isFollower: true)
         node = FollowingNode(connection, sources: source.connections)
     }
 

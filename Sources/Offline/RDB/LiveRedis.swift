@@ -15,8 +15,9 @@ struct LiveRedis: ImportSource {
     var keysMax = Int.max
 
     /// Connects to all shards first, so that an unreachable one fails the import before it has written anything.
-    init(_ named: Connection, _ rules: ImportRules, _ tool: Tool) throws {
-        guard try named.info()["a2_spread"] != "1" else {
+    /// `isFollower`: it will be read while it follows a source, and so holds all keys even in a spread cluster.
+    init(_ named: Connection, _ rules: ImportRules, _ tool: Tool, isFollower: Bool = false) throws {
+        guard try isFollower || named.info()["a2_spread"] != "1" else {
             throw ToolFailure.refused("\(named.endpoint) is a node of a spread cluster: use a2 snapshot save --cluster")
         }
         shards = try SourceShard.all(of: named).map { shard in

@@ -83,7 +83,9 @@ extension EndToEnd {
                 try heldCount() < 100 && node.texts("INFO everything")[0].contains("a2_moves:0")
             }
             // The follower has to find a key that only another node holds.
-            let foreign = try (0..<100).first { try phases()[Int(node.texts("CLUSTER KEYSLOT \($0)")[0])! / 64] != "c" }
+            let foreign = try (0..<100).first { key in
+                try phases()[(Int(node.texts("CLUSTER KEYSLOT \(key)")[0]) ?? 0) / 64] != "c"
+            }
             try eventually("it is written") { try node.texts("SET \(foreign ?? 0) old") == ["OK"] }
             #expect(try redis.call("EVAL", Self.filling, "0").isNull)
             let line = "migrate \(source.address) --into \(mesh.address(0)) --yes"
@@ -94,7 +96,7 @@ extension EndToEnd {
             let result = try runTool(line + " --force")
             #expect(result.output.contains("switched: writes were paused"), "\(result)")
             try eventually("the extra partitions are dropped") { try heldCount() < 100 }
-            try expectNoDifference(source.address, mesh.address(2))
+            try expectNoDifference(source.address, mesh.address(2) + " --cluster")
             #expect(try mesh.connect(1).texts("INCR after") == ["1"])
         }
 
