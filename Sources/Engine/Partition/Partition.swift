@@ -111,6 +111,7 @@ public struct Partition: ~Copyable {
         swap(&tableBytes, &other.tableBytes)
         swap(&earliestDeadlineMilliseconds, &other.earliestDeadlineMilliseconds)
         swap(&removal.orphans, &other.removal.orphans)
+        swap(&quotas.counts.keys, &other.quotas.counts.keys)
         watches.markAllWritten()
     }
 
