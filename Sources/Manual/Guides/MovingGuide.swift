@@ -46,7 +46,8 @@ extension Guide {
 
             A cluster that has a strong keyspace cannot follow: add it after the switch. With --copies, the node that
             follows holds all keys until the switch. If they do not fit on one node, stop the writers and copy them
-            once with a2 snapshot import-rdb.
+            once with a2 snapshot import-rdb. A REPLICAOF without FORCE that finds keys on other nodes is withdrawn,
+            with a warning in the log.
 
             # When the follower stops
 

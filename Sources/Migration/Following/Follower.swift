@@ -63,6 +63,12 @@ public enum Follower {
         if text.isEmpty || text.lowercased() == "no one" { return }
         awaitGate(host)
         guard host.node.cluster.source.report.order == nil else { return }
+        // A line left in a shared configuration must not make a live cluster read-only when a node joins.
+        guard !host.node.cluster.holdings.isSpread, host.node.settings.copies == nil else {
+            return host.warn(
+                "the option replicaof is ignored, because this node cannot see whether its spread cluster has keys. "
+                    + "Use a2 migrate, or the command REPLICAOF")
+        }
         let split = text.lastIndex { $0 == " " || $0 == ":" } ?? text.endIndex
         let name = text[..<split].filter { !"[] ".contains($0) }
         let client = host.client(replaysPrimary: false)

@@ -161,13 +161,7 @@ final class ShardWriter {
             MigrationHost.sleep(milliseconds: 2)
         }
         try awaitTurn()
-        // REPLICAOF could count only the keys of the partitions that this node had then.
-        let isFirstTransfer = position.loadedUnder == 0 && !position.isLoading
-        if node.cluster.holdings.isSpread, isFirstTransfer, !run.order.isForced, hasKeys {
-            throw .stop(
-                "this cluster has keys, which the source's keys would replace. Run REPLICAOF NO ONE to keep them, or "
-                    + "REPLICAOF with FORCE to replace them")
-        }
+        if node.cluster.holdings.isSpread, !run.order.isForced { try withdrawOrderIfKeysExist() }
         if isEmpty, !run.order.isForced || position.loadedUnder == run.order.id, hasKeys {
             throw .stop(
                 "the source has no keys, perhaps after a restart without its data. The keys here were kept. Run "
@@ -183,6 +177,25 @@ final class ShardWriter {
             }
             run.host.announceWrites()
         }
+    }
+
+    /// REPLICAOF could count only the keys of the partitions that this node had then. Once a position is stored, the
+    /// keys are those of an earlier transfer.
+    private func withdrawOrderIfKeysExist() throws(FollowFailure) {
+        client.begin()
+        let keyCount = (0..<Slots.partitionCount).reduce(0) { sum, partition in
+            (0..<node.clientDatabaseCount).reduce(sum) { $0 + client.held(partition).keyCount(database: $1) }
+        }
+        guard run.isActive, keyCount > 0, !client.held(StoredSource.partition).storedSource.hasPosition else {
+            return client.rollBack()
+        }
+        client.held(StoredSource.partition).storedSource.store(nil)
+        client.commit()
+        run.host.announceWrites()
+        run.host.warn(
+            "REPLICAOF \(run.order.address) is withdrawn: this cluster has \(keyCount) keys, which the source's keys "
+                + "would replace. Add FORCE to allow that")
+        throw .cancelled
     }
 
     func endTransfer(libraries: [[UInt8]], at stream: StreamPosition?) throws(FollowFailure) {

@@ -370,7 +370,7 @@ public enum OptionTable {
         OptionRow(
             .replicaof, section: "source", .text, "", alias: "slaveof",
             "Redis server to follow, as HOST:PORT or 'HOST PORT'. Runs REPLICAOF at startup, unless the cluster "
-                + "has keys or already follows a server."),
+                + "has keys, is spread, or follows one already."),
         OptionRow(
             .masteruser, section: "source", .text, "", changeable: true,
             "User that REPLICAOF authenticates as. It needs PSYNC, REPLCONF, PING, INFO and CLUSTER NODES."),

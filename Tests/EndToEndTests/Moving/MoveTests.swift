@@ -80,7 +80,8 @@ extension EndToEnd {
             }
             func heldCount() throws -> Int { try phases().count { $0 == "c" } }
             try eventually("the data is spread") {
-                try heldCount() < 100 && node.texts("INFO everything")[0].contains("a2_moves:0")
+                let info = try node.texts("INFO everything")[0]
+                return try 80..<90 ~= heldCount() && info.contains("a2_moves:0") && info.contains("a2_plan_pending:0")
             }
             // The follower has to find a key that only another node holds.
             let foreign = try (0..<100).first { key in
@@ -90,8 +91,11 @@ extension EndToEnd {
             #expect(try redis.call("EVAL", Self.filling, "0").isNull)
             let line = "migrate \(source.address) --into \(mesh.address(0)) --yes"
             #expect(try runTool(line).output.contains("Add --force"))
-            #expect(try node.texts("REPLICAOF 127.0.0.1 \(source.port)") == ["OK"])
-            try eventually("it stops") { try node.replication("a2_source_failure").contains("this cluster has keys") }
+            let reply = try node.texts("REPLICAOF 127.0.0.1 \(source.port)")
+            try #require(reply == ["OK"])
+            try eventually("the order is withdrawn") { mesh.log(0).contains("is withdrawn: this cluster has 1 keys") }
+            try eventually("the key is kept") { try node.texts("APPEND \(foreign ?? 0) er") == ["5"] }
+            #expect(try node.texts("REPLICAOF 127.0.0.1 \(source.port) FORCE") == ["OK"])
             #expect(try node.texts("A2.LEAVE")[0].contains("follows a Redis server"))
             let result = try runTool(line + " --force")
             #expect(result.output.contains("switched: writes were paused"), "\(result)")
