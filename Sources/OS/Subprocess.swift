@@ -83,18 +83,36 @@ public final class ScratchDirectory {
 }
 
 extension Socket {
-    /// Loopback ports that are free now. They lie below the range that the system gives to outgoing connections, so a
-    /// server that restarts finds its port still free.
+    /// Loopback ports for the servers of this process. They lie below the range that the system gives to outgoing
+    /// connections, and no other caller gets them until this process ends, so a server that restarts finds its port free.
     public static func freePorts(_ count: Int) throws(SystemError) -> [UInt16] {
         var ports: Set<UInt16> = []
         for _ in 0..<1000 + count where ports.count < count {
             let port = UInt16(20_000 + Entropy.seed % 12_000)
-            do {
-                _ = try listen(address: "127.0.0.1", port: port)
-                ports.insert(port)
-            } catch { if error.errno != EADDRINUSE { throw error } }
+            if try reserve(port) { ports.insert(port) }
         }
         guard ports.count == count else { throw SystemError(operation: "find a free port", errno: EADDRINUSE) }
         return ports.sorted()
+    }
+
+    /// Binds a socket that stays open and never listens. SO_REUSEADDR is set afterwards, so that the bind fails on a
+    /// reserved port, while a server can still listen on this one.
+    private static func reserve(_ port: UInt16) throws(SystemError) -> Bool {
+        let holder = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard holder >= 0 else { throw SystemError(operation: "socket", errno: errno) }
+        var address = sockaddr_in()
+        (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), port.bigEndian)
+        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
+        let result = withUnsafePointer(to: address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                bind(holder, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+            }
+        }
+        var isOn: Int32 = 1
+        if result == 0, setsockopt(holder, SOL_SOCKET, SO_REUSEADDR, &isOn, 4) == 0 { return true }
+        let failure = errno
+        _ = Glibc.close(holder)
+        guard failure == EADDRINUSE else { throw SystemError(operation: "reserve port \(port)", errno: failure) }
+        return false
     }
 }
