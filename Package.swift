@@ -46,7 +46,8 @@ let settings: [SwiftSetting] =
 /// Assertions stay on, and files still compile one by one, so a rebuild after an edit stays short.
 /// Storage is not listed: compiled this way by Swift 6.3, a `DataDirectory` does not release its lock when it ends.
 let optimizedForTests: Set = [
-    "Base", "CRDT", "RESP", "Replication", "Engine", "NodeState", "Commands", "Core", "Simulator", "CRDTTests",
+    "Base", "CRDT", "RESP", "Replication", "Engine", "NodeState", "Commands", "Core", "Simulator", "TestSupport",
+    "CRDTTests",
     "Consensus",
 ]
 

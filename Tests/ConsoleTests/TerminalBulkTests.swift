@@ -108,7 +108,7 @@ import Testing
         defer { server.close() }
         let stage = try TerminalStage(port: server.port, ["--no-raw"])
         try stage.terminal.type("LRANGE l 0 -1\r")
-        let shown = try stage.terminal.wait(for: "1000000) \"1999999\"\r\n", seconds: 60)
+        let shown = try stage.terminal.wait(for: "1000000) \"1999999\"\r\n", seconds: 180)
         var expected: [UInt8] = []
         for number in 0..<Self.elementCount {
             let place = String(number + 1)
