@@ -21,7 +21,7 @@ public final class ExpiredRemoval {
     private(set) var selected: [DatabaseKey] = []
     /// Cells in which a concurrent DEL has left only an EXPIRE, by their latest stamp. No scan finds them, because
     /// their entries have no deadline.
-    var orphans = StampQueue<DatabaseKey>()
+    private var orphans = StampQueue<DatabaseKey>()
     /// The cursor of `searchExpired`.
     private var database = 0
     private var position: UInt64 = 0
@@ -119,6 +119,8 @@ public final class ExpiredRemoval {
         if !fields.isEmpty { partition.announceExpiry(database, owner.key, ofFields: true, &context) }
         selected += fields
     }
+
+    func exchangeOrphans(with other: ExpiredRemoval) { swap(&orphans, &other.orphans) }
 
     /// Call when storing a cell that has lifetime marks but no value, or the marks of an empty collection.
     func noteOrphan(_ place: CellPlace, modified: Stamp, _ causal: borrowing CausalState) {

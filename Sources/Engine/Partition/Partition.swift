@@ -110,7 +110,7 @@ public struct Partition: ~Copyable {
         swap(&owningEntries, &other.owningEntries)
         swap(&tableBytes, &other.tableBytes)
         swap(&earliestDeadlineMilliseconds, &other.earliestDeadlineMilliseconds)
-        swap(&removal.orphans, &other.removal.orphans)
+        removal.exchangeOrphans(with: other.removal)
         swap(&quotas.counts.keys, &other.quotas.counts.keys)
         watches.markAllWritten()
     }
