@@ -78,14 +78,20 @@ extension EndToEnd {
                 let lines = try node.texts("INFO everything")[0].split(whereSeparator: \.isNewline)
                 return Array(lines.first { $0.hasPrefix("a2_partition_phases:") }?.suffix(256) ?? "")
             }
-            func heldCount() throws -> Int { try phases().count { $0 == "c" } }
-            try eventually("the data is spread") {
-                let info = try node.texts("INFO everything")[0]
-                return try 80..<90 ~= heldCount() && info.contains("a2_moves:0") && info.contains("a2_plan_pending:0")
+            func holdsOneThird() throws -> Bool {
+                let letters = try phases()
+                return 80..<90 ~= letters.count { $0 == "c" } && letters.allSatisfy("c-".contains)
             }
+            try eventually("the data is spread") {
+                try (0..<3).allSatisfy { index in
+                    let info = try mesh.connect(index).texts("INFO everything")[0]
+                    return info.contains("a2_moves:0") && info.contains("a2_plan_pending:0")
+                } && holdsOneThird()
+            }
+            #expect(try node.texts("FLUSHALL") == ["OK"])
             // The follower has to find a key that only another node holds.
             let foreign = try (0..<100).first { key in
-                try phases()[(Int(node.texts("CLUSTER KEYSLOT \(key)")[0]) ?? 0) / 64] != "c"
+                try phases()[(Int(node.texts("CLUSTER KEYSLOT \(key)")[0]) ?? 0) / 64] == "-"
             }
             try eventually("it is written") { try node.texts("SET \(foreign ?? 0) old") == ["OK"] }
             #expect(try redis.call("EVAL", Self.filling, "0").isNull)
@@ -99,7 +105,7 @@ extension EndToEnd {
             #expect(try node.texts("A2.LEAVE")[0].contains("follows a Redis server"))
             let result = try runTool(line + " --force")
             #expect(result.output.contains("switched: writes were paused"), "\(result)")
-            try eventually("the extra partitions are dropped") { try heldCount() < 100 }
+            try eventually("the extra partitions are dropped") { try holdsOneThird() }
             try expectNoDifference(source.address, mesh.address(2) + " --cluster")
             #expect(try mesh.connect(1).texts("INCR after") == ["1"])
         }
