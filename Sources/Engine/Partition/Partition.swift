@@ -335,8 +335,11 @@ extension UnsafeMutablePointer<Partition> {
     @inline(__always)
     public func prefetchState() {
         a2_prefetch_write(self)
-        withUnsafeMutablePointer(to: &pointee.causal) { a2_prefetch_write($0) }
-        withUnsafeMutablePointer(to: &pointee.collections) { a2_prefetch_read($0) }
+        // These only compute addresses, but ThreadSanitizer counts an inout argument as a write.
+        #if !A2_THREAD_SANITIZER
+            withUnsafeMutablePointer(to: &pointee.causal) { a2_prefetch_write($0) }
+            withUnsafeMutablePointer(to: &pointee.collections) { a2_prefetch_read($0) }
+        #endif
     }
 
     public func prefetchBucket(database: Int, hash: UInt64) { pointee.tables[database].prefetchBucket(hash) }

@@ -207,6 +207,8 @@ struct Connection: ~Copyable {
 
     /// Drops all unsent replies, and has the connection closed.
     mutating func abort() {
+        // A local copy, for ThreadSanitizer: see the shorthands below.
+        let reply = reply
         for writer in [reply, output] { writer.pointee.removeAll { ReplyWriter.release($0) } }
         // The rest of a reply may still be appended. The client would take it for the reply to an earlier command.
         reply.pointee.markOverflowed()

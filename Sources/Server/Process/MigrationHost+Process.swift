@@ -60,6 +60,8 @@ extension Connection {
     /// The loop closes the connection as after QUIT, but the socket passes to a `ReplicaServer`.
     mutating func handOverToReplicaServer(_ shared: ProcessState) {
         if output.pointee.hasOutput || clientProtocol != nil {
+            // A local copy, or the compiler crashes under ThreadSanitizer.
+            let reply = reply
             return reply.pointee.error("ERR SYNC and PSYNC are invalid with pending output")
         }
         let request = session.pointee.syncRequest
