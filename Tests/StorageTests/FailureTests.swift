@@ -2,6 +2,7 @@
 import Base
 import CIntrinsics
 import OS
+import Replication
 import Simulator
 import Storage
 import Testing
@@ -89,6 +90,26 @@ struct FailureTests {
             #expect(throws: StorageError.self) { _ = try writer.finishCleanly() },
         ]
         for refusal in refusals { #expect(refusal?.kind == .stopped) }
+    }
+
+    @Test(
+        "On a full disk the identity can grow and change its level, in space reserved before", arguments: [true, false])
+    func identityOnFullDisk(isReserved: Bool) throws {
+        let disk = SimDisk(seed: 4)
+        let directory = try DataDirectory("/data", on: disk, for: .serving(processIdentifier: 1))
+        var identity = Identity(owner: Self.owner, clusterName: "c")
+        var file = try IdentityFile(creating: identity, in: directory)
+        if isReserved { file.reserveSpace() }
+        disk.capacityBytes = disk.usedBytes
+        (identity.members, identity.formatLevel) = ([UInt8](repeating: 7, count: 5000), .newest)
+        do throws(StorageError) {
+            try file.write(identity)
+        } catch {
+            #expect(!isReserved && error.isFull)
+            return
+        }
+        let read = try IdentityFile.read(from: directory)
+        #expect(isReserved && read == identity)
     }
 
     @Test("A repair keeps what is good, sets the rest aside, and never uses a position twice")

@@ -121,5 +121,6 @@ final class IdentityKeeper: @unchecked Sendable {
             identity.members = kept.encoded
         }
         try file.write(identity)
+        file.reserveSpace()
     }
 }

@@ -2,6 +2,7 @@
 ///
 ///     LOCK            locked by the serving process, which writes its process id into it
 ///     identity        the node's identity and its clock lease
+///     identity.tmp    space reserved for the next version of that file
 ///     MANIFEST        the list of valid snapshots
 ///     log/            00000001.a2l …, and `next`, preallocated
 ///     snapshot/       00000001.a2s …

@@ -99,12 +99,14 @@ extension Disk {
     }
 
     /// Replaces a file atomically and durably: writes a temporary file, syncs it, renames it and syncs the directory.
+    /// A temporary file that exists is overwritten, so that space allocated for it in advance is used.
     func replace(_ path: String, in directory: String, with bytes: ByteView) throws(StorageError) {
         let beside = path + FileNames.besideSuffix
-        let file = try open(beside, for: .replacing, permissions: FileNames.filePermissions)
+        let file = try open(beside, for: .writingOrCreating, permissions: FileNames.filePermissions)
         do {
             defer { close(file) }
             if !bytes.isEmpty { try writeAll(bytes, to: file, at: 0, path: beside) }
+            if try length(file, path: beside) > bytes.count { try truncate(file, to: bytes.count, path: beside) }
             try sync(file, path: beside)
         }
         try rename(beside, to: path)

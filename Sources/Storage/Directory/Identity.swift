@@ -75,6 +75,7 @@ public struct IdentityFile<D: Disk>: ~Copyable {
     private var capacity: Int
     private var sequence: UInt64
     private var isStopped = false
+    private var isSpaceReserved = false
     private var scratch = ByteBuffer(capacity: 1024)
     public private(set) var identity: Identity
 
@@ -116,6 +117,19 @@ public struct IdentityFile<D: Disk>: ~Copyable {
         return scratch.count <= capacity && new.formatLevel == identity.formatLevel
     }
 
+    /// Allocates the temporary file of the next replacement, so that the member table can grow and the format level can
+    /// rise while the disk is full. If there is no space now, a later call tries again.
+    public mutating func reserveSpace() {
+        let beside = path + FileNames.besideSuffix
+        guard !isSpaceReserved,
+            let spare = try? disk.open(beside, for: .writingOrCreating, permissions: FileNames.filePermissions)
+        else { return }
+        defer { disk.close(spare) }
+        // A payload that has just outgrown its copy gets a little more than twice the capacity.
+        let length = IdentityFormat.headerBytes + 2 * (4 * capacity)
+        isSpaceReserved = (try? disk.allocate(spare, length: length, path: beside)) != nil
+    }
+
     /// Writes `new`, durably. A failure is final.
     public mutating func write(_ new: Identity) throws(StorageError) {
         if isStopped { throw StorageError(.stopped, path, "closed after a failure") }
@@ -130,7 +144,7 @@ public struct IdentityFile<D: Disk>: ~Copyable {
             try IdentityFormat.replace(path, in: directory, new, sequence: sequence + 1, capacity: capacity, on: disk)
             let replaced = try disk.open(path, for: .writing, permissions: FileNames.filePermissions)
             disk.close(file)
-            file = replaced
+            (file, isSpaceReserved) = (replaced, false)
         } else {
             for copy in 0..<2 {
                 let offset = IdentityFormat.headerBytes + copy * capacity
