@@ -87,6 +87,31 @@ import Testing
         peer.end(SIGKILL)
     }
 
+    @Test("A node that stops reading a peer because its own log is behind says so, and catches up later")
+    func logBehind() throws {
+        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let (full, peerPort) = (directory.file("full"), try ServerProcess.freePort())
+        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
+        let server = try DurableServer(
+            in: directory,
+            [
+                "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb", "--backlog-bytes",
+                "4mb",
+            ],
+            environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
+        let client = try server.connect()
+        #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
+        _ = try directory.write("", to: "full")
+        let (writer, value) = (try peer.connect(), [UInt8](repeating: 120, count: 100_000))
+        for key in 0..<100 { #expect(try writer.call(bytes: [bytes("SET"), bytes("key:\(key)"), value]) == .ok) }
+        #expect(poll(forSeconds: 60) { server.process.output.contains("because its log is behind") })
+
+        try FileManager.default.removeItem(atPath: full)
+        #expect(try poll(forSeconds: 60) { try client.call("DBSIZE") == .integer(101) }, "\(server.process.output)")
+        server.end(SIGKILL)
+        peer.end(SIGKILL)
+    }
+
     @Test("What peers send while the disk is full waits, whatever its size, and nothing of it is lost")
     func fullBesidePeer() throws {
         let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())

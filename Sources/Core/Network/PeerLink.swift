@@ -40,6 +40,8 @@ final class PeerLink {
     var isIntroduced = false
     /// The monotonic time of the other end's last sign of life: sending data or draining blocked output.
     var heardMilliseconds: Int64
+    /// Since then, this node has stopped reading the link to let its own log catch up.
+    var wasPausedForLog = false
     /// The version of the member table last sent to the peer.
     private var tableTold: UInt64 = 0
     /// The connection did not take all of the output when it was last tried.

@@ -183,17 +183,20 @@ extension PeerNetwork {
                 let age = now.monotonicMilliseconds - link.openedMilliseconds
                 if age > settings.timing.handshakeMilliseconds { close(link) }
             } else if silence > settings.timing.linkSilenceMilliseconds, let peer = link.peer {
+                let advice =
+                    link.wasPausedForLog
+                    ? "This node stopped reading because its log is behind. If this repeats, check this node's disk"
+                    : "If this repeats, check the network and that node's load"
                 log(
-                    .warning,
-                    "no data from \(peer.logName) for \(silence) ms: closing the link to reconnect. "
-                        + "If this repeats, check the network and that node's load")
+                    .warning, "no data from \(peer.logName) for \(silence) ms: closing the link to reconnect. \(advice)"
+                )
                 close(link)
             }
         }
     }
 
     func noteLife(of link: PeerLink, _ now: Moment) {
-        link.heardMilliseconds = now.monotonicMilliseconds
+        (link.heardMilliseconds, link.wasPausedForLog) = (now.monotonicMilliseconds, false)
         if let peer = link.peer { detector.heard(from: peer.replica, now) }
     }
 
@@ -208,6 +211,9 @@ extension PeerNetwork {
         if link.waitsForRoom, byteCount > 0 { noteLife(of: link, now) }
         link.waitsForRoom = link.unsentByteCount > 0
     }
+
+    /// The host does not read a link for now, because the log is behind.
+    public func notePausedForLog(link number: Int) { link(number)?.wasPausedForLog = true }
 
     /// The size of the unsent answers to the peer's requests. While it is too large, the link is not read.
     public func waitingByteCount(link number: Int) -> Int { link(number)?.waitingByteCount ?? 0 }

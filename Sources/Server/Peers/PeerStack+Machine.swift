@@ -22,6 +22,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func closed(link: Int, reason: String, _ now: Moment) { network.closed(link: link, reason: reason, now) }
     func output(link: Int) -> UnsafeMutablePointer<ByteBuffer>? { network.output(link: link) }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) { network.noteSent(link: link, byteCount: byteCount, now) }
+    func notePausedForLog(link: Int) { network.notePausedForLog(link: link) }
     func waitingByteCount(link: Int) -> Int { network.waitingByteCount(link: link) }
     func isProved(link: Int) -> Bool { network.isProved(link: link) }
     func deliveryDelayMilliseconds(link: Int) -> Int { network.deliveryDelayMilliseconds(link: link) }

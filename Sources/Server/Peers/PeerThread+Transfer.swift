@@ -92,7 +92,9 @@ extension PeerThread where Machine: ~Copyable {
     private func updatePause(_ socket: PeerSocket) {
         let waiting = machine.waitingByteCount(link: socket.link)
         let bound = socket.isPaused ? options.bufferBytes / 2 : options.bufferBytes
-        socket.isPaused = waiting > bound || socket.delayed.count > bound || shared.isLogBehind
+        let isLogBehind = shared.isLogBehind
+        socket.isPaused = waiting > bound || socket.delayed.count > bound || isLogBehind
+        if isLogBehind { machine.notePausedForLog(link: socket.link) }
     }
 
     /// Drops what arrives until the other end has closed too.
