@@ -17,6 +17,8 @@ import Testing
 
     /// A node without peers, under random commands.
     private final class Lone {
+        private static let largeValue = [UInt8](repeating: UInt8(ascii: "x"), count: 300_000)
+
         let node: SimNode
         var log: SimLog
         var workload: Workload
@@ -36,7 +38,7 @@ import Testing
             node.setClock(now)
             switch workload.random.below(30) {
             case 0: transact()
-            case 1: _ = node.run(["SET", "{a}big", String(repeating: "x", count: 300_000)].map { Array($0.utf8) })
+            case 1: _ = node.run([Array("SET".utf8), Array("{a}big".utf8), Self.largeValue])
             case 2: if workload.chance(20) { _ = node.run([Array("FLUSHDB".utf8)]) }
             case 3: _ = node.executor.maintain(Workload.partitions[workload.random.below(2)], bucketsMax: 16)
             default: _ = node.run(workload.command(), plainly: workload.chance(70))
