@@ -162,27 +162,46 @@ extension EndToEnd {
             #expect(try node.texts("REPLICAOF NO ONE") + node.texts("INCR n") == ["OK", "3"])
         }
 
+        /// Plays a primary up to the next PSYNC, answers it, and returns it.
+        private func answerNextPSYNC(on listener: LoopbackSocket, with reply: [UInt8]) throws -> [String] {
+            while true {
+                let link = RESPClient(accepted: accept(listener.descriptor, nil, nil))
+                while let request = try? link.receive().leaves {
+                    guard request[0] == "PSYNC" else {
+                        try? link.send(raw: bytes("+OK\r\n"))
+                        continue
+                    }
+                    try link.send(raw: reply)
+                    shutdown(link.descriptor, Int32(SHUT_WR))
+                    _ = try? link.receiveToEnd()
+                    return request
+                }
+            }
+        }
+
+        @Test("LSET with an index beyond 32 bits changes the element that it changed in Redis 8 and Valkey")
+        func wideListIndex() throws {
+            let (server, listener) = (try ServerProcess.start(.a2), try LoopbackSocket(backlog: 8))
+            let node = try server.connect()
+            try node.texts("REPLICAOF 127.0.0.1 \(listener.port)")
+            let dump = bytes("REDIS0010\0\u{1}n\u{1}5") + [0xFF] + [UInt8](repeating: 0, count: 8)
+            let head = bytes("+FULLRESYNC \(String(repeating: "a", count: 40)) 100\r\n$\(dump.count)\r\n")
+            let stream = ["RPUSH l a b c", "LSET l 4294967296 x", "LSET l 9223372036854775807 z"].map { line in
+                let parts = line.split(separator: " ")
+                return "*\(parts.count)\r\n" + parts.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
+            }
+            _ = try answerNextPSYNC(on: listener, with: head + dump + bytes(stream.joined()))
+            try eventually("the list is changed", { server.log }) {
+                try node.texts("LRANGE l 0 -1") == ["x", "b", "z"]
+            }
+        }
+
         @Test("A damaged dump or stream changes nothing past its last whole command") func damage() throws {
             let (server, listener) = (try ServerProcess.start(.a2), try LoopbackSocket(backlog: 8))
             let (node, id) = (try server.connect(), String(repeating: "a", count: 40))
             try node.texts("SET own 1")
             try node.texts("REPLICAOF 127.0.0.1 \(listener.port) FORCE")
-            /// Plays a primary up to the next PSYNC, answers it, and returns it.
-            func answer(_ reply: [UInt8]) throws -> [String] {
-                while true {
-                    let link = RESPClient(accepted: accept(listener.descriptor, nil, nil))
-                    while let request = try? link.receive().leaves {
-                        guard request[0] == "PSYNC" else {
-                            try? link.send(raw: bytes("+OK\r\n"))
-                            continue
-                        }
-                        try link.send(raw: reply)
-                        shutdown(link.descriptor, Int32(SHUT_WR))
-                        _ = try? link.receiveToEnd()
-                        return request
-                    }
-                }
-            }
+            func answer(_ reply: [UInt8]) throws -> [String] { try answerNextPSYNC(on: listener, with: reply) }
             let dump = bytes("REDIS0010\0\u{1}n\u{1}5") + [0xFF] + [UInt8](repeating: 0, count: 8)
             let head = bytes("+FULLRESYNC \(id) 100\r\n\n$\(dump.count)\r\n")
             for broken in [Array(dump.dropLast(3)), dump.dropLast() + [1]] { _ = try answer(head + broken) }
