@@ -92,6 +92,25 @@ extension EndToEnd {
             try mesh.waitUntilEqual()
         }
 
+        @Test("The next owner of a strong database does not count a key that the last one found expired")
+        func expiredBeforeHandOver() throws {
+            let timeouts = [("strong-timeout", "40000"), ("strong-election-timeout", "40000")]
+            let mesh = try Mesh(3, settings: timeouts, isDurable: true)
+            try mesh.waitUntilAllWritable()
+            let client = try mesh.connect(0)
+            try mesh.waitUntilEqual()
+            try client.run("FLUSHALL")
+            try mesh.waitUntilEqual()
+            try #require(try client.run("A2.KEYSPACE CREATE all") == .ok)
+            try #require(try poll(forSeconds: 40) { try client.run("A2.KEYSPACE VOTERS all 1 2 3") == .ok })
+            for round in 0..<10 {
+                try #require(try client.run("SET k v PXAT 1") == .ok && client.run("EXISTS k") == .integer(0))
+                try #require(
+                    try poll(forSeconds: 40) { try client.run("A2.KEYSPACE OWNER all \(2 + round % 2)") == .ok })
+                #expect(try client.run("DBSIZE") == .integer(0), "round \(round)")
+            }
+        }
+
         @Test("They are answered the same on spread data, through one node of five, with tagged keys")
         func likeRedisWhenSpread() throws {
             let plan = DifferencePlan.current

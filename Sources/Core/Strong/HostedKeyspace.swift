@@ -63,7 +63,10 @@ final class HostedKeyspace {
         case .load: report(.loaded)
         case .apply(_, let index): report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
-        case .serve(let ballot): (role, reportedSummary) = (.owner(KeyspaceOwner(ballot, state, scope, runner)), nil)
+        case .serve(let ballot):
+            // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next tick.
+            isUpkeepBehind = maintainAsFollower()
+            (role, reportedSummary) = (.owner(KeyspaceOwner(ballot, state, scope, runner)), nil)
         case .stop:
             owner?.dropClients()
             (role, requests, parked) = (.unreadable, [], [])
@@ -96,18 +99,13 @@ final class HostedKeyspace {
         let isTick = steady >= nextTickMilliseconds
         if isTick { nextTickMilliseconds = steady + Self.tickMilliseconds }
         let maintains = isTick || isUpkeepBehind
-        let sweeps = runner.node.memory.sweepsExpired.load(ordering: .relaxed)
         isUpkeepBehind = false
         if !staleReads.isEmpty { answerStaleReads(steady) }
         switch role {
         case .unreadable: break
         case .follower where maintains:
-            runner.enter(state, scope)
-            if runner.faults.contains(.sweepsByOwnClock) {
-                runner.context.pointee.nowMilliseconds = now.unixMilliseconds
-            }
-            isUpkeepBehind = state.maintain(runner.context, sweeps: sweeps)
-            runner.context.pointee.announcements.removeAll()
+            let wrongTime = runner.faults.contains(.sweepsByOwnClock) ? now.unixMilliseconds : nil
+            isUpkeepBehind = maintainAsFollower(atUnixMilliseconds: wrongTime)
         case .follower: break
         case .owner(let owner):
             waitsForClock = !isClockUsable
@@ -121,6 +119,16 @@ final class HostedKeyspace {
                 report(.summary(state.summary.encoded))
             }
         }
+    }
+
+    private var sweeps: Bool { runner.node.memory.sweepsExpired.load(ordering: .relaxed) }
+
+    /// One slice, at the log's time unless a test gives another. Returns whether more is ready.
+    private func maintainAsFollower(atUnixMilliseconds time: Int64? = nil) -> Bool {
+        runner.enter(state, scope)
+        if let time { runner.context.pointee.nowMilliseconds = time }
+        defer { runner.context.pointee.announcements.removeAll() }
+        return state.maintain(runner.context, sweeps: sweeps)
     }
 
     private func warnIfFrozen(_ now: Moment) {
