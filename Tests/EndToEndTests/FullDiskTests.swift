@@ -95,7 +95,7 @@ import Testing
         let server = try DurableServer(
             in: directory,
             [
-                "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb", "--backlog-bytes",
+                "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb", "--window-bytes",
                 "4mb",
             ],
             environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
