@@ -103,11 +103,13 @@ extension EndToEnd {
             try mesh.waitUntilEqual()
             try #require(try client.run("A2.KEYSPACE CREATE all") == .ok)
             try #require(try poll(forSeconds: 40) { try client.run("A2.KEYSPACE VOTERS all 1 2 3") == .ok })
+            // Sweeps that free few of the keys with a TTL pause for longer each time.
+            for key in 0..<30 { try client.run("SET lasting:\(key) v EX 9000") }
             for round in 0..<10 {
                 try #require(try client.run("SET k v PXAT 1") == .ok && client.run("EXISTS k") == .integer(0))
                 try #require(
                     try poll(forSeconds: 40) { try client.run("A2.KEYSPACE OWNER all \(2 + round % 2)") == .ok })
-                #expect(try client.run("DBSIZE") == .integer(0), "round \(round)")
+                #expect(try client.run("DBSIZE") == .integer(30), "round \(round)")
             }
         }
 

@@ -64,7 +64,8 @@ final class HostedKeyspace {
         case .apply(_, let index): report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
         case .serve(let ballot):
-            // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next tick.
+            // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
+            state.partition.pointee.endSweepPause()
             isUpkeepBehind = maintainAsFollower()
             (role, reportedSummary) = (.owner(KeyspaceOwner(ballot, state, scope, runner)), nil)
         case .stop:

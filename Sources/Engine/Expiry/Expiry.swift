@@ -82,6 +82,9 @@ extension Partition {
         return sweep.step(&self, bucketsMax: bucketsMax, mayWrite: mayWrite, &context)
     }
 
+    /// Lets the next slice begin a sweep, however recent the last one is.
+    public func endSweepPause() { sweep.endPause() }
+
     /// The mean deadline of a database's keys that have one, nil while none is known.
     public func meanDeadlineMilliseconds(database: Int) -> Int64? {
         let mean = tables[database].meanDeadlineMilliseconds

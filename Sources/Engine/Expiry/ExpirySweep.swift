@@ -29,6 +29,8 @@ final class ExpirySweep {
     /// The maximum pause while tracking clients or subscribers need expiry notifications.
     private static let heardRestMillisecondsMax: Int64 = 1000
 
+    func endPause() { nextMilliseconds = .min }
+
     /// One slice of the sweep: at most `bucketsMax` buckets. Returns whether there is more to do now.
     /// With `mayWrite` the caller has to follow with `removeSelected`.
     func step(
