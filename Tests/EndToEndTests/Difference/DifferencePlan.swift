@@ -113,7 +113,7 @@ extension DifferenceRun {
         while played < commands, summary.findings.count < findings {
             try reset()
             var history: [Step] = []
-            let apart = lastDigitDifferences + refusalsForBits
+            let apart = lastDigitDifferences + intendedRefusals
             while history.count < DifferenceRun.segmentSteps, played + history.count < commands {
                 let batch = try adapt(DifferencePlan.allowed(generator.nextBatch(), only: only))
                 let found = try play(batch, offset: history.count)
@@ -123,7 +123,7 @@ extension DifferenceRun {
                     break
                 }
                 // The values may differ in a digit now, which later commands would show as something else.
-                if lastDigitDifferences + refusalsForBits > apart { break }
+                if lastDigitDifferences + intendedRefusals > apart { break }
             }
             played += history.count
         }

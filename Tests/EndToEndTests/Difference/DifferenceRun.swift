@@ -15,8 +15,8 @@ final class DifferenceRun {
     let subject: Endpoint
     /// Float replies that were equal as numbers and not as text; the state may differ from there on.
     private(set) var lastDigitDifferences = 0
-    /// Transactions that only a2 refused, bits of a key they watch having been written. The state differs from there on.
-    private(set) var refusalsForBits = 0
+    /// Commands that only a2 has refused, as `IntendedDifference` allows. The states differ after each.
+    private(set) var intendedRefusals = 0
     private var watches = [Watch(), Watch()]
     /// Per command, how many replies of the oracle were errors and how many were not: a generator that only
     /// provokes errors compares little.
@@ -82,19 +82,21 @@ final class DifferenceRun {
                     index: offset + index, step: batch[index], expected: "\(expected)", actual: "(\(error))",
                     reason: "no reply")
             }
-            let isRefusedForBits = watches[connection].excuses(expected, actual, of: command)
+            let isRefused =
+                watches[connection].excuses(expected, actual, of: command)
+                || Self.isRefusedAsCorrupt(command, expected, actual)
             for connection in watches.indices {
                 let isTaken = !expected.isError && expected != .queued
                 watches[connection].note(command, isOwn: isTaken && connection == batch[index].connection)
             }
-            if isRefusedForBits {
+            if isRefused {
                 // What else was sent with it is answered out of two states.
                 for later in batch[(index + 1)...] {
                     guard case .command(let command, _) = later.action else { continue }
                     _ = try oracle.receive(command, on: connection)
                     _ = try subject.receive(command, on: connection)
                 }
-                refusalsForBits += 1
+                intendedRefusals += 1
                 return nil
             }
             count(expected, batch[index])
@@ -116,6 +118,13 @@ final class DifferenceRun {
                 reason: "more replies than commands")
         }
         return try comparePayloads(payloads, batch, offset)
+    }
+
+    /// String commands never write to the keys named {sketch}, so a corrupt value there is a finding.
+    private static func isRefusedAsCorrupt(_ command: Command, _ expected: Reply, _ actual: Reply) -> Bool {
+        guard command.names("PFADD"), case .integer = expected, actual.string?.hasPrefix("INVALIDOBJ") == true
+        else { return false }
+        return !String(decoding: command[1], as: UTF8.self).contains("{sketch}")
     }
 
     private func count(_ expected: Reply, _ step: Step) {

@@ -146,6 +146,10 @@ struct IntendedDifference: Sendable {
             commands: "PFCOUNT", difference: "Does not write. GET shows a HyperLogLog whose cached count is invalid.",
             reason: "Updating the cached count would replicate a write to every region."),
         IntendedDifference(
+            commands: "PFADD to a HyperLogLog that a string command has corrupted",
+            difference: "Fails with INVALIDOBJ where Redis may succeed; the comparison restarts after that.",
+            reason: "a2 checks the whole value, and Redis only the part before the register that it changes."),
+        IntendedDifference(
             commands: "SORT by numbers", difference: "Succeeds where Redis may fail to convert a score.",
             reason: "Redis reports a conversion error left over from an earlier command, such as ZADD of 1e400.",
             allows: { command, expected, actual in
@@ -252,7 +256,7 @@ extension Command {
     }
 
     /// Whether this calls the command of that name, given in capitals.
-    fileprivate func names(_ name: String) -> Bool {
+    func names(_ name: String) -> Bool {
         guard let first else { return false }
         return String(decoding: first, as: UTF8.self).uppercased() == name
     }

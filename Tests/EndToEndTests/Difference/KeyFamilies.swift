@@ -74,7 +74,8 @@ extension CommandGenerator {
         var deadline = chance(60) ? number(0) : milliseconds()
         if chance(20) {
             options.append(words("ABSTTL"))
-            deadline = chance(10) ? number(1) : unixMilliseconds()
+            // In the past, and a long TTL if a mutation removes ABSTTL.
+            deadline = chance(10) ? number(1_000_000_000) : unixMilliseconds()
         }
         if chance(5) { options.append(words("IDLETIME") + [integer(-1...100)]) }
         if chance(5) { options.append(words("FREQ") + [integer(-1...300)]) }
