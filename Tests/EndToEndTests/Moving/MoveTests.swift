@@ -110,6 +110,32 @@ extension EndToEnd {
             #expect(try mesh.connect(1).texts("INCR after") == ["1"])
         }
 
+        @Test(
+            "A follower of a spread cluster that restarts does not take an earlier transfer for the cluster's own keys")
+        func spreadRestart() throws {
+            let source = try RedisServer(RedisServer.programs[0], "--appendonly yes --appendfsync always")
+            let mesh = try DurableMesh(2, extra: ["--copies", "1"])
+            try eventually("the data is spread") {
+                try mesh.connect(0).texts("INFO everything")[0].split(whereSeparator: \.isNewline).contains {
+                    $0.hasPrefix("a2_partition_phases:") && $0.suffix(256).contains("-")
+                }
+            }
+            _ = try source.connect().pipeline((0..<100).map { words("SET key:\($0) 1") })
+            try eventually("the cluster is empty and follows") {
+                try mesh.connect(0).texts("FLUSHALL")
+                return try mesh.connect(0).texts("REPLICAOF 127.0.0.1 \(source.port)") == ["OK"]
+            }
+            try mesh.connect(0).catchUp(with: [source])
+            mesh.end(0, SIGTERM)
+            // The source's new replication id forces a full transfer.
+            source.kill()
+            try source.start()
+            try source.connect().texts("SET later 1")
+            try mesh.start(0)
+            try eventually("the second transfer", { mesh.log(0) }) { try mesh.connect(0).texts("GET later") == ["1"] }
+            #expect(!mesh.log(0).contains("is withdrawn"))
+        }
+
         @Test("Keys that would be evicted, or that the user cannot see, fail the tools") func lostKeys() throws {
             let (source, server) = (try RedisServer(), try ServerProcess.start(.a2))
             let (node, address) = (try server.connect(), "127.0.0.1:\(server.port)")
