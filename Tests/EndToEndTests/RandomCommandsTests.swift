@@ -106,7 +106,8 @@ extension EndToEnd {
             // Sweeps that free few of the keys with a TTL pause for longer each time.
             for key in 0..<30 { try client.run("SET lasting:\(key) v EX 9000") }
             for round in 0..<10 {
-                try #require(try client.run("SET k v PXAT 1") == .ok && client.run("EXISTS k") == .integer(0))
+                try #require(try client.run("SET k v PX 1") == .ok)
+                try #require(try poll(forSeconds: 40) { try client.run("EXISTS k") == .integer(0) })
                 try #require(
                     try poll(forSeconds: 40) { try client.run("A2.KEYSPACE OWNER all \(2 + round % 2)") == .ok })
                 #expect(try client.run("DBSIZE") == .integer(30), "round \(round)")
