@@ -342,7 +342,13 @@ extension UnsafeMutablePointer<Partition> {
         #endif
     }
 
-    public func prefetchBucket(database: Int, hash: UInt64) { pointee.tables[database].prefetchBucket(hash) }
+    /// Reads the table's size and address without the lock. A stale value only gives a useless hint, but
+    /// ThreadSanitizer reports it.
+    public func prefetchBucket(database: Int, hash: UInt64) {
+        #if !A2_THREAD_SANITIZER
+            pointee.tables[database].prefetchBucket(hash)
+        #endif
+    }
 
     /// The table must not be replaced meanwhile. A small entry usually spans two cache lines, and an unsettled counter
     /// always does. A closed collection is longer still.
