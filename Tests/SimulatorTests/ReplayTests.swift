@@ -149,6 +149,39 @@ import Testing
         }
     }
 
+    @Test("A key that is written and then expires during a snapshot does not return", arguments: [false, true])
+    func expiryDuringSnapshot(isReadAfterExpiry: Bool) throws {
+        let (node, again, key) = (fresh(seed: 1), fresh(seed: 2), Array("n".utf8))
+        let (start, number): (Int64, Int) = (1_750_000_000_000, key.withView { Slots.partition(of: $0) })
+        func run(_ line: String) { _ = node.run(line.split(separator: " ").map { Array($0.utf8) }) }
+        node.setClock(start)
+        run("SET n 1 PX 100")
+        _ = node.takeEntries()
+        var export = StateExport(.everything)
+        var state = ByteBuffer()
+        node.partition(number).pointee.causal.beginWalk()
+        export.writeHead(node.partition(number), into: &state)
+        run("INCR n")
+        node.setClock(start + 20_000)
+        if isReadAfterExpiry { run("GET n") }
+        for _ in 0..<20 { _ = node.executor.maintain(number, bucketsMax: 16) }
+        _ = export.writeSlice(node.partition(number), bucketsMax: .max, into: &state)
+        node.partition(number).pointee.causal.endWalk()
+
+        var replayer = replayer(again, start + 20_000)
+        try state.view.array.withView { bytes throws(ReplayFailure) in try replayer.reload(number, bytes) }
+        for entry in node.takeEntries() {
+            try entry.content.withView { bytes throws(ReplayFailure) in try replayer.replay(kind: entry.kind, bytes) }
+        }
+        replayer.finish(as: again.replica, leaseMilliseconds: start + 20_000)
+        let (recovered, original) = (again.view(key, at: start + 20_000), node.view(key, at: start + 20_000))
+        withKnownIssue("A command that finds the key expired still frees it before the snapshot has it") {
+            #expect(recovered == original)
+        } when: {
+            isReadAfterExpiry
+        }
+    }
+
     private func settle(_ node: SimNode) {
         for partition in Workload.partitions {
             for _ in 0..<20 { _ = node.executor.maintain(partition, bucketsMax: 16) }

@@ -38,6 +38,9 @@ final class ExpirySweep {
     ) -> Bool {
         let now = context.nowMilliseconds
         if context.audience.keepsExpired { return false }
+        // The log after a snapshot may write to a key that has expired since. Without that key's deadline in the snapshot,
+        // replay would create it anew. With peers, the settle cut stands still during a walk and has the same effect.
+        if partition.isStandalone, partition.causal.isWalked { return false }
         if mayWrite { partition.removal.selectOrphans(partition, at: now) }
         if !isUnderWay {
             guard partition.earliestDeadlineMilliseconds <= now else { return false }

@@ -209,7 +209,7 @@ public struct CausalState: ~Copyable {
     /// snapshot; the log replays them too.
     public mutating func beginWalk() { walkers += 1 }
 
-    private var isWalked: Bool { walkers > 0 && !faults.contains(.settlesWhileWalked) }
+    var isWalked: Bool { walkers > 0 && !faults.contains(.settlesWhileWalked) }
 
     public mutating func endWalk() {
         precondition(walkers > 0, "a walk that ends twice")
