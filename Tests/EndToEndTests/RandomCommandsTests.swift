@@ -47,20 +47,27 @@ extension EndToEnd {
             }
         }
 
-        /// Database 0 is strong. The clients use node 1, while nodes 2 and 3 hand the keyspace back and forth.
-        @Test("They are answered the same in a strong database, through a node that is not the owner")
-        func likeRedisWhenStrong() throws {
-            let plan = DifferencePlan.current
+        /// Three nodes that all vote in the keyspace `all`, which is database 0.
+        private func startStrongDatabase() throws -> Mesh {
             // An election would fail the EXEC of a WATCH.
             let timeouts = [("strong-timeout", "40000"), ("strong-election-timeout", "40000")]
             let mesh = try Mesh(3, settings: timeouts, isDurable: true)
             try mesh.waitUntilAllWritable()
-            let operating = try mesh.connect(1)
+            let operating = try mesh.connect(0)
             try mesh.waitUntilEqual()
             try operating.run("FLUSHALL")
             try mesh.waitUntilEqual()
             try #require(try operating.run("A2.KEYSPACE CREATE all") == .ok)
             try #require(try poll(forSeconds: 40) { try operating.run("A2.KEYSPACE VOTERS all 1 2 3") == .ok })
+            return mesh
+        }
+
+        /// The clients use node 1, while nodes 2 and 3 hand the keyspace back and forth.
+        @Test("They are answered the same in a strong database, through a node that is not the owner")
+        func likeRedisWhenStrong() throws {
+            let plan = DifferencePlan.current
+            let mesh = try startStrongDatabase()
+            let operating = try mesh.connect(1)
             try #require(try poll(forSeconds: 40) { try operating.run("A2.KEYSPACE OWNER all 2") == .ok })
             let oracle = try ServerProcess.start(.redis)
             let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
@@ -94,15 +101,8 @@ extension EndToEnd {
 
         @Test("The next owner of a strong database does not count a key that the last one found expired")
         func expiredBeforeHandOver() throws {
-            let timeouts = [("strong-timeout", "40000"), ("strong-election-timeout", "40000")]
-            let mesh = try Mesh(3, settings: timeouts, isDurable: true)
-            try mesh.waitUntilAllWritable()
+            let mesh = try startStrongDatabase()
             let client = try mesh.connect(0)
-            try mesh.waitUntilEqual()
-            try client.run("FLUSHALL")
-            try mesh.waitUntilEqual()
-            try #require(try client.run("A2.KEYSPACE CREATE all") == .ok)
-            try #require(try poll(forSeconds: 40) { try client.run("A2.KEYSPACE VOTERS all 1 2 3") == .ok })
             // Sweeps that free few of the keys with a TTL pause for longer each time.
             for key in 0..<30 { try client.run("SET lasting:\(key) v EX 9000") }
             for round in 0..<10 {
