@@ -165,6 +165,9 @@ extension EndToEnd {
         func noDescriptors() throws {
             let server = try startSubject(.init(threads: 1))
             let admin = try server.connect()
+            // The peer thread opens its descriptors after the first clients are served, and then reports the cluster.
+            try #require(
+                try poll(forSeconds: 40) { try admin.call("INFO", "a2").string?.contains("a2_cluster_id:\r") == false })
             let pid = server.process.identifier
             let open = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count
             let limited = try ChildProcess.run(
