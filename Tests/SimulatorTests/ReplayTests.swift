@@ -6,6 +6,7 @@ import Core
 import Engine
 import Glibc
 import NodeState
+import RESP
 import Replication
 import TestSupport
 import Testing
@@ -23,6 +24,7 @@ import Testing
         var log: SimLog
         var workload: Workload
         var now: Int64 = 1_750_000_000_000
+        var replies: [ReplyValue] = []
 
         init(seed: UInt64) {
             node = SimNode(
@@ -41,7 +43,7 @@ import Testing
             case 1: _ = node.run([Array("SET".utf8), Array("{a}big".utf8), Self.largeValue])
             case 2: if workload.chance(20) { _ = node.run([Array("FLUSHDB".utf8)]) }
             case 3: _ = node.executor.maintain(Workload.partitions[workload.random.below(2)], bucketsMax: 16)
-            default: _ = node.run(workload.command(), plainly: workload.chance(70))
+            default: replies.append(node.run(workload.command(), plainly: workload.chance(70)))
             }
             log.drain(node)
         }
@@ -50,7 +52,7 @@ import Testing
             _ = node.run([Array("MULTI".utf8)])
             for _ in 0..<workload.random.below(6) { _ = node.run(workload.command()) }
             for key in Workload.pair { _ = node.run([Array("INCR".utf8), key]) }
-            _ = node.run([Array("EXEC".utf8)])
+            replies.append(node.run([Array("EXEC".utf8)]))
         }
     }
 
@@ -91,6 +93,7 @@ import Testing
         for seed in 0..<Self.runs {
             let lone = Lone(seed: seed)
             for _ in 0..<300 { lone.step() }
+            settle(lone)
             let again = fresh(seed: seed ^ 99)
             var replayer = replayer(again, lone.now)
             for entry in lone.log.entries {
@@ -104,7 +107,6 @@ import Testing
                 }
             }
             replayer.finish(as: again.replica, leaseMilliseconds: lone.now)
-            settle(lone.node)
             expectSame(again, lone, "seed \(seed)")
         }
     }
@@ -113,20 +115,27 @@ import Testing
     func snapshotAndLog() throws {
         for seed in 0..<Self.runs {
             let lone = Lone(seed: seed)
+            lone.workload.types = CollectionTypes.allCases[Int(seed) % CollectionTypes.allCases.count]
             for _ in 0..<lone.workload.random.below(200) { lone.step() }
             let start = lone.log.entries.count
             var states: [Int: [UInt8]] = [:]
             for partition in 0..<Slots.partitionCount {
                 var export = StateExport(.everything)
                 var bytes = ByteBuffer()
+                let isUsed = Workload.partitions.contains(partition)
+                lone.node.partition(partition).pointee.causal.beginWalk()
                 export.writeHead(lone.node.partition(partition), into: &bytes)
-                while !export.writeSlice(lone.node.partition(partition), bucketsMax: 1, into: &bytes) {
-                    lone.step()
-                }
-                if Workload.partitions.contains(partition) { lone.step() }
+                repeat {
+                    // Long enough for a key to be written, to expire and to be read before the walk reaches it.
+                    if isUsed { for _ in 0..<lone.workload.random.below(40) { lone.step() } }
+                } while !export.writeSlice(lone.node.partition(partition), bucketsMax: 1, into: &bytes)
+                lone.node.partition(partition).pointee.causal.endWalk()
+                if isUsed { lone.step() }
                 states[partition] = bytes.array
             }
-            for _ in 0..<100 { lone.step() }
+            // Later writes would replace the keys that the snapshot got wrong.
+            for _ in 0..<(lone.workload.chance(50) ? 0 : 100) { lone.step() }
+            settle(lone)
             let again = fresh(seed: seed ^ 7)
             var replayer = replayer(again, lone.now)
             do {
@@ -144,48 +153,90 @@ import Testing
                 return
             }
             replayer.finish(as: again.replica, leaseMilliseconds: lone.now)
-            settle(lone.node)
             expectSame(again, lone, "seed \(seed)")
         }
     }
 
-    @Test("A key that is written and then expires during a snapshot does not return", arguments: [false, true])
-    func expiryDuringSnapshot(isReadAfterExpiry: Bool) throws {
-        let (node, again, key) = (fresh(seed: 1), fresh(seed: 2), Array("n".utf8))
+    @Test("Commands get the same replies during a snapshot, while expired keys are not freed")
+    func repliesDuringSnapshot() {
+        for seed in 0..<Self.runs {
+            let (walked, idle) = (Lone(seed: seed), Lone(seed: seed))
+            for partition in Workload.partitions { walked.node.partition(partition).pointee.causal.beginWalk() }
+            for lone in [walked, idle] {
+                lone.workload.types = CollectionTypes.allCases[Int(seed) % CollectionTypes.allCases.count]
+                for _ in 0..<300 { lone.step() }
+            }
+            #expect(walked.replies == idle.replies, "seed \(seed)")
+            #expect(views(walked.node, at: walked.now) == views(idle.node, at: idle.now), "seed \(seed)")
+        }
+    }
+
+    /// Commands that give the key `k`, or its field, a TTL, and a write that keeps the TTL.
+    private static let expiringValues: [(setup: [String], write: String)] = [
+        (["SET k 1 PX 100"], "INCR k"), (["SET k 1 PX 100"], "INCRBYFLOAT k 0.5"), (["SET k a PX 100"], "APPEND k b"),
+        (["SET k a PX 100"], "SETRANGE k 3 b"), (["SET k a PX 100"], "SETBIT k 20 1"),
+        (["PFADD k a", "PEXPIRE k 100"], "PFADD k b"), (["SADD k a", "PEXPIRE k 100"], "SADD k b"),
+        (["RPUSH k a", "PEXPIRE k 100"], "RPUSH k b"), (["ZADD k 1 a", "PEXPIRE k 100"], "ZINCRBY k 1 a"),
+        (["XADD k 1-1 f v", "PEXPIRE k 100"], "XADD k 2-1 f v"), (["HSET k f 1", "PEXPIRE k 100"], "HINCRBY k f 1"),
+        (["HSET k f 1", "HPEXPIRE k 100 FIELDS 1 f"], "HINCRBY k f 1"),
+        (["HSET k f 1 g 1", "HPEXPIRE k 100 FIELDS 1 f"], "HINCRBY k f 1"),
+    ]
+
+    @Test("A key that is written and then expires during a snapshot does not return")
+    func expiryDuringSnapshot() throws {
+        let accesses = [
+            "PING", "GET k", "KEYS *", "DEL k", "PERSIST k", "SET k 1 XX", "SET k 2 KEEPTTL", "INCR k", "APPEND k c",
+            "HDEL k f", "HSET k h 1", "HINCRBY k f 5", "SADD k c", "RENAME k other",
+        ]
+        for (setup, write) in Self.expiringValues {
+            for access in accesses { try expireDuringSnapshot(setup, write, access) }
+        }
+    }
+
+    private func expireDuringSnapshot(_ setup: [String], _ write: String, _ access: String) throws {
+        let (node, again, idle, key) = (fresh(seed: 1), fresh(seed: 2), fresh(seed: 3), Array("k".utf8))
         let (start, number): (Int64, Int) = (1_750_000_000_000, key.withView { Slots.partition(of: $0) })
-        func run(_ line: String) { _ = node.run(line.split(separator: " ").map { Array($0.utf8) }) }
-        node.setClock(start)
-        run("SET n 1 PX 100")
+        let (end, what): (Int64, Comment) = (start + 20_000, "\(setup), \(write), \(access)")
+        func run(_ line: String) {
+            let words = line.split(separator: " ").map { Array($0.utf8) }
+            #expect(node.run(words) == idle.run(words), what)
+        }
+        for each in [node, idle] { each.setClock(start) }
+        setup.forEach(run)
         _ = node.takeEntries()
         var export = StateExport(.everything)
         var state = ByteBuffer()
         node.partition(number).pointee.causal.beginWalk()
         export.writeHead(node.partition(number), into: &state)
-        run("INCR n")
-        node.setClock(start + 20_000)
-        if isReadAfterExpiry { run("GET n") }
+        run(write)
+        for each in [node, idle] { each.setClock(end) }
+        run(access)
         for _ in 0..<20 { _ = node.executor.maintain(number, bucketsMax: 16) }
         _ = export.writeSlice(node.partition(number), bucketsMax: .max, into: &state)
         node.partition(number).pointee.causal.endWalk()
 
-        var replayer = replayer(again, start + 20_000)
+        var replayer = replayer(again, end)
         try state.view.array.withView { bytes throws(ReplayFailure) in try replayer.reload(number, bytes) }
         for entry in node.takeEntries() {
             try entry.content.withView { bytes throws(ReplayFailure) in try replayer.replay(kind: entry.kind, bytes) }
         }
-        replayer.finish(as: again.replica, leaseMilliseconds: start + 20_000)
-        let (recovered, original) = (again.view(key, at: start + 20_000), node.view(key, at: start + 20_000))
-        withKnownIssue("A command that finds the key expired still frees it before the snapshot has it") {
-            #expect(recovered == original)
-        } when: {
-            isReadAfterExpiry
-        }
+        replayer.finish(as: again.replica, leaseMilliseconds: end)
+        #expect(node.view(key, at: end) == idle.view(key, at: end), what)
+        #expect(again.view(key, at: end) == idle.view(key, at: end), what)
+
+        // The memory is freed after the snapshot.
+        run("DEL k")
+        node.setClock(end + 20_000)
+        for _ in 0..<20 { _ = node.executor.maintain(number, bucketsMax: 16) }
+        #expect(node.partition(number).pointee.keyCount == 0, what)
     }
 
-    private func settle(_ node: SimNode) {
+    /// Maintenance may write frames, so the log is drained after it.
+    private func settle(_ lone: Lone) {
         for partition in Workload.partitions {
-            for _ in 0..<20 { _ = node.executor.maintain(partition, bucketsMax: 16) }
+            for _ in 0..<20 { _ = lone.node.executor.maintain(partition, bucketsMax: 16) }
         }
+        lone.log.drain(lone.node)
     }
 
     @Test("A transaction too large for an entry of the backlog is whole in the log or not there", arguments: [0, 1, 2])

@@ -59,7 +59,7 @@ public final class Audience: Sendable {
     }
 
     /// The cluster follows a Redis, which may have extended a deadline that has passed here. Expired data stays hidden
-    /// but is not freed. Clients must not write meanwhile: a standalone node's write expects the slot to be free.
+    /// but is not freed.
     public var keepsExpired: Bool {
         get { keeps.load(ordering: .acquiring) }
         set { keeps.store(newValue, ordering: .releasing) }

@@ -38,9 +38,6 @@ final class ExpirySweep {
     ) -> Bool {
         let now = context.nowMilliseconds
         if context.audience.keepsExpired { return false }
-        // The log after a snapshot may write to a key that has expired since. Without that key's deadline in the snapshot,
-        // replay would create it anew. With peers, the settle cut stands still during a walk and has the same effect.
-        if partition.isStandalone, partition.causal.isWalked { return false }
         if mayWrite { partition.removal.selectOrphans(partition, at: now) }
         if !isUnderWay {
             guard partition.earliestDeadlineMilliseconds <= now else { return false }
@@ -197,6 +194,9 @@ extension CausalState {
     /// Whether an expired key can be freed: its deadline is causally stable, so no member can hold a write that extends
     /// it. A key with history is freed only as a whole, after it has settled.
     func mayReclaim(_ entry: Entry, _ nowMilliseconds: Int64) -> Bool {
+        // Freeing is not logged. If a snapshot missed this key, replaying a write from before its expiry would create it
+        // again, without a deadline. With peers, the settle cut stands still during a walk and has the same effect.
+        if isStandalone, isWalked { return false }
         if entry.kind == .collection {
             let time = isStandalone ? nowMilliseconds : settleCut.unixMilliseconds
             return (isStandalone || entry.stamp <= settleCut)

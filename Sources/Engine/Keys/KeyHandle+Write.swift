@@ -50,10 +50,11 @@ extension KeyHandle {
         return !entry.isUnsettled && !isOvertaken(entry)
     }
 
-    /// The key's slot for a local write. A standalone node frees an expired key here; with peers its entry may remain.
+    /// The key's slot for a local write. It may hold an expired entry; a standalone node frees that here if it can.
     @inline(__always)
     private func writtenPosition() -> SlotPosition? {
-        isStandalone ? liveEntry() : slot
+        guard let position = slot else { return nil }
+        return isStandalone && position.entry.mayBeHidden ? visible(position) ?? slot : position
     }
 
     /// Whether the write's stamp is past the key's deadline, because the key has expired or stamps run ahead of the

@@ -94,7 +94,7 @@ extension KeyHandle {
     }
 
     @inline(never)
-    private func visible(_ position: SlotPosition) -> SlotPosition? {
+    func visible(_ position: SlotPosition) -> SlotPosition? {
         if position.entry.isDeletedByDraft { return nil }
         let isBehindCollection = position.entry.isGone && isBehindCollection
         let isVisible = isVisible(position)
@@ -107,7 +107,7 @@ extension KeyHandle {
         if entry.hasDeadline {
             partition.pointee.reclaimExpired(position, table, hash, &context.pointee)
         } else if isStandalone, !entry.isDrafted {
-            // Free the slot, because a following fast-path write assumes that it is empty.
+            // Without peers, nothing needs the history of a removed key.
             partition.pointee.discard(position, table, hash)
         }
         return nil
