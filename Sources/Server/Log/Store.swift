@@ -149,6 +149,8 @@ final class Store: Sendable {
         } catch {
             throw .storage(error)
         }
+        // The new log does not continue any snapshot, so the next start would need another repair.
+        if found.start.isIncomplete { shared.log?.snapshots.ask() }
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
         report(found.start, found.log, load, shared)
         var recovered = try past(load, found.log)
@@ -167,6 +169,7 @@ final class Store: Sendable {
                 "a snapshot is unusable: recovering from an older one or from the write-ahead log; check the disk, then run BGSAVE",
                 ["reason": .text("\(error)")])
         }
+        if start.isIncomplete { try directory.value.setAsideSnapshots(skippedBy: start, manifest) }
         // Check as far back as the newest snapshots need, if available. The log kept for undo must not slow startup.
         var files = try LogFiles(directory.value, from: min(manifest.logStart(ofNewest: snapshotsChecked), start.from))
         if !files.reachesBack { files = try LogFiles(directory.value, from: start.from) }

@@ -130,8 +130,8 @@ enum StoreFailure: Error, CustomStringConvertible {
         case .quotasWithCopies:
             "with --copies, quotas need keys with the hash tag {a2}: start without it, and delete the other quotas first"
         case .log(let path, let offset, let failure):
-            "\(path), byte \(offset): the log batch contains \(failure). Examine it with `a2 inspect log`, or start with "
-                + "--repair-from-peers to truncate the log there and fetch the rest from the peers"
+            "\(path), byte \(offset): the log batch contains \(failure). Examine it with `a2 inspect log`. In a cluster, "
+                + "move the data directory aside and start the node empty, to fetch the data from the peers"
         case .snapshot(let path, let partition, let failure):
             "\(path): partition \(partition) contains \(failure). Check the whole file with `a2 snapshot verify`"
         case .otherNode(let text): text

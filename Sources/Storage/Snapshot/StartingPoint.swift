@@ -10,7 +10,7 @@ public struct StartingPoint: Sendable {
     public let from: UInt64
     /// Why newer snapshots were skipped.
     public let passedOver: [StorageError]
-    /// In a repair: something before `from` is missing, and only the peers have it.
+    /// In a repair: the log does not reach back to `from`, and only the peers have the later writes.
     public let isIncomplete: Bool
 
     /// Verifies every snapshot that it considers. With `repairing`, it starts from whatever is readable.
@@ -42,9 +42,9 @@ public struct StartingPoint: Sendable {
             return StartingPoint(snapshot: nil, facts: nil, from: 0, passedOver: [], isIncomplete: false)
         }
         if beginning.reachesBack || repairing {
-            let first = beginning.reachesBack ? 0 : beginning.segments.first?.header.position ?? 0
+            // Frames cannot be replayed without those before them, so a repair sets an incomplete log aside.
             return StartingPoint(
-                snapshot: nil, facts: nil, from: first, passedOver: passedOver, isIncomplete: !beginning.reachesBack)
+                snapshot: nil, facts: nil, from: 0, passedOver: passedOver, isIncomplete: !beginning.reachesBack)
         }
         throw StorageError(
             newest.kind, newest.path, at: newest.offset,
@@ -87,6 +87,17 @@ extension DataDirectory {
                 try removeSnapshot(name)
             }
         }
+    }
+
+    /// Renames the snapshots that `start` has skipped, so that they are never removed: they may hold the only copy of
+    /// some keys.
+    public borrowing func setAsideSnapshots(skippedBy start: StartingPoint, _ manifest: Manifest) throws(StorageError) {
+        let names = Set(try disk.list(snapshotPath))
+        for facts in manifest.snapshots.suffix(start.passedOver.count) where names.contains(facts.fileName) {
+            let path = FileNames.join(snapshotPath, facts.fileName)
+            try disk.rename(path, to: path + FileNames.damagedSuffix)
+        }
+        try disk.syncDirectory(snapshotPath)
     }
 
     private borrowing func removeSnapshot(_ name: String) throws(StorageError) {

@@ -1,0 +1,51 @@
+/// A node with corrupt files starts with --repair-from-peers, and fetches what it has lost.
+import Foundation
+import Glibc
+import TestSupport
+import Testing
+
+@Suite(.blocking) struct RepairTests {
+    @Test("A node whose only snapshot is corrupt fetches all data, and then starts without the option")
+    func onlySnapshot() throws {
+        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let peerPort = try ServerProcess.freePort()
+        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
+        let arguments = [
+            "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb", "--snapshot-keep", "1",
+            "--snapshot-keep-hours", "0",
+        ]
+        let server = try DurableServer(in: directory, arguments)
+        let client = try server.connect()
+        #expect(try poll(forSeconds: 40) { try client.call("SET", "count", "1") == .ok })
+        let value = String(repeating: "x", count: 100_000)
+        for key in 0..<30 { #expect(try client.call("SET", "key:\(key)", value) == .ok) }
+        let firstSegment = directory.file("data/log/00000001.a2l")
+        try #require(FileManager.default.fileExists(atPath: firstSegment))
+        try #require(
+            try poll(forSeconds: 40) {
+                try client.call("SAVE") == .ok && !FileManager.default.fileExists(atPath: firstSegment)
+            })
+        // Its frame follows one that only the snapshot has.
+        #expect(try client.call("INCR", "count") == .integer(2))
+        #expect(try client.call("WAIT", "1", "40000") == .integer(1))
+        server.end(SIGTERM)
+        for name in try FileManager.default.contentsOfDirectory(atPath: directory.file("data/snapshot")) {
+            _ = try directory.write("corrupt", to: "data/snapshot/\(name)")
+        }
+
+        for (count, option) in [(2, ["--repair-from-peers", "yes"]), (3, [])] {
+            let restarted = try DurableServer(in: directory, arguments + option)
+            let again = try restarted.connect()
+            #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(31) })
+            #expect(try poll(forSeconds: 40) { try again.call("GET", "count").string == "\(count)" })
+            #expect(try poll(forSeconds: 40) { try !again.call("INCR", "count").isError })
+            #expect(try again.call("WAIT", "1", "40000") == .integer(1))
+            #expect(try peer.connect().call("GET", "count").string == "\(count + 1)")
+            #expect(option.isEmpty || poll(forSeconds: 40) { restarted.process.output.contains("snapshot written") })
+            restarted.end(SIGTERM)
+        }
+        let names = try FileManager.default.contentsOfDirectory(atPath: directory.file("data/snapshot"))
+        #expect(names.contains { $0.hasSuffix(".damaged") })
+        peer.end(SIGKILL)
+    }
+}
