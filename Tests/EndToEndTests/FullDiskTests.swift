@@ -54,6 +54,36 @@ import Testing
         restarted.end(SIGTERM)
     }
 
+    @Test(
+        "Writes that exceed the reserved space are not acknowledged, and those before them are kept",
+        arguments: [(20_000, 300), (700_000, 8), (5_000_000, 1)])
+    func beyondReserve(valueBytes: Int, count: Int) throws {
+        let directory = try TemporaryDirectory()
+        let arguments = ["--fsync", "everysec", "--log-segment-bytes", "1mb", "--threads", "1"]
+        let server = try DurableServer(
+            in: directory, arguments,
+            environment: [
+                "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),
+            ])
+        let (writer, reader) = (try server.connect(), try server.connect())
+        #expect(try writer.call("RPUSH", "list", "before") == .integer(1))
+        _ = try directory.write("", to: "full")
+        let value = [UInt8](repeating: 120, count: valueBytes)
+        for _ in 0..<count { writer.enqueue([bytes("RPUSH"), bytes("list"), value]) }
+        try writer.flush()
+        #expect(poll(forSeconds: 40) { server.process.output.contains("the disk is full") })
+        #expect(try reader.call("EXISTS", "list") == .integer(1))
+
+        server.end(SIGTERM)
+        var acknowledged: Int64 = 1
+        while let reply = try? writer.receive() {
+            if case .integer(let length) = reply { acknowledged = length }
+        }
+        let restarted = try DurableServer(in: directory, arguments)
+        #expect(try restarted.connect().call("LINDEX", "list", "\(acknowledged - 1)").string != nil)
+        restarted.end(SIGKILL)
+    }
+
     @Test("An ordered end on a full disk takes seconds, and peers send again what found no room")
     func endWhileFull() throws {
         let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())

@@ -17,6 +17,10 @@ public final class LogBuffer: Sendable {
     private let withheld = Atomic<UInt64>(0)
     private let lease = Atomic<Int64>(.max)
     private let besideBytes = Atomic<Int>(0)
+    /// The bytes of all bodies that were ever stored outside the ring.
+    private let besideTotalBytes = Atomic<UInt64>(0)
+    /// The disk space that the log has reserved lasts until the backlog's end plus `besideTotalBytes` reaches this.
+    private let reservedEnd = Atomic<UInt64>(.max)
     private let beside = Guarded<[(position: UInt64, body: LargeBody)]>([])
     private let places = Guarded<LogPlaces>(LogPlaces())
     /// Called repeatedly by a writer that waits for room in the middle of a frame, to make a thread drain the ring.
@@ -80,6 +84,12 @@ public final class LogBuffer: Sendable {
             + besideBytes.load(ordering: .relaxed)
     }
 
+    /// Whether the log has space for all entries up to `end`, even if the disk is full.
+    @inline(__always)
+    public func hasReservedSpace(upTo end: UInt64) -> Bool {
+        end &+ besideTotalBytes.load(ordering: .relaxed) <= reservedEnd.load(ordering: .acquiring)
+    }
+
     // MARK: Writers
 
     @inline(__always)
@@ -99,6 +109,7 @@ public final class LogBuffer: Sendable {
 
     func put(_ body: LargeBody, at position: UInt64) {
         besideBytes.add(body.view.count, ordering: .relaxed)
+        besideTotalBytes.wrappingAdd(UInt64(body.view.count), ordering: .relaxed)
         beside.withLock { $0.append((position: position, body: body)) }
     }
 
@@ -114,6 +125,11 @@ public final class LogBuffer: Sendable {
     }
 
     public func consume(upTo position: UInt64) { consumedPosition.store(position, ordering: .releasing) }
+
+    /// The log has written the entries before `position`, with `besideBytes` of bodies, and has space for `bytes` more.
+    public func noteReserved(bytes: Int, after position: UInt64, besideBytes: UInt64) {
+        reservedEnd.store(position &+ besideBytes &+ UInt64(bytes), ordering: .releasing)
+    }
 
     public func noteDurable(upTo position: UInt64) { durable.store(position, ordering: .releasing) }
 

@@ -74,7 +74,7 @@ struct Connection: ~Copyable {
     /// In one of the loop's lists for this turn.
     var isReady = false
     var isScheduled = false
-    /// The backlog's end when the latest reply was made. The reply is sent once the log is durable up to there.
+    /// The backlog's end when the latest reply was made. A withheld reply waits until the log is durable up to there.
     var replyPosition: UInt64 = 0
     /// Like `replyPosition`, but under every fsync policy, for a reply that grants quota tokens; 0 for none.
     var spendingPosition: UInt64 = 0

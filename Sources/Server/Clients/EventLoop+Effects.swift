@@ -248,7 +248,7 @@ extension EventLoop {
             }
             // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
             // readers do not wait.
-            if withholds, kept.hasWrites || node.diskGate == nil {
+            if kept.hasWrites || withholds && node.diskGate == nil {
                 connection.pointee.replyPosition = node.backlog.end
             }
             letGo(slot, connection)

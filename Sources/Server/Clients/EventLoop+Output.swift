@@ -34,9 +34,13 @@ extension EventLoop {
 
     // MARK: Replies that wait for the disk
 
+    /// Whether a full disk could lose the latest writes. Their replies then wait under every fsync policy.
+    var exceedsLogSpace: Bool { shared.log?.buffer.hasReservedSpace(upTo: node.backlog.end) == false }
+
     private func awaitsDisk(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-        let position = max(withholds ? connection.pointee.replyPosition : 0, connection.pointee.spendingPosition)
-        return position > 0 && position > node.backlog.log?.durablePosition ?? .max
+        guard let durable = shared.log?.buffer.durablePosition else { return false }
+        if connection.pointee.spendingPosition > durable { return true }
+        return connection.pointee.replyPosition > durable && (withholds || exceedsLogSpace)
     }
 
     /// Syncs the log for the withheld replies, or leaves that to the log thread if it would block this loop for long.
@@ -46,7 +50,7 @@ extension EventLoop {
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let end = node.backlog.end
         if !withholds {
-            // Only quota replies are waiting, and the loop's other clients must not wait with them.
+            // Only some replies wait under this policy, and the loop's other clients must not wait with them.
             if node.diskGate == nil { shared.log?.mailbox.post(.sync) }
         } else if let pump, pump.isDiskQuick.load(ordering: .relaxed), node.diskGate == nil {
             counters.isAtDisk.store(true, ordering: .relaxed)

@@ -57,7 +57,7 @@ final class EventLoop {
     /// Slots with push messages that have not been written to their socket yet.
     var pushed: [Int] = []
     var hasClientOverSoftLimit = false
-    /// Slots with replies that wait for the disk: `fsync always`.
+    /// Slots with replies that wait for the disk.
     var withheld: [Int] = []
     /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
     var withholds = false
@@ -267,7 +267,7 @@ final class EventLoop {
         // One of the commands may have set the fsync policy to `always`.
         if let log = shared.log { withholds = log.buffer.isSynchronous.load(ordering: .relaxed) }
         // On a full disk there are no local writes, and readers must not wait for peers' frames to become durable.
-        if withholds, executor.context.pointee.framesWritten != framesBefore || node.diskGate == nil {
+        if executor.context.pointee.framesWritten != framesBefore || withholds && node.diskGate == nil {
             connection.pointee.replyPosition = node.backlog.end
         }
         if connection.output.pointee.hasOutput || connection.pointee.closesAfterReply

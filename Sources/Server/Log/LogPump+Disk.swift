@@ -61,7 +61,9 @@ extension LogPump {
         nextRoomMilliseconds = now + 500
         switch try writer.prepareNext() {
         case .full(let error): noteFull(error, now)
-        case .ready: noteRoom()
+        case .ready:
+            publishReserve()
+            noteRoom()
         }
     }
 

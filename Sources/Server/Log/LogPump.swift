@@ -6,7 +6,8 @@
 ///
 /// A failed write or sync ends the process: the page cache may differ from the disk, and the process cannot find out. A
 /// full disk does not. It is detected while a whole segment is still free, and until there is room again client writes
-/// are rejected and peers' frames wait.
+/// are rejected and peers' frames wait. Writes that are under way may exceed that segment, so a reply waits until the
+/// log has space for its write.
 import Base
 import Commands
 import Engine
@@ -34,6 +35,8 @@ final class LogPump: @unchecked Sendable {
     /// The body of the batch's last entry, if that is large. Copying a gigabyte would make the peers' frames wait.
     private var batchTail: LargeBody?
     private var batchEntries = 0
+    /// The bytes of all bodies that were taken from outside the ring.
+    private var besideBytes: UInt64 = 0
     /// Transactions that the batch has begun but not ended. They must not be split across batches.
     private var openGroups = 0
     /// The backlog position up to which everything has been written to the kernel.
@@ -64,6 +67,7 @@ final class LogPump: @unchecked Sendable {
         control.endPosition.store(writer.endPosition, ordering: .relaxed)
         control.durableEnd.store(writer.durablePosition, ordering: .relaxed)
         control.buffer.note(LogPlace(backlog: position, log: writer.endPosition))
+        publishReserve()
     }
 
     // MARK: Driving threads
@@ -210,6 +214,9 @@ final class LogPump: @unchecked Sendable {
     private func writeAll(upTo end: UInt64 = .max, _ now: Int64) throws(StorageError) {
         if try !flushWhole(now) { return }
         while position < end, let entry = backlog.entryForLog(at: position) {
+            // Writes for which space is reserved must not share a batch with one that may find none.
+            let mayNotFit = entry.kind == .groupBegins || batch.count + entry.length > reserveBytes
+            if mayNotFit, try !flushWhole(now) { return }
             if let kind = LogRecordKind(entry.kind)?.rawValue {
                 if let beside = control.buffer.takeBeside(position) {
                     // Give a large entry its own batch, if the preceding one can be written.
@@ -230,6 +237,15 @@ final class LogPump: @unchecked Sendable {
         if try flushWhole(now), openGroups == 0 { batch.shrink(to: 4 * Self.batchBytesMax) }
     }
 
+    /// The reserved space, less a margin for the headers of batches.
+    private var reserveBytes: Int { writer.reservedBytes - writer.reservedBytes / 16 }
+
+    /// Does nothing while a batch is pending, because `besideBytes` then includes bodies that are not written.
+    func publishReserve() {
+        guard batch.isEmpty else { return }
+        control.buffer.noteReserved(bytes: reserveBytes, after: position, besideBytes: besideBytes)
+    }
+
     /// Writes the batch, if it is nonempty and has no open transaction. Returns false if the disk is full.
     private func flushWhole(_ now: Int64) throws(StorageError) -> Bool {
         if batch.isEmpty || openGroups > 0 { return true }
@@ -238,6 +254,7 @@ final class LogPump: @unchecked Sendable {
 
     private func take(_ length: Int, _ kind: Int, _ beside: LargeBody) {
         assert(batchTail == nil, "an entry after the tail of a batch")
+        besideBytes &+= UInt64(beside.view.count)
         LogEntry.appendHead(kind: kind, length: length + beside.view.count, into: &batch)
         backlog.copy(position, length, into: &batch)
         if openGroups == 0 { batchTail = beside } else { batch.append(beside.view) }
@@ -268,6 +285,9 @@ final class LogPump: @unchecked Sendable {
         if control.unsyncedSinceMilliseconds.load(ordering: .relaxed) == 0 {
             control.unsyncedSinceMilliseconds.store(now, ordering: .relaxed)
         }
+        // Reject further writes as soon as the last segment is in use.
+        if !writer.isNextReady { try lookForRoom(now) }
+        publishReserve()
         return true
     }
 }

@@ -71,13 +71,12 @@ final class LogThread {
         return now - since < Self.roomMillisecondsMax
     }
 
-    /// The entries that do not fit came from peers, since client writes are rejected before the last segment is full.
-    /// They were not acknowledged as durable, so the peers resend them. Without the mark of a clean stop, the next
-    /// start asks them.
+    /// The entries that do not fit are writes whose replies were withheld, and frames from peers. Those were not
+    /// acknowledged as durable, so the peers resend them. Without the mark of a clean stop, the next start asks them.
     private func endWithoutRoom() {
         _ = pump.finish()
         shared.logger.warning(
-            "the disk is full: stopping without saving the latest replicated writes; free space before restarting, and the peers will resend them"
+            "the disk is full: stopping without saving the latest replicated writes, and those that got no reply; free space before restarting, and the peers will resend theirs"
         )
     }
 

@@ -131,7 +131,9 @@ final class HostedClient: ProtocolDriver {
         if connection.pointee.isHeld { return }
         if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
         let needsDisk = loop.executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
-        guard loop.withholds || needsDisk else { return owner.post(.reply(session.finish()), to: key) }
+        guard loop.withholds || needsDisk || loop.exceedsLogSpace else {
+            return owner.post(.reply(session.finish()), to: key)
+        }
         // The loop resumes a resting connection once it may send its output.
         (phase, connection.pointee.isResting) = (.awaitingDisk, true)
         loop.schedule(slot, connection)

@@ -29,7 +29,11 @@ extension LogWriter {
         } catch {
             guard error.isFull else { throw stop(error) }
             // Release the partial allocation: others may need the space in order to free more.
-            if let spare { disk.close(spare.file) }
+            if let spare {
+                // A segment that could not grow for a large batch keeps what it had.
+                if !isNew, (try? disk.truncate(spare.file, to: spare.length, path: path)) != nil { return .full(error) }
+                disk.close(spare.file)
+            }
             spare = nil
             try? disk.remove(path)
             return .full(error)

@@ -88,6 +88,12 @@ public struct LogWriter<D: Disk>: ~Copyable {
         return max(current.capacity - current.offset - LogBatchHeader.byteCount, 0)
     }
 
+    /// Batches with this many bytes in all can be appended even if the disk is full. The two segments do not add up,
+    /// because a batch is never split between them.
+    public var reservedBytes: Int {
+        max(segmentBytesLeft, (spare?.length ?? 0) - LogSegmentHeader.byteCount - LogBatchHeader.byteCount)
+    }
+
     public var isNextReady: Bool { spare != nil }
     public var segmentCount: Int { segments.count }
     /// The log can be read from here on.
