@@ -108,6 +108,7 @@ extension RESPClient {
 struct RandomWrites {
     private var generator: CommandGenerator
     private let wanted: Set<String>
+    private let isForRedis: Bool
 
     /// `client` says which commands write.
     init(seed: UInt64, asking client: RESPClient, except unwanted: Set<String> = []) throws {
@@ -115,6 +116,13 @@ struct RandomWrites {
         let writing = try client.call("COMMAND", "LIST", "FILTERBY", "ACLCAT", "write").leaves
         wanted = Set(writing.map { $0.uppercased() } + ["MULTI", "EXEC", "DISCARD", "SELECT", "EVAL", "PFCOUNT"])
             .subtracting(unwanted.union(["SWAPDB", "MIGRATE"]))
+        isForRedis = try client.call("INFO", "a2").string?.contains("a2_version") != true
+    }
+
+    /// When OVERFLOW FAIL rejects all its writes, Redis' BITFIELD still extends the string, but tells no replica.
+    private func mayNotReplicate(_ name: String, _ command: Command) -> Bool {
+        isForRedis && name == "BITFIELD"
+            && command.contains { String(decoding: $0, as: UTF8.self).uppercased() == "FAIL" }
     }
 
     /// Ends outside a transaction, and with a key on each shard, because a follower refuses an empty source. So
@@ -126,7 +134,7 @@ struct RandomWrites {
                 guard case .command(let command, _) = step.action, mayFlush || !step.name.hasPrefix("FLUSH") else {
                     continue
                 }
-                commands.append(command)
+                if !mayNotReplicate(step.name, command) { commands.append(command) }
                 if generator.chance(50) { commands += (shortLived() + large()).map(words) }
             }
         }
