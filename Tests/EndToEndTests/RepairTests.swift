@@ -5,18 +5,10 @@ import TestSupport
 import Testing
 
 @Suite(.blocking) struct RepairTests {
-    @Test("A node whose only snapshot is corrupt fetches all data, and then starts without the option")
-    func onlySnapshot() throws {
-        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
-        let peerPort = try ServerProcess.freePort()
-        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
-        let arguments = [
-            "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb", "--snapshot-keep", "1",
-            "--snapshot-keep-hours", "0",
-        ]
-        let server = try DurableServer(in: directory, arguments)
-        let client = try server.connect()
-        #expect(try poll(forSeconds: 40) { try client.call("SET", "count", "1") == .ok })
+    private let shortHistory = ["--log-segment-bytes", "1mb", "--snapshot-keep", "1", "--snapshot-keep-hours", "0"]
+
+    /// Writes 30 keys.
+    private func moveFirstSegmentIntoSnapshot(_ client: RESPClient, _ directory: TemporaryDirectory) throws {
         let value = String(repeating: "x", count: 100_000)
         for key in 0..<30 { #expect(try client.call("SET", "key:\(key)", value) == .ok) }
         let firstSegment = directory.file("data/log/00000001.a2l")
@@ -25,13 +17,29 @@ import Testing
             try poll(forSeconds: 40) {
                 try client.call("SAVE") == .ok && !FileManager.default.fileExists(atPath: firstSegment)
             })
+    }
+
+    private func corruptSnapshots(in directory: TemporaryDirectory) throws {
+        for name in try FileManager.default.contentsOfDirectory(atPath: directory.file("data/snapshot")) {
+            _ = try directory.write("corrupt", to: "data/snapshot/\(name)")
+        }
+    }
+
+    @Test("A node whose only snapshot is corrupt fetches all data, and then starts without the option")
+    func onlySnapshot() throws {
+        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let peerPort = try ServerProcess.freePort()
+        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
+        let arguments = ["--node-id", "2", "--peer", "127.0.0.1:\(peerPort)"] + shortHistory
+        let server = try DurableServer(in: directory, arguments)
+        let client = try server.connect()
+        #expect(try poll(forSeconds: 40) { try client.call("SET", "count", "1") == .ok })
+        try moveFirstSegmentIntoSnapshot(client, directory)
         // Its frame follows one that only the snapshot has.
         #expect(try client.call("INCR", "count") == .integer(2))
         #expect(try client.call("WAIT", "1", "40000") == .integer(1))
         server.end(SIGTERM)
-        for name in try FileManager.default.contentsOfDirectory(atPath: directory.file("data/snapshot")) {
-            _ = try directory.write("corrupt", to: "data/snapshot/\(name)")
-        }
+        try corruptSnapshots(in: directory)
 
         for (count, option) in [(2, ["--repair-from-peers", "yes"]), (3, [])] {
             let restarted = try DurableServer(in: directory, arguments + option)
@@ -47,5 +55,25 @@ import Testing
         let names = try FileManager.default.contentsOfDirectory(atPath: directory.file("data/snapshot"))
         #expect(names.contains { $0.hasSuffix(".damaged") })
         peer.end(SIGKILL)
+    }
+
+    @Test("A node without peers refuses a repair that would leave it empty, and keeps its files")
+    func withoutPeers() throws {
+        let directory = try TemporaryDirectory()
+        let server = try DurableServer(in: directory, shortHistory)
+        try moveFirstSegmentIntoSnapshot(try server.connect(), directory)
+        server.end(SIGTERM)
+        try corruptSnapshots(in: directory)
+        func names() throws -> [String] {
+            try ["data/log", "data/snapshot"].flatMap {
+                try FileManager.default.contentsOfDirectory(atPath: directory.file($0)).sorted()
+            }
+        }
+        let before = try names()
+        let error = #expect(throws: TestSupportError.self) {
+            try DurableServer(in: directory, shortHistory + ["--repair-from-peers", "yes"])
+        }
+        #expect(String(describing: error).contains("this node has no peers"))
+        #expect(try names() == before)
     }
 }

@@ -164,6 +164,7 @@ final class Store: Sendable {
         let manifest = manifest.withLock { $0 }
         try directory.value.sweepSnapshots(manifest)
         let start = try StartingPoint.find(in: directory.value, manifest, repairing: isRepairing)
+        if !remembersPeers { try start.requireReadableData() }
         for error in start.passedOver {
             logger.error(
                 "a snapshot is unusable: recovering from an older one or from the write-ahead log; check the disk, then run BGSAVE",

@@ -53,6 +53,15 @@ public struct StartingPoint: Sendable {
                 "`a2 serve --repair-from-peers` loads the readable data and fetches the rest from the peers"
             ])
     }
+
+    /// For a node without peers, which must not serve an empty database after a repair that could load nothing.
+    public func requireReadableData() throws(StorageError) {
+        guard isIncomplete, snapshot == nil, let newest = passedOver.first else { return }
+        throw StorageError(
+            newest.kind, newest.path, at: newest.offset,
+            "\(newest.reason); this node has no peers, so a repair would leave it empty",
+            advice: ["restore the data directory from a backup", "or move it aside to start without data"])
+    }
 }
 
 extension DataDirectory {
