@@ -44,6 +44,14 @@ public struct CellPlace {
     @inline(__always)
     public var isInCollection: Bool { type != .string }
 
+    public var isOfConsumerGroup: Bool {
+        guard type == .stream, part == .element, !element.isEmpty else { return false }
+        switch StreamName(rawValue: element[0]) {
+        case .group, .progress, .consumer, .pending, .reclaimed: return true
+        default: return false
+        }
+    }
+
     @inline(always)
     var encodedBytesMax: Int { key.count &+ element.count &+ 22 }
 

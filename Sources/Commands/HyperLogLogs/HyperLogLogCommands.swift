@@ -146,7 +146,7 @@ private func merge(_ call: inout Invocation) throws(CommandError) {
     for (index, held) in union.held.enumerated() where held > present.held[index] {
         raised.append(register: index, held)
     }
-    if raised.count > 0 || !destination.exists { destination.raise(raised.view) }
+    if raised.count > 0 || !destination.exists { destination.raise(raised.view) } else { destination.failWatches() }
     destination.notify(.string, "pfadd")
     call.reply.ok()
 }

@@ -221,6 +221,7 @@ private func trim(_ call: inout Invocation) throws(CommandError) {
     let (start, stop) = (try call.arguments.integer(2), try call.arguments.integer(3))
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.ok() }
     list.trim(to: Range(from: start, through: stop, of: list.count))
+    call.key(1).failWatches()
     list.notify("ltrim")
     call.reply.ok()
 }

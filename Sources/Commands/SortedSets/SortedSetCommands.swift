@@ -173,7 +173,7 @@ private func addToScore(
     let sum = (present ?? 0) + amount
     if sum.isNaN, options.condition != .isNew { throw .fixed("ERR resulting score is not a number (NaN)") }
     guard options.admits(sum, over: present) else { return call.reply.null() }
-    call.reply.double(members.addToScore(amount, of: name))
+    call.reply.double(members.addToScore(amount, of: name, isNews: sum != present))
     if sum != present { members.notify("zincr") }
 }
 

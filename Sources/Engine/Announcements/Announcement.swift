@@ -118,7 +118,10 @@ extension Partition {
         _ database: Int, _ key: ByteView, removing type: ValueType? = nil, cell: CellPlace? = nil,
         _ context: inout ExecutionContext
     ) {
-        if !watches.isEmpty { watches.markWritten(database: database, key: key, removing: type) }
+        // As in Redis, WATCH of a stream does not cover its consumer groups.
+        if !watches.isEmpty, cell?.isOfConsumerGroup != true {
+            watches.markWritten(database: database, key: key, removing: type)
+        }
         guard collectsWrites(database, &context) else { return }
         // The cells of one collection are consecutive.
         var written: Announcement?
@@ -146,6 +149,12 @@ extension KeyHandle {
         if partition.pointee.isListenedTo(database, &context.pointee), collection?.pointee.writes != .renewals {
             announceCell(removing: nil)
         }
+    }
+
+    /// For the commands that fail the EXEC of a WATCH in Redis even if they change nothing, and so write no record.
+    public func failWatches() {
+        if partition.pointee.watches.isEmpty { return }
+        partition.pointee.watches.markWritten(database: database, key: place.key, removing: nil)
     }
 
     @inline(never)

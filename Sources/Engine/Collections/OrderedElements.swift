@@ -70,8 +70,9 @@ extension CollectionHandle {
     }
 
     /// ZINCRBY. Concurrent increments add up. The caller ensures that the sum is not NaN. Returns the sum.
-    public func addToScore(_ amount: Double, of name: ByteView) -> Double {
-        let member = elementToChange(name)
+    /// Listeners are not notified of an increment that leaves the score unchanged (`isNews` is false).
+    public func addToScore(_ amount: Double, of name: ByteView, isNews: Bool = true) -> Double {
+        let member = elementToChange(name, isNews: isNews)
         let present = member.liveEntry()?.entry.score ?? 0
         let sum = present + amount
         if let whole = Int64(exactly: amount), Self.isExact(present), Self.isExact(sum), Self.isExact(amount),
@@ -89,8 +90,11 @@ extension CollectionHandle {
             member.draftIncrementFloat(to: text)
             return sum
         }
+        let score = rounded.withView { Double(text: $0) } ?? sum
+        // Rounding may change the score even if the increment does not.
+        noteWrite(isNews: score != present)
         member.draftIncrementFloat(to: rounded)
-        return rounded.withView { Double(text: $0) } ?? sum
+        return score
     }
 
     /// Larger doubles need no more than 17 decimals. Smaller ones would keep fewer than twelve digits.
