@@ -44,5 +44,21 @@ extension EndToEnd {
             client.close()
             #expect(poll(forSeconds: 40) { server.process.residentBytes < 300 << 20 })
         }
+
+        @Test("A strong keyspace commits a string of 512 MB, and the next owner has it")
+        func largestStrongValue() throws {
+            let timeouts = [("strong-timeout", "200000"), ("strong-election-timeout", "40000")]
+            let mesh = try Mesh(3, settings: timeouts, isDurable: true)
+            try mesh.waitUntilAllWritable()
+            let client = try mesh.node(0).connect(timeoutSeconds: 240)
+            try #require(try client.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok)
+            try #require(try poll(forSeconds: 40) { try client.run("A2.KEYSPACE VOTERS s 1 2 3") == .ok })
+            try #require(try poll(forSeconds: 40) { try client.run("A2.KEYSPACE OWNER s 2") == .ok })
+            #expect(try client.run("SETRANGE s:k 536870911 x") == .integer(512 << 20))
+            #expect(try client.run("HDEL s:k field").string?.hasPrefix("WRONGTYPE") == true)
+            #expect(try client.run("SETRANGE s:k 536870910 w") == .integer(512 << 20))
+            try #require(try poll(forSeconds: 200) { try client.run("A2.KEYSPACE OWNER s 3") == .ok })
+            #expect(try client.run("GETRANGE s:k -2 -1").string == "wx")
+        }
     }
 }

@@ -137,7 +137,7 @@ extension CommandGenerator {
     /// Their variants need other comparisons, or would wait, or would reach beyond the test.
     private static let neverMutated: Set<String> = [
         "CLIENT", "WAIT", "DEBUG", "CONFIG", "FLUSHALL", "COMMAND", "SCAN", "SLOWLOG", "LATENCY", "MEMORY", "LOLWUT",
-        "HELLO", "INFO", "SPOP", "SRANDMEMBER", "HRANDFIELD",
+        "HELLO", "INFO", "SPOP", "SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER",
     ]
 
     /// The command with one thing wrong with it. Nothing here can make a deadline that falls into the run, a
@@ -154,7 +154,10 @@ extension CommandGenerator {
         switch random.below(movable.contains(name) ? 5 : 3) {
         case 0: command.removeLast()
         case 1: command.append(Array(choose(["x", "", "GET", "NX", "0", "-1"]).utf8))
-        case 2: command[at] = oddNumber()
+        case 2:
+            command[at] = oddNumber()
+            // At the highest offset, a value of one byte would create a string of 512 MB.
+            if name == "SETRANGE", at == 3, command[at].count == 1 { return item }
         case 3: command.insert(command[at], at: at)
         default: command.swapAt(at, 1 + random.below(command.count - 1))
         }
