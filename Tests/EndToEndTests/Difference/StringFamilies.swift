@@ -21,6 +21,7 @@ let stringFamilies: [CommandFamily] = [
     .exact(5) { words("MSETNX") + $0.pairs() },
     .exact(30) { words($0.choose(["INCR", "DECR"])) + [$0.key()] },
     .exact(24) { words($0.choose(["INCRBY", "DECRBY"])) + [$0.key(), $0.increment()] },
+    CommandFamily(2) { $0.incrementNearLimit() },
     .compared(16, .float) { generator in
         let step = generator.chance(10) ? generator.oddNumber() : generator.float()
         return words("INCRBYFLOAT") + [generator.key(), step]
@@ -96,6 +97,15 @@ extension CommandGenerator {
         case 2: float()
         default: number(random.below(2000) - 1000)
         }
+    }
+
+    /// Independent commands seldom cause an overflow: a seed of 36,000 had none.
+    fileprivate mutating func incrementNearLimit() -> [Item] {
+        let key = self.key()
+        let distance = Int64(random.below(3))
+        let start = number(chance(50) ? Int64.max - distance : Int64.min + distance)
+        let increment = words(choose(["INCRBY", "DECRBY"])) + [key, number(random.below(7) - 3)]
+        return [Item(command: words("SET") + [key, start]), Item(command: increment)]
     }
 
     fileprivate mutating func longestCommonSubsequence() -> Command {
