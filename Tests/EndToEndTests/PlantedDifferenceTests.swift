@@ -119,6 +119,22 @@ extension EndToEnd {
             #expect((9_000...11_000).contains(summary.findings.first?.stepInSeed ?? 0))
         }
 
+        @Test("A SETBIT counts against a WATCH when it is executed, not when it is queued")
+        func queuedBitWrite() throws {
+            let run = try run(seed: 1)
+            run.subject.alterReply = { _, reply in reply == .array([]) ? .nullArray : reply }
+            func play(_ script: [(connection: Int, text: String)]) throws -> Mismatch? {
+                try run.reset()
+                let steps = ([(0, "SET k v")] + script + [(1, "MULTI"), (1, "EXEC")]).enumerated().map { batch, line in
+                    Step(action: .command(words(line.1), .exact), connection: line.0, batch: batch)
+                }
+                return try run.play(steps)
+            }
+            #expect(try play([(0, "MULTI"), (0, "SETBIT k 0 0"), (1, "WATCH k"), (0, "EXEC")]) == nil)
+            #expect(run.intendedRefusals == 1)
+            #expect(try play([(1, "WATCH k"), (0, "MULTI"), (0, "SETBIT k 0 0"), (0, "DISCARD")]) != nil)
+        }
+
         @Test("The same seed gives the same commands")
         func deterministic() {
             var (first, second) = (CommandGenerator(seed: 5), CommandGenerator(seed: 5))

@@ -85,10 +85,7 @@ final class DifferenceRun {
             let isRefused =
                 watches[connection].excuses(expected, actual, of: command)
                 || Self.isRefusedAsCorrupt(command, expected, actual)
-            for connection in watches.indices {
-                let isTaken = !expected.isError && expected != .queued
-                watches[connection].note(command, isOwn: isTaken && connection == batch[index].connection)
-            }
+            if expected != .queued { noteForWatches(command, expected, on: connection) }
             if isRefused {
                 // What else was sent with it is answered out of two states.
                 for later in batch[(index + 1)...] {
@@ -118,6 +115,15 @@ final class DifferenceRun {
                 reason: "more replies than commands")
         }
         return try comparePayloads(payloads, batch, offset)
+    }
+
+    /// A queued command takes effect at its EXEC, and the other connection may have sent a WATCH in between.
+    private func noteForWatches(_ command: Command, _ expected: Reply, on connection: Int) {
+        let executed = command.names("EXEC") && expected.elements != nil ? transactions[connection] ?? [] : []
+        for watcher in watches.indices {
+            for queued in executed { watches[watcher].note(queued.command, isOwn: false) }
+            watches[watcher].note(command, isOwn: !expected.isError && watcher == connection)
+        }
     }
 
     /// String commands never write to the keys named {sketch}, so a corrupt value there is a finding.
