@@ -104,6 +104,16 @@ private final class CountingCluster {
         #expect(acknowledged...acknowledged + uncertain ~= highest, "a write was lost or doubled")
     }
 
+    /// INFO lists the new voters as soon as a change begins, but the old ones need their quorum until it is committed.
+    func wait(forVoters count: Int, surviving failures: Int64) throws {
+        try wait("\(count) voters") {
+            try voters(at: 1).count == count && field("survives-nodes", at: 1) == .integer(failures)
+                && owner(at: 1) != nil
+        }
+        // A later entry commits the one that ends the change.
+        try load()
+    }
+
     func wait(_ subject: String, until isDone: () throws -> Bool) throws {
         let isDone = try poll(forSeconds: 90) {
             if acknowledged > 0 { try load() }
@@ -121,7 +131,7 @@ private final class CountingCluster {
         let cluster = try CountingCluster(nodes: 3, secret: secretOptions)
         try cluster.load()
         for signal in [SIGKILL, SIGTERM] {
-            try cluster.wait("three voters") { try cluster.voters(at: 1).count == 3 && cluster.owner(at: 1) != nil }
+            try cluster.wait(forVoters: 3, surviving: 1)
             let owner = try #require(try cluster.owner(at: 1))
             let seconds = try secondsTaken {
                 try cluster.load { cluster.stop(owner, signal) }
@@ -179,9 +189,9 @@ private final class CountingCluster {
         let value = String(repeating: "v", count: 1 << 20)
         for index in 0..<80 { #expect(try cluster.call(1, "SET", "k:large:\(index % 4)", value) == .ok) }
         try cluster.wait("a snapshot") { try cluster.field("snapshot-index", at: 1) != .integer(0) }
-        for nodes in [2...3, 4...9] {
+        for (nodes, failures) in [(2...3, Int64(1)), (4...9, 3)] {
             for node in nodes { try cluster.start(node) }
-            try cluster.wait("\(nodes.upperBound) voters") { try cluster.voters(at: 1).count == nodes.upperBound }
+            try cluster.wait(forVoters: nodes.upperBound, surviving: failures)
         }
         #expect(cluster.log(9).contains("received a snapshot"))
         try cluster.load { for node in [1, 4, 7, 2] { cluster.stop(node, SIGKILL) } }
