@@ -77,13 +77,14 @@ extension EndToEnd {
                 let run = DifferenceRun(
                     oracle: try Endpoint(server: oracle, protocolVersion: version),
                     subject: try Endpoint(server: try mesh.node(0), protocolVersion: version))
-                var filter = StrongFilter()
+                var (filter, isHandingOver) = (StrongFilter(), false)
                 func adapt(_ batch: [Step]) throws -> [Step] {
                     batches += 1
                     // With even seeds the hand-over runs beside the next batches.
                     guard seed % 2 == 0 else { return filter.allowed(batch) }
                     if batches % 10 == 0 {
-                        if handOvers > 0 { #expect(try operating.receive() == .ok) }
+                        if isHandingOver { #expect(try operating.receive() == .ok) }
+                        isHandingOver = true
                         handOvers += 1
                         try operating.send(raw: bytes("A2.KEYSPACE OWNER all \(2 + handOvers % 2)\r\n"))
                     }
@@ -92,6 +93,8 @@ extension EndToEnd {
                 }
                 try run.runSeed(
                     seed, commands: plan.commandsPerSeed / 6, only: plan.only, adapting: adapt, into: &summary)
+                // The next seed uses WATCH, so it must not begin before the last hand-over has ended.
+                if isHandingOver { #expect(try operating.receive() == .ok) }
                 seed += 1
             } while summary.findings.isEmpty && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + 2))
             print("\(summary.commands) commands compared in a strong database, with \(handOvers) hand-overs")
