@@ -54,6 +54,32 @@ import Testing
         restarted.end(SIGTERM)
     }
 
+    @Test("A voter whose disk is full reports that it cannot vote, until there is room")
+    func voter() throws {
+        let directory = try TemporaryDirectory()
+        let full = directory.file("full")
+        let server = try DurableServer(
+            in: directory, ["--strong-timeout", "120000"],
+            environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
+        let (writer, reader) = (try server.connect(), try server.connect())
+        try #require(try poll(forSeconds: 40) { try writer.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok })
+        try #require(try writer.run("SET s:before 1") == .ok)
+        _ = try directory.write("", to: "full")
+        // Larger than a segment of the keyspace's log.
+        writer.enqueue([bytes("SET"), bytes("s:large"), [UInt8](repeating: 120, count: 9 << 20)])
+        try writer.flush()
+        try #require(try poll(forSeconds: 40) { try reader.keyspaceField("s", "disk-full") == .integer(1) })
+        #expect(try reader.keyspaceField("s", "spare-nodes") == .integer(-1))
+        let status = try runTool("cluster status -p \(server.port)").output
+        #expect(status.contains("cannot vote in strong keyspaces"), "\(status)")
+
+        try FileManager.default.removeItem(atPath: full)
+        #expect(try writer.receive() == .ok)
+        #expect(try poll(forSeconds: 40) { try reader.keyspaceField("s", "disk-full") == .integer(0) })
+        #expect(try reader.keyspaceField("s", "spare-nodes") == .integer(0))
+        server.end(SIGKILL)
+    }
+
     @Test(
         "Writes that exceed the reserved space are not acknowledged, and those before them are kept",
         arguments: [(20_000, 300), (700_000, 8), (5_000_000, 1)])

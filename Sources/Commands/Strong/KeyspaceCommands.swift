@@ -224,7 +224,7 @@ extension KeyspaceReport {
             "snapshot-index": figure(\.snapshotIndex), "reloads": figure(\.reloads), "takeovers": figure(\.takeovers),
             "handovers": figure(\.handOvers), "survives": .text(status?.tolerance.description ?? ""),
             "survives-nodes": figure(\.tolerance.nodes), "survives-regions": figure(\.tolerance.regions),
-            "spare-nodes": .number(spareNodes),
+            "spare-nodes": .number(spareNodes), "disk-full": .number(isDiskFull ? 1 : 0),
         ]
         reply.map(fields.count + 1)
         Self.write(fields, to: &reply)

@@ -5,6 +5,7 @@ import Synchronization
 
 extension KeyspaceReport {
     var state: String { keyspace.isOpen ? "open" : "creating" }
+    var isDiskFull: Bool { status?.isDiskFull == true }
     var role: String { (status?.role ?? .forwarder).rawValue }
     var ownerNode: Int { Int(status?.owner ?? 0) }
     var voters: [KeyspaceStatus.VoterStatus] { (status?.voters ?? []).sorted { $0.voter.node < $1.voter.node } }
@@ -29,7 +30,8 @@ extension KeyspaceReport {
 extension InfoReport {
     var strong: Fields {
         let reports = KeyspaceReport.all(on: node)
-        return [("strong_keyspaces", "\(reports.count)")]
+        let fullCount = reports.count(where: \.isDiskFull)
+        return [("strong_keyspaces", "\(reports.count)"), ("strong_keyspaces_disk_full", "\(fullCount)")]
             + StrongMetrics.counters(of: node).map { ("strong_" + $0.name, "\($0.value)") }
             + reports.enumerated().map { ("keyspace\($0)", $1.infoLine) }
     }
@@ -69,6 +71,7 @@ struct StrongMetrics {
         add("survives_nodes", "Node failures that the voters survive when all are up.") { $0[\.tolerance.nodes] }
         add("survives_regions", "Region failures that they survive.") { $0[\.tolerance.regions] }
         add("spare_nodes", "Further node failures that they survive now; -1 without a quorum.") { $0.spareNodes }
+        add("disk_full", "1 while this node cannot vote because its disk is full.") { $0.isDiskFull ? 1 : 0 }
         add("reloads_total", "Times that this node rebuilt its state from the log.") { $0[\.reloads] }
         add("takeovers_total", "Times that this node became the owner.") { $0[\.takeovers] }
         add("handovers_total", "Times that this node handed the keyspace over.") { $0[\.handOvers] }

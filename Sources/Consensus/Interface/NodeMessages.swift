@@ -108,6 +108,8 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var takeovers: Int
     public var handOvers: Int
     public var summary: [UInt8]
+    /// This node cannot write its log, so it does not count towards a commit.
+    public var isDiskFull: Bool
 
     /// The failures that the voters survive when all are up.
     public var tolerance: FailureTolerance { configuration.tolerance }

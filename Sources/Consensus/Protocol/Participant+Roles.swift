@@ -229,12 +229,16 @@ extension Participant {
     var status: KeyspaceStatus {
         let report = tenure.map(report(of:)) ?? view.current?.report
         let configuration = report?.configuration ?? view.configuration
-        let voters =
+        var voters =
             report?.voters
             ?? configuration.voters.map {
                 let isUp = $0.node == context.node ? $0.id == log.id : context.isReachable($0.node)
                 return KeyspaceStatus.VoterStatus(voter: $0, lagEntries: 0, isResponsive: isUp)
             }
+        // A voter with a full disk still answers heartbeats, so only it knows that it cannot vote.
+        if log.isDiskFull, let own = voters.firstIndex(where: { $0.voter.id == log.id }) {
+            voters[own].isResponsive = false
+        }
         let isLearner = log.last.index > 0 && context.isRecent(acceptMilliseconds, from: context.node)
         let passive: KeyspaceStatus.Role =
             configuration.contains(log.id) ? .follower : isLearner ? .learner : .forwarder
@@ -244,6 +248,7 @@ extension Participant {
             ballot: report?.ballot ?? log.promised, commit: max(report?.commit ?? 0, log.commit),
             applied: feed.position.index, snapshotIndex: log.outline.snapshotIndex, logBytes: log.outline.byteCount,
             configuration: configuration, voters: voters, reloads: feed.reloadCount, takeovers: takeoverCount,
-            handOvers: handOverCount, summary: tenure?.summary ?? view.latest?.report.summary ?? [])
+            handOvers: handOverCount, summary: tenure?.summary ?? view.latest?.report.summary ?? [],
+            isDiskFull: log.isDiskFull)
     }
 }

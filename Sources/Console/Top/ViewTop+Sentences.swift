@@ -87,7 +87,11 @@ extension ViewTop {
                 "has no link with its primary \(primary)"
                     + (seconds > 0 ? " for " + ViewNumber.duration(seconds: seconds) : ""))
         }
-        if let warning = node.diskWarning, node.writeGate.isEmpty { found.append(warning) }
+        if node.number("strong_keyspaces_disk_full") > 0 {
+            found.append("cannot vote in strong keyspaces because its disk is full; free some space")
+        } else if let warning = node.diskWarning, node.writeGate.isEmpty {
+            found.append(warning)
+        }
         if node.information["loading"] == "1" { found.append("is loading its data") }
         if node.information["rdb_last_bgsave_status"] == "err" { found.append("could not write its last snapshot") }
         if node.information["aof_last_write_status"] == "err" {

@@ -256,7 +256,9 @@ struct NodePage {
         if info["aof_last_write_status"] == "err" {
             alarms.append("the write-ahead log cannot be written: free disk space")
         }
-        if info["a2_disk_low"] == "1" {
+        if info.integer("strong_keyspaces_disk_full") ?? 0 > 0 {
+            alarms.append("the disk is full, so this node cannot vote in strong keyspaces: free space or enlarge it")
+        } else if info["a2_disk_low"] == "1" {
             alarms.append("the disk is nearly full, and writes are rejected once it is full: free space or enlarge it")
         }
         if info["loading"] == "1" { alarms.append("still loading") }
