@@ -56,6 +56,27 @@ extension EndToEnd {
             #expect(try client.run("A2.KEYSPACE LIST") == .array([]))
         }
 
+        @Test("A restarted voter shows no commit index before it has read its log")
+        func infoWhileLoading() throws {
+            let directory = try TemporaryDirectory()
+            let server = try DurableServer(in: directory, ["--strong-timeout", "40000"])
+            let client = try server.connect()
+            try #require(try poll(forSeconds: 40) { try client.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok })
+            let value = String(repeating: "x", count: 1 << 20)
+            for key in 0..<16 { try #require(try client.call("SET", "s:\(key)", value) == .ok) }
+            server.end(SIGTERM)
+
+            let restarted = try DurableServer(in: directory)
+            let again = try restarted.connect()
+            var commit: Int64?
+            let deadline = ContinuousClock.now + .seconds(40)
+            // Without the pauses of `poll`, which would often miss the loading.
+            while commit == nil, .now < deadline { commit = try again.keyspaceField("s", "commit")?.integerValue }
+            #expect(commit ?? 0 > 0)
+            #expect(try again.keyspaceField("s", "state") == .text("open"))
+            restarted.end(SIGKILL)
+        }
+
         @Test("Commands that span the database reach its keyspaces, and nothing atomic crosses one's border")
         func borders() throws {
             let server = try ServerProcess.start(

@@ -241,7 +241,8 @@ extension KeyspaceReport {
         }
     }
 
-    private func figure(_ path: KeyPath<KeyspaceStatus, Int>) -> Value { .number(self[path]) }
+    /// Null before the log has been read. A commit of 0 would make an operator RECOVER from another, older copy.
+    private func figure(_ path: KeyPath<KeyspaceStatus, Int>) -> Value { .number(status?[keyPath: path]) }
 
     private static func write(_ fields: KeyValuePairs<String, Value>, to reply: inout ReplyWriter) {
         for (name, value) in fields {

@@ -4,7 +4,7 @@ import NodeState
 import Synchronization
 
 extension KeyspaceReport {
-    var state: String { keyspace.isOpen ? "open" : "creating" }
+    var state: String { !keyspace.isOpen ? "creating" : status == nil ? "loading" : "open" }
     var isDiskFull: Bool { status?.isDiskFull == true }
     var role: String { (status?.role ?? .forwarder).rawValue }
     var ownerNode: Int { Int(status?.owner ?? 0) }

@@ -12,7 +12,7 @@ struct KeyspaceHealth {
     private func number(_ name: Substring) -> Int { fields[name].flatMap { Int32($0) }.map { Int($0) } ?? 0 }
 
     var name: String { String(fields["name"] ?? "") }
-    var isOpen: Bool { fields["state"] == "open" }
+    var isCreated: Bool { fields["state"] != "creating" }
     var hasQuorum: Bool { number("owner") > 0 && number("spare_nodes") >= 0 }
 
     /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
@@ -35,12 +35,12 @@ struct KeyspaceHealth {
 }
 
 extension ClusterReading {
-    /// The open keyspaces, by name.
+    /// By name, without those that are being created.
     var keyspaces: [KeyspaceHealth] {
         let all = nodes.filter(\.isAnswering).flatMap { node in
             (0..<min(max(node.number("strong_keyspaces"), 0), 64)).compactMap { node.information["keyspace\($0)"] }
         }
-        return Dictionary(grouping: all.map(KeyspaceHealth.init).filter(\.isOpen), by: \.name).values
+        return Dictionary(grouping: all.map(KeyspaceHealth.init).filter(\.isCreated), by: \.name).values
             .compactMap { $0.max { $0.authority < $1.authority } }.sorted { $0.name < $1.name }
     }
 

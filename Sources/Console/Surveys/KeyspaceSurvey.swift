@@ -34,6 +34,7 @@ struct KeyspaceReading {
 
     var condition: ViewCell {
         if isCreating { return ViewCell("being created", .warning) }
+        if reply.text("state") == "loading" { return ViewCell("loading", .warning) }
         guard isAvailable else { return ViewCell("no quorum", .bad) }
         let down = voters.count { !$0.isUp }
         return down == 0 ? ViewCell("ok", .dim) : ViewCell("\(ViewNumber.count(down, "voter")) down", .warning)
