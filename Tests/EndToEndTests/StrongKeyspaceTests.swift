@@ -43,6 +43,7 @@ extension EndToEnd {
             let version = try #require(try client.run("A2.SET s:a 1 IFVER 0").integerValue)
             #expect(try client.run("A2.SET s:a 2 IFVER 0").string == "VERMISMATCH \(version)")
             #expect(try client.run("A2.KEYSPACE OWNER s 1") == .ok)
+            #expect(try client.run("A2.KEYSPACE VOTERS s 1 1").string == "ERR node 1 is named twice")
             #expect(try client.run("A2.KEYSPACE VOTERS s AUTO") == .ok)
             #expect(try client.run("A2.KEYSPACE RECOVER s FORCE") == .ok)
             #expect(try client.run("A2.READ NEAREST") == .ok)

@@ -104,7 +104,8 @@ extension Invocation {
             guard let member = members.first(where: { Int64($0) == number }) else {
                 throw .built("ERR node \(number) is not a member of the cluster")
             }
-            named.insert(member)
+            // Probably a typing error, which would leave fewer voters than intended.
+            guard named.insert(member).inserted else { throw .built("ERR node \(number) is named twice") }
         }
         if named.isEmpty { throw .syntax }
         return named.sorted()
