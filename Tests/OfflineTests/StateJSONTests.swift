@@ -115,12 +115,14 @@ struct RandomStates {
 
     /// A name that has its place in partition 7.
     private mutating func name() -> [UInt8] {
-        let base = bytes()
-        for suffix in 0... {
-            let name = base + Array("\(suffix)".utf8)
-            if name.withView({ Slots.partition(of: $0) }) == 7 { return name }
+        while true {
+            let base = bytes()
+            // No suffix changes the partition of a name that has a hash tag.
+            for suffix in 0..<10_000 {
+                let name = base + Array("\(suffix)".utf8)
+                if name.withView({ Slots.partition(of: $0) }) == 7 { return name }
+            }
         }
-        return base
     }
 
     private mutating func place(_ key: [UInt8], isCell: Bool) -> DatabaseKey {
