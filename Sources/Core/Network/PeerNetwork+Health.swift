@@ -37,7 +37,8 @@ extension PeerNetwork {
         var text = "\(name) is \(phrase(condition)) (was \(phrase(former)))"
         if condition != .alive { text += ": check that node and the network" }
         if condition == .dead { text += ". It may still serve clients; if it will not return, see a2 help replace" }
-        log(condition == .alive ? .notice : .warning, text)
+        // Members close their links with a node that has departed, so their silence is expected.
+        if !membership.isOut { log(condition == .alive ? .notice : .warning, text) }
         health.note(condition, of: peer, now)
         if condition == .dead { notify(.peerDied) }
     }

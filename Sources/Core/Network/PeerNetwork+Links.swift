@@ -295,7 +295,9 @@ extension PeerNetwork {
             if let peer = link.peer { noteShutOut(by: refusal, from: peer.replica, now) }
             noteFork(refusal)
             let advice = refusal.code == .expelled ? ". For this node: \(Refusal.rejoinAdvice)" : ""
-            if let peer = link.peer { log(.warning, "\(peer.logName) closed the link: \(refusal.text)\(advice)") }
+            if let peer = link.peer, !membership.isOut {
+                log(.warning, "\(peer.logName) closed the link: \(refusal.text)\(advice)")
+            }
             close(link)
         case .entrance(let entrance) where !link.isUpstream: link.entrance = entrance
         default: dispatch(message, link, now)
