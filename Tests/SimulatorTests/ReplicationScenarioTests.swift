@@ -264,6 +264,40 @@ import Testing
         #expect(scenario.rest() == [])
     }
 
+    @Test("A node with a log leaves while distant members keep writing")
+    func leavingUnderLoad() {
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks)
+        for (other, delay) in [(0, Int64(20)), (1, 60)] {
+            (scenario.cluster.delays[2][other], scenario.cluster.delays[other][2]) = (delay, delay)
+        }
+        for index in 0..<3 { scenario.runUntilTaken(index, "INCR {a}x") }
+        scenario.pass(2000)
+        for step in 0..<800 {
+            if step == 100 { scenario.node(2).stack.request(.leave, scenario.cluster.moment(2)) }
+            scenario.run(step % 2, "INCR {a}x", later: 10)
+        }
+        #expect(scenario.report(0).peers.filter(\.isPresent).map(\.replica.node) == [2])
+        scenario.node(2).isOutside = true
+        scenario.cluster.stop(2, returns: false)
+        #expect(scenario.rest() == [])
+        #expect(scenario.shown("{a}x") == ["'803'"])
+    }
+
+    @Test("A node that leaves just after an expel passes on the writes that only it has of the expelled node")
+    func leavingAfterExpel() {
+        let scenario = Scenario.mesh(3)
+        scenario.part(0, 1)
+        scenario.run(0, "INCR {a}x")
+        #expect((0..<500).contains { _ in scenario.run(2, "EXISTS {a}x") == .integer(1) })
+        scenario.crash(0)
+        for request in [PeerRequest.expel(node: 1, isForced: false), .leave] {
+            scenario.node(2).stack.request(request, scenario.cluster.moment(2))
+        }
+        scenario.pass(8000)
+        #expect(scenario.report(1).peers.filter(\.isPresent).isEmpty)
+        #expect(scenario.run(1, "EXISTS {a}x") == .integer(1))
+    }
+
     @Test("Who leaves hands over what it wrote, and is not waited for any more")
     func leaving() {
         let scenario = Scenario.mesh(3)

@@ -10,13 +10,19 @@ struct RemovalNotice {
     let monotonicMilliseconds: Int64
 }
 
+/// This node's latest write in each partition, and a backlog position after all of them.
+struct LastWrites {
+    let stamps: [Stamp]
+    let endPosition: UInt64
+}
+
 struct MembershipState {
     private enum Phase {
         case member
         /// The node has stated the weight 0, and leaves once it has dropped its partitions.
         case draining
         /// Peers still lack some of this node's writes. The fence is the first one after its last write.
-        case leaving(fence: Stamp?)
+        case leaving(fence: Stamp?, LastWrites?)
         case out
     }
 
@@ -27,7 +33,8 @@ struct MembershipState {
     var isLeaving: Bool { if case .leaving = phase { true } else { false } }
     var isOut: Bool { if case .out = phase { true } else { false } }
     var isStaying: Bool { !isLeaving && !isOut }
-    var leavingFence: Stamp? { if case .leaving(let fence) = phase { fence } else { nil } }
+    var leavingFence: Stamp? { if case .leaving(let fence, _) = phase { fence } else { nil } }
+    var lastWrites: LastWrites? { if case .leaving(_, let writes) = phase { writes } else { nil } }
 
     mutating func drain() { if isStaying { phase = .draining } }
 
@@ -35,11 +42,15 @@ struct MembershipState {
 
     mutating func leave() {
         assert(!isOut, "a node that is out stays out")
-        phase = .leaving(fence: nil)
+        phase = .leaving(fence: nil, nil)
     }
 
     mutating func noteFence(_ fence: Stamp) {
-        if case .leaving(fence: nil) = phase { phase = .leaving(fence: fence) }
+        if case .leaving(fence: nil, let writes) = phase { phase = .leaving(fence: fence, writes) }
+    }
+
+    mutating func note(_ writes: LastWrites) {
+        if case .leaving(let fence, _) = phase { phase = .leaving(fence: fence, writes) }
     }
 
     mutating func goOut() { phase = .out }

@@ -46,6 +46,7 @@ extension Replicator {
             // Send the table first, so that the peer answers only after it too stops applying those replicas' frames.
             link.tell(network.members)
             link.send(.versionsRequest)
+            link.receiving.comparison.noteDeparture()
         }
         // A member that joins later is compared with anyway.
         departures.start(gone, awaiting: network.members.present.map(\.replica).filter { $0 != replica })
@@ -80,7 +81,8 @@ extension Replicator {
     /// Leaves once the reachable members have all of this node's writes. The others get them from those.
     func leaveWhenAcknowledged() {
         guard network.membership.isLeaving else { return }
-        let end = node.backlog.end
+        // The backlog holds the peers' frames too, so while they write, no acknowledgement reaches its current end.
+        guard let awaited = network.membership.lastWrites else { return network.membership.note(findLastWrites()) }
         // Wait for a briefly unreachable member, because the reachable ones may be about to leave too.
         let others = network.members.present.filter {
             $0.replica != replica && network.detector.condition(of: $0.replica) != .dead
@@ -88,18 +90,30 @@ extension Replicator {
         let isTold = others.allSatisfy { other in
             network.links.contains {
                 $0.isEstablished && $0.isUpstream && $0.peer?.replica == other.replica
-                    && $0.sending.acknowledged >= end && $0.sending.exports.isEmpty
+                    && $0.sending.acknowledged >= awaited.endPosition && $0.sending.exports.isEmpty
             } && hasAll(other.replica)
         }
         // A node that has met none of its peers has handed over nothing.
         let isLast = network.members.present.count < 2 && (!network.peers.isEmpty || settings.seeds.isEmpty)
         guard isTold, isLast || !others.isEmpty && !network.directLinks.holdsVotes else { return }
+        // This node may have the only copy of a departed node's last writes. With a dead member, no departure ends.
+        let isDeparturePending = stability.counted.contains { network.members.current($0)?.status.isGone == true }
+        if isDeparturePending, !isLast, others.count + 1 == network.members.present.count { return }
+        // A command that was admitted before writes were barred may have finished since.
+        let latest = findLastWrites()
+        guard latest.stamps == awaited.stamps else { return network.membership.note(latest) }
         network.membership.goOut()
         guard network.members.leave(replica) else { return }
         network.noteOff(replica.node)
         log(.notice, "every reachable member has this node's writes: it has left the cluster and can be stopped")
         network.tellTable()
         recount()
+    }
+
+    private func findLastWrites() -> LastWrites {
+        // The stamps are read first: a frame is appended under its partition's lock, so the position then covers them.
+        let stamps = (0..<Slots.partitionCount).map { executor.versions($0)[replica] }
+        return LastWrites(stamps: stamps, endPosition: node.backlog.end)
     }
 
     /// Whether a member has announced that it has all of this node's writes, including those sent as state.
