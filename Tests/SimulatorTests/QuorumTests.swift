@@ -129,6 +129,36 @@
             #expect(scenario.read(2, Self.key) == 1)
         }
 
+        @Test("An expel does not let the node that missed a write read alone", arguments: copyCounts)
+        func expelledHolder(copies: UInt8?) throws {
+            let (scenario, key) = (Scenario.linked(3, copies: copies), Self.key)
+            try #require(scenario.passes(60_000) { (0..<3).allSatisfy { scenario.phase($0, key) == .confirmed } })
+            scenario.pass(1000)
+            for other in [0, 1] { scenario.part(2, other) }
+            #expect(scenario.increment(0, key) == true)
+            scenario.crash(0)
+            scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
+            for _ in 0..<2 {
+                #expect(scenario.read(2, key) == nil)
+                scenario.pass(8000)
+            }
+            scenario.join(2, 1)
+            scenario.pass(8000)
+            // The two have compared their data, so one of them is enough for a read.
+            scenario.part(2, 1)
+            #expect(scenario.read(2, key) == 1)
+        }
+
+        @Test("Two of four nodes still form a quorum after an expel, since every former quorum included one of them")
+        func expelledOfFour() {
+            let scenario = Scenario.linked(4)
+            #expect(scenario.increment(0, Self.key) == true)
+            for index in [0, 1] { scenario.crash(index) }
+            scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
+            scenario.pass(1000)
+            #expect(scenario.increment(2, Self.key) == true && scenario.read(3, Self.key) == 2)
+        }
+
         @Test("A node whose plan still has one copy waits for the second, which already reads alone")
         func growingRegion() throws {
             let scenario = Scenario([[], [0]], seed: 7) { ($0.copies, $0.timing.planDelayMilliseconds) = (2, 600_000) }

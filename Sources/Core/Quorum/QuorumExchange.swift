@@ -166,11 +166,18 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
 
     /// `atBest` counts every holder that can still answer as confirmed.
     private func tally(of partition: Int, in round: QuorumRound, atBest: Bool = false) -> QuorumTally {
-        var tally = QuorumTally(copies: region.copies(of: partition, network))
-        tally.add(atBest ? .confirmed : ownPhase(partition))
-        for holder in round.holders[partition] ?? [] {
-            tally.add(atBest && !isOutOfReach(holder.node) ? .confirmed : holder.counted)
+        func phase(of holder: QuorumRound.Holder) -> HoldingPhase? {
+            atBest && !isOutOfReach(holder.node) ? .confirmed : holder.counted
         }
+        let (copies, holders) = (region.copies(of: partition, network), round.holders[partition] ?? [])
+        var tally = QuorumTally(copies: copies)
+        func silentNodes() -> [UInt8] { holders.filter { phase(of: $0) == nil }.map(\.node) }
+        // An empty tally admits nothing.
+        if region.mayMissFormerQuorum(of: partition, copies: copies, silent: silentNodes(), replicator.departures) {
+            return tally
+        }
+        tally.add(atBest ? .confirmed : ownPhase(partition))
+        for holder in holders { tally.add(phase(of: holder)) }
         return tally
     }
 

@@ -10,6 +10,10 @@ struct QuorumRegion {
     private(set) var hasFormerRun = false
     /// Nodes that run on a new directory while the cut has not passed the end of their former one.
     private var replacements: Set<UInt8> = []
+    /// Replicas of the region that have departed without a successor, and are not closed yet.
+    private var departed: [Replica] = []
+    /// The nodes of the region that some member does not count yet.
+    private var joinerCount = 0
     /// The highest `copies` of the region; nil if none is set.
     private var statedCopies: UInt8?
     private var tableVersion: UInt64?
@@ -23,8 +27,13 @@ struct QuorumRegion {
         nodes = Set(peers.map(\.node)).sorted()
         statedCopies = table.present.filter { $0.region == network.settings.region }.compactMap(\.placement.copies)
             .max()
+        joinerCount = table.present.count { $0.region == network.settings.region && $0.status == .joining }
         hasFormerRun = table.entries.contains { $0.replica.node == own && $0.incarnation != network.incarnation }
         let unsettled = table.currents.filter { $0.status.isGone && !$0.isClosed }
+        departed = unsettled.filter {
+            $0.region == network.settings.region && !table.isForcedOut($0.replica) && $0.replica.node != own
+                && !nodes.contains($0.replica.node)
+        }.map(\.replica)
         replacements = Set(
             present.filter { row in
                 unsettled.contains {
@@ -45,6 +54,22 @@ struct QuorumRegion {
         }
         let others = nodes.count { node in peers.contains { $0.node == node && stays(network.holdings[$0]) } }
         return max(plan.copies, min(wanted, others + (stays(network.holdings.own) ? 1 : 0)))
+    }
+
+    /// Whether silent and departed nodes may have formed a write quorum, whose write this node has not seen since.
+    ///
+    /// It matters where every node has a copy, because the departure has then made the quorum smaller. Elsewhere
+    /// another node takes the copy, and is not confirmed while a member is silent.
+    func mayMissFormerQuorum(
+        of partition: Int, copies: Int, silent: @autoclosure () -> [UInt8], _ departures: Departures
+    ) -> Bool {
+        guard !departed.isEmpty, copies > nodes.count else { return false }
+        let silent = silent()
+        let uncompared = departed.filter { departures.awaited(after: $0).contains { silent.contains($0.node) } }
+        let departedCount = Set(uncompared.map(\.node)).count
+        let copiesMax = partition == Placement.sharedPartition ? nil : statedCopies.map(Int.init)
+        let formerCopies = min(nodes.count + 1 - joinerCount + departedCount, copiesMax ?? .max)
+        return departedCount > 0 && silent.count + departedCount >= QuorumTally(copies: formerCopies).majority
     }
 
     /// Every other node that may have acknowledged a write to the partition: in any phase, or with an unknown holding.

@@ -13,6 +13,9 @@ struct Departures {
     var unfinished: [Replica] { comparisons.map(\.gone) }
     var isEmpty: Bool { comparisons.isEmpty }
 
+    /// The members with which this node has not compared its data since the departure.
+    func awaited(after gone: Replica) -> [Replica] { comparisons.first { $0.gone == gone }?.awaited ?? [] }
+
     mutating func start(_ gone: [Replica], awaiting members: [Replica]) {
         if !members.isEmpty { comparisons += gone.map { (gone: $0, awaited: members) } }
     }
