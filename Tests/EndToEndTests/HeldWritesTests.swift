@@ -8,13 +8,12 @@ import Testing
     func endOfLease() throws {
         let directory = try TemporaryDirectory()
         let still = directory.file("still")
+        // Under another policy, the time since the last sync would hold the writes first.
         let server = try DurableServer(
-            in: directory, ["--threads", "2"],
+            in: directory, ["--threads", "2", "--fsync", "no"],
             environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "STILL_DISK_WHILE": still])
         var clients = try (0..<4).map { _ in try server.connect() }
         for (number, client) in clients.enumerated() { _ = try client.increment("key:\(number)") }
-        // Or its age would make them wait.
-        _ = try clients[0].call("WAITAOF", "1", "0", "5000")
         _ = try directory.write("", to: "still")
         var lease: Int64 = 0
         let isNear = try poll(forSeconds: 40) {
@@ -49,6 +48,49 @@ import Testing
             #expect(try client.receive().integerValue != nil)
         }
         server.end(SIGTERM)
+    }
+
+    @Test("A node whose disk needs longer to renew the lease than a usual lease lasts reports that, and still writes")
+    func slowDisk() throws {
+        let directory = try TemporaryDirectory()
+        let server = try DurableServer(
+            in: directory, ["--threads", "1"],
+            environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "SLOW_SYNC_WHILE": directory.file("slow")])
+        let client = try server.connect()
+        _ = try directory.write("", to: "slow")
+        try #require(poll(forSeconds: 40) { server.process.output.contains("waiting for a slow disk") })
+        #expect(try client.call("INFO", "persistence").string?.contains("a2_disk_slow:1") == true)
+        client.timeoutSeconds = 60
+        #expect(try client.call("INCR", "counter") == .integer(1))
+        server.end(SIGKILL)
+    }
+
+    @Test("With `everysec` the writes that are acknowledged during a slow sync count towards the two seconds")
+    func slowSyncs() throws {
+        let directory = try TemporaryDirectory()
+        let server = try DurableServer(
+            in: directory, ["--threads", "1"],
+            environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "SLOW_LOG_WHILE": directory.file("slow")])
+        let (writer, observer) = (try server.connect(), try server.connect())
+        _ = try directory.write("", to: "slow")
+        // The observer's write follows the start of a sync, so only the next sync covers it.
+        #expect(try observer.call("INCR", "counter") == .integer(1))
+        _ = try observer.call("WAITAOF", "1", "0", "200")
+        #expect(try observer.call("INCR", "counter") == .integer(2))
+        let start = nowMilliseconds()
+        observer.enqueue(["WAITAOF", "1", "0", "0"].map { bytes($0) })
+        try observer.flush()
+        var unsyncedMilliseconds: Int64 = 0
+        let isSynced = try poll(forSeconds: 40) {
+            let sent = nowMilliseconds()
+            _ = try writer.call("INCR", "counter")
+            guard observer.takeAvailable().isEmpty else { return true }
+            unsyncedMilliseconds = sent - start
+            return false
+        }
+        #expect(isSynced)
+        #expect(isTimely(unsyncedMilliseconds < 2300), "\(unsyncedMilliseconds) ms of writes were unsynced")
+        server.end(SIGKILL)
     }
 
     @Test("With `no` no write waits for a sync") func lazySyncs() throws {

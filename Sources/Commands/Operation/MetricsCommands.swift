@@ -193,6 +193,7 @@ private struct Metrics {
         add("a2_disk_free_bytes", "Free space in the file system of the data directory.", disk.diskSpace?.freeBytes)
         add("a2_disk_size_bytes", "Size of the file system of the data directory.", disk.diskSpace?.totalBytes)
         add("a2_disk_low", "1 while the node warns that its disk is filling.", disk.diskSpace.map { $0.isLow ? 1 : 0 })
+        add("a2_disk_slow", "1 while the node warns that writes wait for its disk.", disk.diskIsSlow ? 1 : 0)
         let (name, syncs) = ("a2_fsync_duration_seconds", disk.syncDurations)
         text += "# HELP \(name) Syncs of the log.\n# TYPE \(name) histogram\n"
         for (bound, count) in zip(DurationHistogram.boundsMicroseconds, syncs.counts) {

@@ -130,6 +130,7 @@ extension InfoReport {
             ("a2_log_batches", "\(report.batches)"), ("a2_log_syncs", "\(report.syncs)"),
             ("a2_log_last_sync_us", "\(report.lastSyncMicroseconds)"),
             ("a2_log_slowest_sync_us", "\(report.slowestSyncMicroseconds)"),
+            ("a2_disk_slow", report.diskIsSlow ? "1" : "0"),
             ("a2_disk_full", report.diskIsFull ? "1" : "0"), ("a2_snapshots", "\(report.snapshotCount)"),
             ("a2_snapshot_bytes", "\(report.snapshotBytes)"), ("a2_snapshot_keys", "\(report.snapshotKeys)"),
             ("a2_load_ms", "\(report.loadMilliseconds)"), ("a2_load_frames", "\(report.framesReplayed)"),

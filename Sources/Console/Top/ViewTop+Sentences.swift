@@ -92,6 +92,7 @@ extension ViewTop {
         } else if let warning = node.diskWarning, node.writeGate.isEmpty {
             found.append(warning)
         }
+        if node.number("a2_disk_slow") == 1 { found.append("delays writes because its disk is slow; check the disk") }
         if node.information["loading"] == "1" { found.append("is loading its data") }
         if node.information["rdb_last_bgsave_status"] == "err" { found.append("could not write its last snapshot") }
         if node.information["aof_last_write_status"] == "err" {

@@ -63,6 +63,10 @@ public enum MonitoringFiles {
             "is low on disk space, and rejects writes once the disk is full. Free some space or enlarge the disk."
         ),
         (
+            "DiskSlow", "a2_disk_slow == 1", 1, "critical",
+            "delays writes because its disk is slow. Check the load of the disk and the kernel log."
+        ),
+        (
             "DiskFilling",
             "predict_linear(a2_disk_free_bytes[6h], 86400) < 0 and a2_disk_free_bytes / a2_disk_size_bytes < 0.4", 30,
             "warning", "will have a full disk within a day at the current rate."

@@ -15,6 +15,8 @@ public struct PersistenceReport: Sendable {
     public var slowestSyncMicroseconds: Int64 = 0
     public var syncDurations = DurationHistogram()
     public var diskIsFull = false
+    /// Writes have recently waited seconds for the disk.
+    public var diskIsSlow = false
     /// Of the file system that holds the log; nil until it was measured.
     public var diskSpace: DiskSpace?
 

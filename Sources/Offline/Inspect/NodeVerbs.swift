@@ -261,6 +261,9 @@ struct NodePage {
         } else if info["a2_disk_low"] == "1" {
             alarms.append("the disk is nearly full, and writes are rejected once it is full: free space or enlarge it")
         }
+        if info["a2_disk_slow"] == "1" {
+            alarms.append("writes are waiting for a slow disk: check its load and the kernel log")
+        }
         if info["loading"] == "1" { alarms.append("still loading") }
         if let used = info.integer("used_memory"), let most = info.integer("maxmemory"), most > 0, used > most / 10 * 9
         {

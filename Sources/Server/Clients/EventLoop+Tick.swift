@@ -17,6 +17,7 @@ extension EventLoop {
             _ = shared.pausedUntil.compareExchange(expected: pausedUntil, desired: 0, ordering: .relaxed)
         }
         shared.log?.lookAtAge(now)
+        if index == 0 { shared.log?.reportSlowDisk(of: node, now) }
         if pausedUntil <= now, !holdsWrites, !held.isEmpty { resumePaused() }
         lookAfterHeld()
         acceptor.tick(poller, nowMilliseconds: now)

@@ -58,6 +58,7 @@ enum StatusPage {
                 else if (!isWell(peer)) found.push(`No link with ${peer.name}${since}: ${peer.reason ?? "check that node and the network"}.`);
                 else if (peer["lag-ms"] >= 1000) found.push(`This node is ${time(peer["lag-ms"])} behind ${peer.name}; check its load and the network.`);
             }
+            if (info.a2_disk_slow == "1") found.push("Writes are waiting for a slow disk; check its load and the kernel log.");
             if (info.a2_disk_low == "1") found.push(`Only ${size(+info.a2_disk_free_bytes)} of the disk is free; free some space or enlarge it.`);
             if (info.maxmemory > 0 && info.maxmemory_policy == "noeviction" && info.used_memory > 0.9 * info.maxmemory) {
                 found.push(`${size(+info.used_memory)} of ${size(+info.maxmemory)} is used; raise maxmemory or delete keys.`);

@@ -7,6 +7,24 @@ import Replication
 import Storage
 import Synchronization
 
+/// How far ahead of the wall clock the persisted lease extends.
+///
+/// On a slow disk it grows, or every lease would end before it has been written. A single stall does not lengthen it,
+/// because a restarted node issues stamps from the lease's end.
+struct LeaseLength {
+    private(set) var milliseconds = Self.millisecondsMin
+    private var lastRenewalMilliseconds: Int64 = 0
+
+    private static let millisecondsMin: Int64 = 3000
+    /// Well below the minute by which a node's stamps may lead the clocks of its peers.
+    private static let millisecondsMax: Int64 = 20_000
+
+    mutating func noteRenewal(tookMilliseconds took: Int64) {
+        let repeated = min(took, exchange(&lastRenewalMilliseconds, with: took))
+        milliseconds = min(max(3 * repeated, Self.millisecondsMin), Self.millisecondsMax)
+    }
+}
+
 final class IdentityKeeper: @unchecked Sendable {
     /// Used only under the lock.
     private var file: IdentityFile<SystemDisk>
@@ -17,9 +35,8 @@ final class IdentityKeeper: @unchecked Sendable {
     /// A copy stays marked as one until no peer has more of its writes than it does.
     private var isAtHome: Bool
     private var lastResumePoints: [HandshakeFacts.ResumePoint]?
+    private var leaseLength = LeaseLength()
 
-    /// How far ahead of the wall clock the persisted lease extends.
-    private static let leaseMilliseconds: Int64 = 3000
     /// The lease's extent when stamps are ahead of the clock. It is shorter because the next start resumes at the
     /// lease's end, so a node that restarts repeatedly would get further and further ahead.
     private static let leaseMillisecondsAhead: Int64 = 500
@@ -43,9 +60,9 @@ final class IdentityKeeper: @unchecked Sendable {
             let (lease, now) = (Int64(file.identity.leaseUnixMilliseconds), SystemClock.wallMilliseconds)
             // If stamps follow a peer's clock that is ahead, most of the lease is used up between two checks.
             let isEnough =
-                lease >= now + Self.leaseMilliseconds / 2 && lease >= latest + Self.leaseMillisecondsAhead * 3 / 4
+                lease >= now + leaseLength.milliseconds / 2 && lease >= latest + Self.leaseMillisecondsAhead * 3 / 4
             if isEnough, ending == nil || ending == file.identity.ending { return lease }
-            let renewed = max(lease, now + Self.leaseMilliseconds, latest + Self.leaseMillisecondsAhead)
+            let renewed = max(lease, now + leaseLength.milliseconds, latest + Self.leaseMillisecondsAhead)
             try write {
                 $0.leaseUnixMilliseconds = UInt64(max(renewed, 0))
                 $0.logPosition = max(logPosition, $0.logPosition)
@@ -53,6 +70,11 @@ final class IdentityKeeper: @unchecked Sendable {
             }
             return renewed
         }
+    }
+
+    /// The time includes the sync of the log that follows a renewal, because held writes resume only after both.
+    func noteRenewal(tookMilliseconds took: Int64) {
+        lock.withLock { _ in leaseLength.noteRenewal(tookMilliseconds: took) }
     }
 
     func keep(_ members: [MemberEntry]) throws(StorageError) {

@@ -39,7 +39,7 @@ final class LogControl: Sendable {
     /// Client writes are held, because too much data or too old data is waiting for the disk, or the clock lease has
     /// run out.
     let holdsWrites = Atomic<Bool>(false)
-    /// Monotonic time of the oldest unsynced batch; 0 if there is none.
+    /// Client writes from before this monotonic time are durable; 0 until the log has started.
     let unsyncedSinceMilliseconds = Atomic<Int64>(0)
     /// `fsync no`: there is no durability guarantee. Syncs are rare, and no client waits for one.
     let syncsLazily = Atomic<Bool>(false)
@@ -57,6 +57,7 @@ final class LogControl: Sendable {
     let hasAllOwnWrites = Atomic<Bool>(true)
     /// The identity's crash classification (`Identity.Ending`) may be out of date.
     let isEndingStale = Atomic<Bool>(false)
+    private let slowDisk = Guarded(SlowDiskAlarm())
 
     /// The most that `everysec` may lose. Beyond it, writes are held while the disk stalls.
     static let unsyncedMillisecondsMax: Int64 = 2000
@@ -199,6 +200,18 @@ final class LogControl: Sendable {
     /// Called by every loop, because the syncing thread may be stalled on the disk.
     func lookAtAge(_ steadyMilliseconds: Int64) {
         if isTooOld(steadyMilliseconds) { hold() }
+    }
+
+    /// Called by one loop, for the same reason. A full disk has its own alarm.
+    func reportSlowDisk(of node: Node, _ steadyMilliseconds: Int64) {
+        let isHeld = holdsWrites.load(ordering: .relaxed) && node.diskGate == nil
+        let change = slowDisk.withLock { $0.note(areWritesHeld: isHeld, nowMilliseconds: steadyMilliseconds) }
+        guard let change else { return }
+        node.persistence.withLock { $0.diskIsSlow = change == .slowed }
+        switch change {
+        case .slowed: logger.warning("writes are waiting for a slow disk: check its load and the kernel log")
+        case .recovered: logger.notice("writes no longer wait for the disk")
+        }
     }
 
     /// Whether a crash now would lose more than the policy allows.

@@ -41,6 +41,8 @@ final class LogPump: @unchecked Sendable {
     private var openGroups = 0
     /// The backlog position up to which everything has been written to the kernel.
     var writtenPosition: UInt64
+    /// Client writes from before this time have been written to the kernel.
+    private var unwrittenSinceMilliseconds = SystemClock.monotonicMilliseconds
     private(set) var lastWriteMilliseconds: Int64 = 0
     var lastSyncMilliseconds: Int64 = 0
     var nextRoomMilliseconds: Int64 = 0
@@ -116,9 +118,23 @@ final class LogPump: @unchecked Sendable {
             case .end: break
             }
         }
+        try writeAndSync(atOnce: wantsSync, now)
+    }
+
+    /// Also publishes the age of the unsynced writes. Clients keep writing while the disk is busy, so it counts from
+    /// the start of the turn, unless writes were held throughout.
+    private func writeAndSync(atOnce: Bool, _ now: Int64) throws(StorageError) {
+        let (wereWritesHeld, end) = (control.holdsWrites.load(ordering: .relaxed), backlog.end)
         try lookForRoom(now)
         try writeAll(now)
-        try syncIfDue(atOnce: wantsSync)
+        try syncIfDue(atOnce: atOnce)
+        // On a full disk, the entries that are left have not been acknowledged.
+        if (batch.isEmpty ? position : writtenPosition) >= end || counts.diskIsFull {
+            unwrittenSinceMilliseconds = wereWritesHeld ? SystemClock.monotonicMilliseconds : now
+        }
+        if writer.durablePosition >= writer.endPosition {
+            control.unsyncedSinceMilliseconds.store(unwrittenSinceMilliseconds, ordering: .relaxed)
+        }
     }
 
     /// Called by a loop whose replies wait: makes all complete backlog entries durable. Returns at once if another
@@ -203,7 +219,6 @@ final class LogPump: @unchecked Sendable {
     func noteDurable() {
         control.durableEnd.store(writer.durablePosition, ordering: .releasing)
         control.buffer.noteDurable(upTo: writtenPosition)
-        control.unsyncedSinceMilliseconds.store(0, ordering: .relaxed)
         hasNews = true
     }
 
@@ -282,9 +297,6 @@ final class LogPump: @unchecked Sendable {
         counts.batches &+= 1
         control.endPosition.store(writer.endPosition, ordering: .releasing)
         control.buffer.note(LogPlace(backlog: writtenPosition, log: writer.endPosition))
-        if control.unsyncedSinceMilliseconds.load(ordering: .relaxed) == 0 {
-            control.unsyncedSinceMilliseconds.store(now, ordering: .relaxed)
-        }
         // Reject further writes as soon as the last segment is in use.
         if !writer.isNextReady { try lookForRoom(now) }
         publishReserve()

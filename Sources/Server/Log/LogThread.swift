@@ -84,9 +84,13 @@ final class LogThread {
         let requests = control.mailbox.takeAll()
         if requests.contains(where: { $0.isEnd }) { isEnding = true }
         let now = SystemClock.monotonicMilliseconds
+        let formerLease = control.buffer.leaseMilliseconds
         // Other threads may run the pump meanwhile, so no client's replies wait for this.
         try renewLease(now)
         let rest = pump.turn(requests, isEnding: isEnding)
+        if control.buffer.leaseMilliseconds != formerLease {
+            control.keeper.noteRenewal(tookMilliseconds: SystemClock.monotonicMilliseconds - now)
+        }
         askForSnapshot(now)
         disk.measureIfDue(shared.node, shared.logger, nowMilliseconds: now)
         return rest

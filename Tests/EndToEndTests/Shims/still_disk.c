@@ -1,5 +1,6 @@
 // A disk that stands still, put under a process by LD_PRELOAD: while the file named by STILL_DISK_WHILE is there, nothing
 // is written to the node's identity; while the one named by STILL_SYNC_WHILE is there, no sync of data returns.
+// SLOW_SYNC_WHILE makes every sync take 1.8 seconds, and SLOW_LOG_WHILE every sync except those of the identity.
 #define _GNU_SOURCE 1
 #include <dlfcn.h>
 #include <stdio.h>
@@ -18,19 +19,23 @@ static int is_identity(int descriptor) {
     return name && strcmp(name, "/identity") == 0;
 }
 
+static int is_on(const char *variable) {
+    const char *path = getenv(variable);
+    return path && access(path, F_OK) == 0;
+}
+
 int fdatasync(int descriptor) {
     static int (*real)(int);
     if (!real) real = dlsym(RTLD_NEXT, "fdatasync");
-    const char *still = getenv("STILL_SYNC_WHILE");
-    while (still && access(still, F_OK) == 0) usleep(2000);
+    while (is_on("STILL_SYNC_WHILE")) usleep(2000);
+    if (is_on("SLOW_SYNC_WHILE") || (is_on("SLOW_LOG_WHILE") && !is_identity(descriptor))) usleep(1800000);
     return real(descriptor);
 }
 
 ssize_t pwrite(int descriptor, const void *bytes, size_t length, off_t offset) {
     static ssize_t (*real)(int, const void *, size_t, off_t);
     if (!real) real = dlsym(RTLD_NEXT, "pwrite");
-    const char *still = getenv("STILL_DISK_WHILE");
-    while (still && access(still, F_OK) == 0 && is_identity(descriptor)) usleep(2000);
+    while (is_on("STILL_DISK_WHILE") && is_identity(descriptor)) usleep(2000);
     return real(descriptor, bytes, length, offset);
 }
 
