@@ -9,6 +9,9 @@ extension EndToEnd {
         @Test("Another region serves the keys of a lost holder, but not with the consistency quorum")
         func regionalQuorum() throws { try runSteps("regional_quorum", of: "forwarding.py") }
 
+        @Test("A write for a home that has just been shut down runs at another holder")
+        func stoppedHome() throws { try runSteps("stopped_home", of: "forwarding.py") }
+
         @Test("Setting copies disconnects the clients that track by prefix")
         func becomingSpread() throws { try runSteps("becoming_spread", of: "forwarding.py") }
 

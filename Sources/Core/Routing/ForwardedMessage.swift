@@ -91,13 +91,15 @@ public struct ForwardedMessage {
         case invalidate([[UInt8]]?)
         case versions([Int: VersionVector])
         case caughtUp
+        /// To all loops, after the home's last reply: the requests without one have not run, and no more will.
+        case stopped
     }
 
     /// They follow those of `ParcelKind`.
     private enum Kind: UInt8 {
         case request = 32
         case cancel, release, askVersions, awaitVersions
-        case reply, blocked, invalidate, invalidateAll, versions, caughtUp
+        case reply, blocked, invalidate, invalidateAll, versions, caughtUp, stopped
 
         var isForHome: Bool { rawValue < Kind.reply.rawValue }
     }
@@ -116,6 +118,9 @@ public struct ForwardedMessage {
             return (reader.figure() + (kind.isForHome ? Int(sender) : 0)) % loopCount
         }
     }
+
+    /// See `Content.stopped`.
+    public static let stopNotice = ForwardedMessage(loop: 0, id: 0, .stopped).encoded
 
     /// The answer of a node whose loops have stopped.
     public static func refusal(of bytes: [UInt8]) -> [UInt8]? {
@@ -160,6 +165,7 @@ public struct ForwardedMessage {
             begin(.versions)
             bytes.append(versions: versions)
         case .caughtUp: begin(.caughtUp)
+        case .stopped: begin(.stopped)
         }
         return bytes.array
     }
@@ -182,6 +188,7 @@ public struct ForwardedMessage {
                 case .invalidateAll: .invalidate(nil)
                 case .versions: .versions(reader.versionsByPartition())
                 case .caughtUp: .caughtUp
+                case .stopped: .stopped
                 }
             return reader.isValid && reader.isAtEnd ? ForwardedMessage(loop: loop, id: id, content) : nil
         }

@@ -363,6 +363,12 @@ public final class Forwarder {
             guard reply.ending == .stopping, link != .loopback else { return }
             routes.noteStopping(link.node, now: now)
             followRoutes(now: now)
+        case .stopped:
+            routes.noteStopping(link.node, now: now)
+            for client in sortedClients(where: { $0.visited.contains(link) }) {
+                follow(ForwardedReply(.stopping), on: link, client, now: now)
+            }
+            followRoutes(now: now)
         case .request, .cancel, .release, .askVersions, .awaitVersions: break
         }
     }

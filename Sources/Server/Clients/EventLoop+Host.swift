@@ -124,6 +124,8 @@ extension EventLoop {
         for (slot, place) in connections.slots.enumerated() {
             guard let connection = place else { continue }
             lookAfterTokens(slot, connection)
+            // `HostedClient.drain` closes these.
+            if (connection.pointee.clientProtocol as? HostedClient)?.isRemote == true { continue }
             connection.pointee.isWithheld = false
             executor.context.pointee.quotas.attempt = .only
             if connection.pointee.hasSocket { receive(slot, connection) }

@@ -105,6 +105,17 @@ final class HostedClient: ProtocolDriver {
         loop.letGo(slot, connection)
     }
 
+    /// Call in each turn of a loop that is stopping. A request that waits for the disk or a quorum finishes first,
+    /// because closing the connection would make it UNCERTAIN.
+    func drain(on loop: EventLoop) {
+        guard isOpen else { return }
+        let isPaused = if case .paused = connection.pointee.hold { true } else { false }
+        if session.hasRequest, !isPaused { return cancel(.stopping, on: loop) }
+        connection.pointee.closesAfterReply = true
+        loop.schedule(slot, connection)
+    }
+
+    var isRemote: Bool { key.link != .loopback }
     var isBlocked: Bool { if case .blocked = connection.pointee.hold { true } else { false } }
 
     // MARK: For the loop

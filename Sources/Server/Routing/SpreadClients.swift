@@ -364,6 +364,7 @@ final class SpreadClients {
             loop.executeReady()
         }
         exchangeParcels(loop)
+        if loop.isStopping { for client in hosted.values where client.isRemote { client.drain(on: loop) } }
         if routes.isActive != isRouting { adoptView(loop) } else { publish(loop) }
     }
 
@@ -376,12 +377,21 @@ final class SpreadClients {
 }
 
 extension ProcessState {
+    /// Call once all loops have ended. Otherwise a write that is on its way when the process exits gets UNCERTAIN.
+    func announceEndOfForwarding() {
+        guard node.cluster.holdings.isSpread else { return }
+        voting.forward(voting.outputs.withLock { $0.keys.map { ($0, ForwardedMessage.stopNotice) } })
+    }
+
     /// Called on the voting thread. Passes the events of forwarding to the loops, and returns those for strong keyspaces.
     func distributeForwarded(_ events: [ConsensusEvent]) -> [ConsensusEvent] {
         var forLoops = [[ConsensusEvent]](repeating: [], count: mailboxes.count)
         let others = events.filter { event in
             switch event {
             case .linkOpened, .linkClosed: for loop in forLoops.indices { forLoops[loop].append(event) }
+            case .received(let bytes, _) where bytes == ForwardedMessage.stopNotice:
+                for loop in forLoops.indices { forLoops[loop].append(event) }
+                return false
             case .received(let bytes, let link):
                 guard let loop = ForwardedMessage.receivingLoop(of: bytes, from: link.node, loopCount: mailboxes.count)
                 else { return true }

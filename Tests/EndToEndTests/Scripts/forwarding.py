@@ -309,6 +309,50 @@ def regional_quorum():
     assert distant.call(f"GET {key}") == b"1"
 
 
+def stopped_home():
+    cluster = Cluster(2, "--copies 2")
+    first, home = cluster.nodes
+    key = cluster.tag(home)
+    assert pipeline(first.call, f"INCR {key}", "WAIT 1 0") == [1, 1]
+    # The first node sees the end of the link only after the next write.
+    assert first.call("A2.LINK 2 DELAY 500") == b"OK"
+    home.process.terminate()
+    assert home.process.wait() == 0
+    assert (reply := first.call(f"INCR {key}")) == 2, reply
+
+
+def restarts():
+    """Writes that wait for a home's disk or quorum when it is stopped get their replies, and run once."""
+    cluster = Cluster(3, "--copies 3 --fsync always")
+    first, is_over, replies = cluster.nodes[0], threading.Event(), {}
+    for node, delay in (2, 5), (3, 20):
+        assert first.call(f"A2.LINK {node} DELAY {delay}") == b"OK"
+
+    def increment(key, consistency):
+        client, replies[key] = Client(first.port), []
+        client(f"A2.CONSISTENCY {consistency}")
+        while not is_over.is_set():
+            replies[key].append(client(f"INCR {key}"))
+
+    writers = [threading.Thread(target=increment, args=(f"{cluster.tag(home)}{n}", consistency), daemon=True)
+               for home in cluster.nodes[1:] for n, consistency in enumerate(["LOCAL", "QUORUM"] * 2)]
+    for writer in writers:
+        writer.start()
+    for home in cluster.nodes[1:] * 4:
+        until(lambda: int(info(home, "everything")["a2_hosted_requests"]) > 50)
+        home.process.terminate()
+        assert home.process.wait() == 0
+        home.start()
+        cluster.settle()
+    is_over.set()
+    for writer in writers:
+        writer.join()
+    errors = [(key, reply) for key, seen in replies.items() for reply in seen if not isinstance(reply, int)]
+    assert not errors, errors
+    for key, seen in replies.items():
+        assert seen == list(range(1, len(seen) + 1)), key
+
+
 def frozen():
     cluster = Cluster(3, "--copies 2")
     first, home = cluster.nodes[:2]
