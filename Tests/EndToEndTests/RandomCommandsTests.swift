@@ -134,7 +134,7 @@ extension EndToEnd {
                 var filter = SpreadFilter(seed: seed)
                 try run.runSeed(
                     seed, commands: plan.commandsPerSeed / 6, only: plan.only, adapting: { filter.allowed($0) },
-                    into: &summary)
+                    afterReset: { filter.noteNewConnections() }, into: &summary)
                 seed += 1
             } while summary.findings.isEmpty && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + 2))
             print("\(summary.commands) commands compared on spread data")

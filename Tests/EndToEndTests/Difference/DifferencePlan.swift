@@ -102,7 +102,7 @@ extension DifferenceRun {
     /// Runs one seed to its number of commands.
     func runSeed(
         _ seed: UInt64, commands: Int, only: Set<String>? = nil, stopAfter findings: Int = enoughFindings,
-        adapting adapt: ([Step]) throws -> [Step] = { $0 },
+        adapting adapt: ([Step]) throws -> [Step] = { $0 }, afterReset: () -> Void = {},
         into summary: inout DifferenceSummary
     ) throws {
         guard only.map({ !$0.isDisjoint(with: knownNames) }) ?? true else {
@@ -112,6 +112,7 @@ extension DifferenceRun {
         var played = 0
         while played < commands, summary.findings.count < findings {
             try reset()
+            afterReset()
             var history: [Step] = []
             let apart = lastDigitDifferences + intendedRefusals
             while history.count < DifferenceRun.segmentSteps, played + history.count < commands {

@@ -17,6 +17,8 @@ struct SpreadFilter {
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
+    mutating func noteNewConnections() { (isInTransaction, isWatching) = ([false, false], [false, false]) }
+
     mutating func allowed(_ batch: [Step]) -> [Step] {
         batch.compactMap { step in
             var step = StrongFilter.allowingForCommits(step)
