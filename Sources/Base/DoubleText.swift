@@ -21,7 +21,7 @@ extension ByteBuffer {
         var scale: UInt64 = 1
         for _ in 0..<fractionDigits { scale *= 10 }
         let scaled = (value.magnitude * Double(scale)).rounded(.toNearestOrEven)
-        if value < 0 { append(UInt8(ascii: "-")) }
+        if value.sign == .minus { append(UInt8(ascii: "-")) }
         guard scaled < 1e18 else {
             // A number this large has no fractional part.
             append(LongDouble(value.magnitude).humanText ?? [])
