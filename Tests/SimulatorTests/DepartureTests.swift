@@ -3,11 +3,12 @@
 import Base
 import CRDT
 import Commands
-import Core
 import NodeState
+import RESP
 import Replication
 import Testing
 
+@testable import Core
 @testable import Simulator
 
 @Suite struct DepartureTests {
@@ -16,8 +17,6 @@ import Testing
             cluster: "c", replica: Replica(node: number, generation: 0), incarnation: UInt128(number) * 11, name: "",
             region: "", address: try PeerAddress("host\(number):1"))
     }
-
-    private static var nothing: LinkMessage { .versions(VersionsReport(applied: [], partitions: [])) }
 
     /// Whom the node has last said that it counts.
     private func counted(_ desk: Desk, _ link: Int) throws -> [Replica] {
@@ -32,21 +31,55 @@ import Testing
         let (from, to) = try desk.becomeWritable()
         let (third, fourth) = (try Self.identity(3), try Self.identity(4))
         let fromThird = try desk.linkFrom(third)
-        desk.say(Self.nothing, fromThird)
+        desk.reportNothing(fromThird)
         desk.say(.members([MemberEntry(fourth)]), from)
         desk.pass(600)
         #expect(try counted(desk, to).contains(fourth.replica))
         desk.say(.members([MemberEntry(fourth, status: .left)]), from)
         desk.pass(600)
         #expect(try counted(desk, to).contains(fourth.replica))
-        desk.say(Self.nothing, from)
+        desk.reportNothing(from)
         desk.pass(600)
         #expect(try counted(desk, to).contains(fourth.replica), "only one of two has been asked")
-        desk.say(Self.nothing, fromThird)
+        desk.reportNothing(fromThird)
         desk.pass(600)
         #expect(try !counted(desk, to).isEmpty)
         desk.pass(600)
         #expect(try !counted(desk, to).contains(fourth.replica))
+    }
+
+    @Test("A report that a member sent before it heard of an expel does not end the departure", arguments: [nil, 3])
+    func earlyReport(copies: UInt8?) throws {
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) {
+            ($0.copies, $0.timing.planDelayMilliseconds) = (copies, 200)
+        }
+        scenario.pass(20_000)
+        for other in [0, 1] { scenario.part(2, other) }
+        scenario.breakConnections()
+        scenario.pass(20_000)
+        scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
+        (scenario.cluster.delays[1][2], scenario.cluster.delays[2][1]) = (200, 200)
+        // The other member has to dial first, so that it reports before it receives the member table.
+        let network = scenario.node(2).network
+        for _ in 0..<300 {
+            for index in network.targets.indices { network.targets[index].nextDialMilliseconds = .max }
+            scenario.pass(10)
+        }
+        scenario.join(2, 1)
+        // The expelled node writes to new partitions until the other member hears of the expel.
+        var keys: [String] = []
+        while keys.count < 200, scenario.node(1).network.members.present.count == 3 {
+            keys.append("key:\(keys.count)")
+            scenario.run(0, "SET \(keys[keys.count - 1]) v", later: 50)
+        }
+        scenario.crash(0)
+        let replicator = scenario.node(2).stack.replicator
+        for _ in 0..<2000 where !replicator.departures.isEmpty { scenario.pass(10) }
+        #expect(replicator.departures.isEmpty)
+        let counts = [1, 2].map { scenario.run($0, "EXISTS " + keys.joined(separator: " ")) }
+        #expect(counts[0] == counts[1] && counts[0] != .integer(0), "\(counts) of \(keys.count)")
+        scenario.pass(20_000)
+        #expect(scenario.cluster.failures == [])
     }
 
     @Test("What has been applied of who is gone and counted by nobody rises with all others", arguments: [false, true])
@@ -60,7 +93,7 @@ import Testing
         let (from, to) = try desk.becomeWritable()
         let third = try Self.identity(3).replica
         desk.say(.members([MemberEntry(try Self.identity(3), status: .left)]), from)
-        desk.say(Self.nothing, from)
+        desk.reportNothing(from)
         var announced: [UInt64] = []
         for _ in 0..<4 {
             var heartbeat = Heartbeat(unixMilliseconds: desk.now)
@@ -84,14 +117,14 @@ import Testing
         _ = try desk.linkTo()
         var heartbeat = Heartbeat(unixMilliseconds: desk.now)
         heartbeat.counted = [desk.node.replica, desk.peer.replica]
-        desk.say(Self.nothing, from)
+        desk.reportNothing(from)
         desk.say(.members([MemberEntry(try Self.identity(4), status: .left)]), from)
         desk.say(.heartbeat(heartbeat), from)
         desk.turn()
         #expect(desk.node.core.node.writeGate != nil)
         for _ in 0..<2 {
             #expect(desk.node.core.node.writeGate != nil)
-            desk.say(Self.nothing, from)
+            desk.reportNothing(from)
             desk.pass(1)
         }
         #expect(desk.node.core.node.writeGate == nil)
@@ -104,7 +137,7 @@ import Testing
         _ = try desk.linkTo()
         var heartbeat = Heartbeat(unixMilliseconds: desk.now)
         heartbeat.counted = [desk.node.replica, desk.peer.replica]
-        desk.say(Self.nothing, from)
+        desk.reportNothing(from)
         desk.say(.heartbeat(heartbeat), from)
         _ = try desk.heard(from) { $0 }
         desk.pass(1)
@@ -113,7 +146,7 @@ import Testing
         }
         #expect(requests == [true])
         #expect(desk.node.core.node.writeGate != nil)
-        desk.say(Self.nothing, from)
+        desk.reportNothing(from)
         desk.pass(1)
         #expect(desk.node.core.node.writeGate == nil)
     }
@@ -130,7 +163,7 @@ import Testing
             desk.pass(1)
         }
         for _ in 0..<5 {
-            desk.say(Self.nothing, from)
+            desk.reportNothing(from)
             desk.say(.heartbeat(heartbeat), from)
             desk.pass(1)
             #expect(desk.node.core.node.writeGate != nil)

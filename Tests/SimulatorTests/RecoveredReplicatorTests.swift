@@ -37,7 +37,7 @@ import Testing
         #expect(core.run(["GET", "other"].map { Array($0.utf8) }) == .error(CommandError.loading.text))
         for target in desk.dials { desk.network.dialFailed(target: target, reason: "away", desk.moment) }
         let from = try desk.linkFrom()
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
+        desk.reportNothing(from)
         for _ in 0..<3 {
             desk.pass(3000)
             desk.say(.members([]), from)
@@ -69,7 +69,7 @@ import Testing
         let desk = try Desk(recovered: try Self.past(of: Desk()))
         let link = try desk.linkFrom()
         _ = try desk.linkTo()
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), link)
+        desk.reportNothing(link)
         var heartbeat = Heartbeat(unixMilliseconds: desk.now)
         heartbeat.counted = [desk.node.replica, desk.peer.replica]
         desk.say(.heartbeat(heartbeat), link)
@@ -110,7 +110,7 @@ import Testing
         desk.stack.leaveOut(leftOut)
         let link = try desk.linkTo()
         let from = try desk.linkFrom()
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
+        desk.reportNothing(from)
         desk.say(.versionsRequest, link)
         var body = ByteBuffer()
         StateRequest(versions: VersionVector(), fences: VersionVector(), isEmpty: true).encode(to: &body)
@@ -130,7 +130,7 @@ import Testing
 
     /// The peer has nothing of the node's past, and counts it until there is no more time to wait for others.
     private static func tell(_ desk: Desk, _ link: Int) {
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), link)
+        desk.reportNothing(link)
         for _ in 0..<6 {
             var heartbeat = Heartbeat(unixMilliseconds: desk.now)
             heartbeat.counted = [desk.node.replica, desk.peer.replica]
@@ -200,7 +200,7 @@ import Testing
         for (closing, isReached) in [(nil, true), (free, false), (free, true)] {
             let desk = try Desk(recovered: try Self.usedUp(closing: closing))
             let links = isReached ? [try desk.linkFrom(), try desk.linkTo()] : []
-            if let link = links.first { desk.say(.versions(VersionsReport(applied: [], partitions: [])), link) }
+            if let link = links.first { desk.reportNothing(link) }
             for _ in 0..<6 {
                 for link in links {
                     var heartbeat = Heartbeat(unixMilliseconds: desk.now)

@@ -100,6 +100,13 @@ final class Desk {
         network.receive(link: link, &bytes, moment)
     }
 
+    /// Answers the node's latest question with an empty version report.
+    func reportNothing(_ link: Int) {
+        var report = VersionsReport(applied: [], partitions: [])
+        report.holdingNumber = network.link(link)?.receiving.question.sentNumber ?? 0
+        say(.versions(report), link)
+    }
+
     /// What the node has said on a link since it was looked at last.
     func heard<Found>(_ link: Int, _ look: (LinkMessage) -> Found?) throws -> [Found] {
         guard let output = network.output(link: link) else { return [] }
@@ -196,13 +203,13 @@ final class Desk {
     func becomeWritable() throws -> (from: Int, to: Int) {
         let from = try linkFrom()
         let to = try linkTo()
-        say(.versions(VersionsReport(applied: [], partitions: [])), from)
+        reportNothing(from)
         var heartbeat = Heartbeat(unixMilliseconds: now)
         heartbeat.counted = [node.replica, peer.replica]
         say(.heartbeat(heartbeat), from)
         turn()
         // Once more, because it is asked once more.
-        say(.versions(VersionsReport(applied: [], partitions: [])), from)
+        reportNothing(from)
         turn()
         return (from, to)
     }
@@ -374,7 +381,7 @@ final class Desk {
         var next = desk.peer
         next.incarnation += 1
         let link = try desk.linkFrom(next)
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), link)
+        desk.reportNothing(link)
         desk.pass(200)
         #expect(desk.node.report.framesHeldBytes == 0)
     }
@@ -395,7 +402,7 @@ final class Desk {
         // The same directory, and so the same incarnation; what it had not synced is lost.
         let link = try desk.linkFrom()
         desk.say(.jumped(position: 50), link)
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), link)
+        desk.reportNothing(link)
         desk.pass(200)
         #expect(desk.node.report.framesHeldBytes == 0)
     }
@@ -442,7 +449,7 @@ final class Desk {
     func countedLate() throws {
         let desk = try Desk()
         let from = try desk.linkFrom()
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
+        desk.reportNothing(from)
         var heartbeat = Heartbeat(unixMilliseconds: desk.now)
         heartbeat.counted = [desk.peer.replica]
         heartbeat.cut =

@@ -10,10 +10,16 @@ import Replication
 struct HoldingExchange {
     let network: PeerNetwork
 
-    /// `asks`: earlier answers do not count any more, because there are new partitions, or a member has departed.
+    /// `asks`: earlier answers do not count any more, because there are new partitions.
     func announce(asks: Bool) {
         guard network.holdings.isAnnouncing else { return }
         for link in network.links where link.isEstablished { announce(on: link, asks: asks) }
+    }
+
+    /// A peer applies a departed replica's frames until it hears of the departure, so an earlier report may lack some.
+    /// Only the holding's number distinguishes the answer from such a report, so a cluster that is not spread uses it too.
+    func askAfterDeparture() {
+        for link in network.downstreams { announce(on: link, asks: true) }
     }
 
     private func announce(on link: PeerLink, asks: Bool) {
@@ -33,8 +39,9 @@ struct HoldingExchange {
 
     /// A downstream's first holding was in its welcome.
     func begin(_ link: PeerLink, hasDepartures: Bool) {
+        if hasDepartures, !link.isUpstream { return announce(on: link, asks: true) }
         guard network.holdings.isAnnouncing else { return }
-        let needsAnswer = hasDepartures || !network.holdings.own.unconfirmed.isEmpty
+        let needsAnswer = !network.holdings.own.unconfirmed.isEmpty
         if link.isUpstream || needsAnswer || link.receiving.question.sentNumber == 0 {
             announce(on: link, asks: needsAnswer)
         }

@@ -1,7 +1,7 @@
 /// Takes and drops partitions, so that this node holds what the plan gives it. `MoveReview` has the rules.
 ///
 /// A change of phase is logged first. The node acts on it and announces it only when it is durable, because peers rely
-/// on it. Without `copies` nothing here does anything.
+/// on it. Without `copies` nothing moves, and holdings only number the questions after a departure.
 import Base
 import Engine
 import NodeState
@@ -65,7 +65,6 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             reviewSpread()
         case .planChanged: adoptPlan()
         case .linkEstablished(let link, _): exchange.begin(link, hasDepartures: !replicator.departures.isEmpty)
-        case .membersDeparted(let gone): if !gone.isEmpty { exchange.announce(asks: true) }
         case .peerReplaced(let peer): holdings.announced[peer] = nil
         case .startedOver: startOver()
         default: break

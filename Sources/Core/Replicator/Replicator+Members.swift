@@ -42,12 +42,7 @@ extension Replicator {
             departures.cancel(replica)
             finishDepartures(with: replica)
         }
-        for link in network.downstreams {
-            // Send the table first, so that the peer answers only after it too stops applying those replicas' frames.
-            link.tell(network.members)
-            link.send(.versionsRequest)
-            link.receiving.comparison.noteDeparture()
-        }
+        HoldingExchange(network: network).askAfterDeparture()
         // A member that joins later is compared with anyway.
         departures.start(gone, awaiting: network.members.present.map(\.replica).filter { $0 != replica })
     }

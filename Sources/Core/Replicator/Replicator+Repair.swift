@@ -188,7 +188,7 @@ extension Replicator {
         guard link.receiving.comparison.isCatchingUp, !repair.isNeeded(link: link.number, ofOrigin: false),
             let known = link.receiving.comparison.finish(), link.receiving.comparison.coversHolding
         else { return }
-        if let peer = link.peer, !link.receiving.comparison.predatesDeparture { finishDepartures(with: peer.replica) }
+        if let peer = link.peer { finishDepartures(with: peer.replica) }
         let confirmedThen = faults.contains(.takesEarlierFences) ? .all : link.receiving.comparison.confirmedAtReport
         guard hasConfirmedAll(link), coversOwnPartitions(confirmedThen) else { return }
         for stamp in known.stamps where stamp.replica != replica {

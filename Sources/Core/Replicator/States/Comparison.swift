@@ -7,8 +7,6 @@ import Replication
 struct Comparison {
     /// The stream has begun or jumped, or the peer was asked again, and its report has not arrived.
     private(set) var awaitsReport = true
-    /// A replica has departed since the last report, which may lack its last writes.
-    private(set) var predatesDeparture = false
     /// The fences of the last report, until this node has caught up with it. Then they hold here too.
     private var pendingFences: VersionVector?
     /// The partitions for which those fences hold. One that the peer confirms later may have lacked writes then.
@@ -23,17 +21,15 @@ struct Comparison {
     var isCatchingUp: Bool { pendingFences != nil }
     /// The peer has reported, and this node has caught up with that report.
     var isFinished: Bool { !awaitsReport && !isCatchingUp }
-    /// The last report speaks for all partitions that this node has asked for.
+    /// The last report speaks for all partitions that this node has asked for, and follows every known departure.
     var coversHolding: Bool { reportedHolding.map { $0 >= askedHolding } ?? false }
 
     mutating func restart() { awaitsReport = true }
 
-    mutating func noteDeparture() { predatesDeparture = true }
-
     mutating func ask(forHolding number: UInt64) { askedHolding = number }
 
     mutating func receive(_ report: VersionsReport, confirmed: PartitionSet) {
-        (confirmedAtReport, predatesDeparture) = (confirmed, false)
+        confirmedAtReport = confirmed
         (awaitsReport, isPeerComplete, reportedHolding) = (false, report.isComplete, report.holdingNumber)
         pendingFences = VersionVector(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
     }
