@@ -35,16 +35,13 @@ extension Replicator {
 
     /// Asks all members for the writes that they have of departed replicas. From now on those arrive only by state
     /// transfer: a held frame might otherwise be applied here after the others were told that this node lacks it.
+    /// Call at every change of the members, also if none has departed.
     func startDepartures(_ gone: [Replica]) {
-        if gone.isEmpty { return }
-        for replica in gone {
-            held.removeAll(origin: replica)
-            departures.cancel(replica)
-            finishDepartures(with: replica)
+        if gone.isEmpty, departures.isEmpty { return }
+        for replica in gone { held.removeAll(origin: replica) }
+        if departures.update(adding: gone, members: network.members.present.filter { $0.replica != replica }) {
+            HoldingExchange(network: network).askAfterDeparture()
         }
-        HoldingExchange(network: network).askAfterDeparture()
-        // A member that joins later is compared with anyway.
-        departures.start(gone, awaiting: network.members.present.map(\.replica).filter { $0 != replica })
     }
 
     /// Restarts the comparisons that the previous process may not have finished.
@@ -55,7 +52,7 @@ extension Replicator {
             })
     }
 
-    /// Call when a member has sent all it has, or departed: its data of departed replicas is here or comes from others.
+    /// Call when a member has sent all that it has of departed replicas.
     func finishDepartures(with member: Replica) {
         if departures.noteCompared(with: member) { recount() }
     }

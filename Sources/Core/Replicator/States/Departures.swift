@@ -1,33 +1,42 @@
 /// The progress of departed replicas, from their removal until their names can be reused.
 import Base
+import Replication
 
 /// Departed replicas. This node counts each until it has compared with every member that may have more of its writes.
 struct Departures {
     /// A replica id is closed first, and freed later. Each step waits for the settle cut.
     enum Step { case closing, freeing }
 
+    private(set) var unfinished: [Replica] = []
+    /// The other members when the comparisons began.
+    private var members: [MemberEntry] = []
     /// Unreachable members are awaited too, since the cut waits for them anyway.
-    private var comparisons: [(gone: Replica, awaited: [Replica])] = []
+    private var awaited: [Replica] = []
     private var steps: [(gone: Replica, step: Step, unixMilliseconds: Int64)] = []
 
-    var unfinished: [Replica] { comparisons.map(\.gone) }
-    var isEmpty: Bool { comparisons.isEmpty }
+    var isEmpty: Bool { unfinished.isEmpty }
 
     /// The members with which this node has not compared its data since the departure.
-    func awaited(after gone: Replica) -> [Replica] { comparisons.first { $0.gone == gone }?.awaited ?? [] }
+    func awaited(after gone: Replica) -> [Replica] { unfinished.contains(gone) ? awaited : [] }
 
-    mutating func start(_ gone: [Replica], awaiting members: [Replica]) {
-        if !members.isEmpty { comparisons += gone.map { (gone: $0, awaited: members) } }
+    /// Returns whether all members have to be asked anew, which is so whenever they change. A joiner may have writes that
+    /// no other member has, and a node that is gone may have passed some on to a member that had already answered.
+    mutating func update(adding gone: [Replica], members present: [MemberEntry]) -> Bool {
+        let isUnchanged = present.elementsEqual(members) {
+            $0.replica == $1.replica && $0.incarnation == $1.incarnation
+        }
+        if gone.isEmpty, isUnchanged { return false }
+        (members, awaited) = (present, present.map(\.replica))
+        unfinished = present.isEmpty ? [] : Set(unfinished + gone).sorted()
+        return !isEmpty
     }
 
-    mutating func cancel(_ gone: Replica) { comparisons.removeAll { $0.gone == gone } }
-
-    /// Returns whether this completed a departure.
+    /// Returns whether this completed the departures.
     mutating func noteCompared(with member: Replica) -> Bool {
-        for index in comparisons.indices { comparisons[index].awaited.removeAll { $0 == member } }
-        let count = comparisons.count
-        comparisons.removeAll(where: \.awaited.isEmpty)
-        return comparisons.count != count
+        awaited.removeAll { $0 == member }
+        guard awaited.isEmpty, !isEmpty else { return false }
+        unfinished = []
+        return true
     }
 
     /// The time that the settle cut has to pass before the step is taken; nil if the step is not planned.
