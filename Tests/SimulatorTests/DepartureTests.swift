@@ -3,12 +3,11 @@
 import Base
 import CRDT
 import Commands
+import Core
 import NodeState
-import RESP
 import Replication
 import Testing
 
-@testable import Core
 @testable import Simulator
 
 @Suite struct DepartureTests {
@@ -41,45 +40,14 @@ import Testing
         desk.reportNothing(from)
         desk.pass(600)
         #expect(try counted(desk, to).contains(fourth.replica), "only one of two has been asked")
+        desk.say(.versions(VersionsReport(applied: [], partitions: [])), fromThird)
+        desk.pass(600)
+        #expect(try counted(desk, to).contains(fourth.replica), "that report was sent before the question arrived")
         desk.reportNothing(fromThird)
         desk.pass(600)
         #expect(try !counted(desk, to).isEmpty)
         desk.pass(600)
         #expect(try !counted(desk, to).contains(fourth.replica))
-    }
-
-    @Test("A report that a member sent before it heard of an expel does not end the departure", arguments: [nil, 3])
-    func earlyReport(copies: UInt8?) throws {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) {
-            ($0.copies, $0.timing.planDelayMilliseconds) = (copies, 200)
-        }
-        scenario.pass(20_000)
-        for other in [0, 1] { scenario.part(2, other) }
-        scenario.breakConnections()
-        scenario.pass(20_000)
-        scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
-        (scenario.cluster.delays[1][2], scenario.cluster.delays[2][1]) = (200, 200)
-        // The other member has to dial first, so that it reports before it receives the member table.
-        let network = scenario.node(2).network
-        for _ in 0..<300 {
-            for index in network.targets.indices { network.targets[index].nextDialMilliseconds = .max }
-            scenario.pass(10)
-        }
-        scenario.join(2, 1)
-        // The expelled node writes to new partitions until the other member hears of the expel.
-        var keys: [String] = []
-        while keys.count < 200, scenario.node(1).network.members.present.count == 3 {
-            keys.append("key:\(keys.count)")
-            scenario.run(0, "SET \(keys[keys.count - 1]) v", later: 50)
-        }
-        scenario.crash(0)
-        let replicator = scenario.node(2).stack.replicator
-        for _ in 0..<2000 where !replicator.departures.isEmpty { scenario.pass(10) }
-        #expect(replicator.departures.isEmpty)
-        let counts = [1, 2].map { scenario.run($0, "EXISTS " + keys.joined(separator: " ")) }
-        #expect(counts[0] == counts[1] && counts[0] != .integer(0), "\(counts) of \(keys.count)")
-        scenario.pass(20_000)
-        #expect(scenario.cluster.failures == [])
     }
 
     @Test("What has been applied of who is gone and counted by nobody rises with all others", arguments: [false, true])

@@ -1,0 +1,135 @@
+/// A node is expelled while it still writes. The members hear of that at different times, and must end with equal data.
+import Base
+import Commands
+import NodeState
+import RESP
+import Replication
+import TestSupport
+import Testing
+
+@testable import Core
+@testable import Simulator
+
+@Suite(.longRunning) struct LiveExpelTests {
+    private func expelFirst(by index: Int, _ scenario: Scenario, isForced: Bool = false) {
+        scenario.node(index).stack.request(.expel(node: 1, isForced: isForced), scenario.cluster.moment(index))
+    }
+
+    private func expectEqualData(_ scenario: Scenario) {
+        scenario.pass(20_000)
+        let counts = scenario.cluster.members.map { scenario.run($0, "DBSIZE") }
+        #expect(counts.allSatisfy { $0 == counts[0] }, "\(counts)")
+        #expect(scenario.cluster.failures == [])
+    }
+
+    /// The time of the reconnection decides which of the two dials first.
+    @Test("A report that a member sends before it hears of the expel is not its last", arguments: 0..<8)
+    func earlyReport(phase: Int64) {
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        scenario.pass(20_000)
+        for other in [0, 1] { scenario.part(2, other) }
+        scenario.breakConnections()
+        scenario.pass(20_000)
+        expelFirst(by: 2, scenario)
+        (scenario.cluster.delays[1][2], scenario.cluster.delays[2][1]) = (200, 200)
+        scenario.pass(200 * phase)
+        scenario.join(2, 1)
+        for key in 0..<200 where scenario.node(1).network.members.present.count == 3 {
+            scenario.run(0, "SET key:\(key) v", later: 50)
+        }
+        scenario.crash(0)
+        expectEqualData(scenario)
+    }
+
+    @Test("A joiner that the expelling node did not know passes on the writes of the expelled one", arguments: 0..<8)
+    func unknownJoiner(phase: Int64) {
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        scenario.pass(5000)
+        for other in [0, 1, 3] { scenario.part(2, other) }
+        scenario.cluster.start(3, seeds: [0])
+        scenario.runUntilTaken(3, "SET joined v")
+        for other in [0, 3] { scenario.part(1, other) }
+        scenario.breakConnections()
+        expelFirst(by: 2, scenario)
+        scenario.join(2, 1)
+        scenario.pass(20_000 + 200 * phase)
+        (scenario.cluster.delays[3][2], scenario.cluster.delays[2][3]) = (200, 200)
+        scenario.join(2, 3)
+        for key in 0..<200 where scenario.node(3).network.members.present.contains(where: { $0.replica.node == 1 }) {
+            scenario.run(0, "SET key:\(key) v", later: 50)
+        }
+        scenario.crash(0)
+        scenario.join(1, 3)
+        expectEqualData(scenario)
+    }
+
+    @Test(
+        "A member that has answered is asked again when the source of its later writes is lost",
+        arguments: [false, true])
+    func lostRelay(isReplaced: Bool) {
+        let scenario = Scenario((0..<4).map { _ in [0, 1, 2, 3] }) { plan in
+            // The periodic requests for reports would close the gap in most schedules.
+            (plan.timing.antiEntropyMilliseconds, plan.timing.gapMilliseconds) = (0, 600_000)
+        }
+        scenario.pass(5000)
+        for other in [1, 2] { scenario.part(0, other) }
+        scenario.run(0, "SET relayed v")
+        scenario.pass(600)
+        scenario.crash(0)
+        for other in [1, 2] { scenario.part(3, other) }
+        (scenario.cluster.delays[1][2], scenario.cluster.delays[2][1]) = (200, 200)
+        scenario.breakConnections()
+        expelFirst(by: 2, scenario)
+        scenario.pass(20_000)
+        scenario.join(3, 1)
+        scenario.pass(5000)
+        #expect(scenario.shown("relayed").count == 2 && scenario.run(1, "DBSIZE") == .integer(1))
+        scenario.crash(3)
+        if isReplaced {
+            scenario.part(3, 1)
+            scenario.join(3, 2)
+            scenario.cluster.start(3, seeds: [2])
+            scenario.pass(5000)
+            scenario.join(3, 1)
+        } else {
+            scenario.node(2).stack.request(.expel(node: 4, isForced: false), scenario.cluster.moment(2))
+        }
+        expectEqualData(scenario)
+    }
+
+    private static var seeds: [UInt64] {
+        let first = TestEnvironment.integer("A2_SIM_SEED") ?? 0
+        return (0..<(TestEnvironment.integer("A2_SIM_RUNS") ?? 3)).map { UInt64(first + $0) }
+    }
+
+    @Test("The members agree after random cuts, delays, restarts and a join", arguments: seeds)
+    func random(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let count = 3 + random.below(2)
+        let scenario = Scenario([], seed: seed) { ($0.nodes, $0.durablePercent) = (count + 1, 100) }
+        let cluster = scenario.cluster
+        cluster.delays = cluster.delays.map { $0.map { _ in [1, 20, 150][random.below(3)] } }
+        for index in 0..<count { cluster.start(index, seeds: Array(0..<count)) }
+        for index in 0..<count { scenario.runUntilTaken(index, "INCR started") }
+        let (expelStep, joinStep) = (random.below(150), random.below(150))
+        for step in 0..<200 {
+            let (left, right) = (random.below(count + 1), random.below(count + 1))
+            switch random.below(20) {
+            case 0..<4 where left != right: scenario.part(left, right)
+            case 4..<8: scenario.join(left, right)
+            case 8 where random.below(4) == 0: scenario.breakConnections()
+            case 9 where left > 0 && left < count && step != expelStep && random.below(3) == 0:
+                scenario.restart(left, seeds: Array(0..<count))
+            default: break
+            }
+            if step == joinStep { cluster.start(count, seeds: Array(0..<count)) }
+            if step == expelStep { expelFirst(by: 1, scenario, isForced: random.below(4) == 0) }
+            scenario.pass(60)
+            cluster.slots[0].comesBack = false
+            if cluster.slots[0].node != nil { scenario.run(0, "SET key:\(step) v", later: 0) }
+        }
+        if scenario.cluster.slots[0].node != nil { scenario.crash(0) }
+        for left in 0...count { for right in 0..<left { scenario.join(left, right) } }
+        expectEqualData(scenario)
+    }
+}
