@@ -130,6 +130,12 @@ import Testing
         }
         if scenario.cluster.slots[0].node != nil { scenario.crash(0) }
         for left in 0...count { for right in 0..<left { scenario.join(left, right) } }
+        scenario.pass(10_000)
+        // The members refuse a joiner that only the expelled node has admitted, and it must not accept writes.
+        if !scenario.node(1).network.members.replicas.contains(where: { $0.node == cluster.slots[count].number }) {
+            #expect(!scenario.node(count).takesWrites)
+            scenario.crash(count)
+        }
         expectEqualData(scenario)
     }
 }
