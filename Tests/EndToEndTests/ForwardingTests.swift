@@ -12,6 +12,9 @@ extension EndToEnd {
         @Test("A write for a home that has just been shut down runs at another holder")
         func stoppedHome() throws { try runSteps("stopped_home", of: "forwarding.py") }
 
+        @Test("An acknowledged A2.LEAVE or A2.EXPEL survives kill -9")
+        func durableRemoval() throws { try runSteps("durable_removal", of: "forwarding.py") }
+
         @Test("Setting copies disconnects the clients that track by prefix")
         func becomingSpread() throws { try runSteps("becoming_spread", of: "forwarding.py") }
 

@@ -23,8 +23,13 @@ public enum PeerRequest: Sendable, Equatable {
     /// The process is exiting: inform the peers that the shutdown is deliberate.
     case goodbye
 
-    /// The client's next command must see the effect: a write after A2.LEAVE is rejected.
-    public var repliesWhenDone: Bool { self == .leave }
+    /// These change the member table. The change must be visible to the client's next command, and survive a crash.
+    public var repliesWhenDone: Bool {
+        switch self {
+        case .leave, .expel, .raiseFormatLevel: true
+        case .sync, .link, .place, .initialize, .handOver, .goodbye: false
+        }
+    }
 }
 
 public enum LinkPolicy: Sendable, Equatable {

@@ -61,6 +61,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     private var noteCountSeen: UInt64 = 0
     private var pace = FramePace()
     private var phase = Phase.running
+    /// Sent after the next turn's actions, which persist what the requests changed.
+    private var requestReplies: [PendingReply] = []
 
     private enum Phase: Equatable {
         case running
@@ -110,6 +112,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             shared.log?.note(hasAllOwnWrites: machine.hasAllOwnWrites)
             obey()
             flushAll()
+            while let reply = requestReplies.popLast() { reply.complete(failure: nil) }
             ringForLog()
             shared.wakeForClientEvents()
             closeWhatIsDone()
@@ -175,7 +178,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             switch message {
             case .request(let request, let reply):
                 machine.request(request, now)
-                reply?.complete(failure: nil)
+                if let reply { requestReplies.append(reply) }
             case .relay(let node, let request, let pending):
                 machine.relay(to: node, request) { pending.mailbox.post(.reply(pending, bytes: $0, closes: false)) }
             case .quorum(let request, let client):

@@ -243,9 +243,7 @@ def slow_calls():
 
 def durable_responses():
     """With fsync always, a response waits for the disk, whether its command ran at once or after a wait."""
-    shim = os.path.join(EARLIER, "../../Shims/still_disk.c")
-    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "still.so", shim, "-ldl"], check=True)
-    os.environ.update(LD_PRELOAD=os.path.abspath("still.so"), STILL_SYNC_WHILE="still")
+    stall_disk("STILL_SYNC_WHILE")
     node = Served("--fsync always")
     log = lambda: b"".join(open(path, "rb").read(1 << 16) for path in glob.glob("data1/log/*"))
     for key in "prompt", "delayed":

@@ -433,6 +433,30 @@ def leave(cluster, node):
     cluster.settle()
 
 
+def durable_removal():
+    stall_disk("STILL_DISK_WHILE")
+    node, other = Cluster(2, "--copies 2").nodes
+    # The other node must not be the one that remembers.
+    other.process.kill()
+
+    def crash_after(line):
+        write("still", "")
+        node.call.send(line)
+        # A node that replies early is killed before it can write.
+        if not node.call.wire.can_read(0.5):
+            os.remove("still")
+        assert node.call.read() == b"OK"
+        node.process.kill(), node.process.wait()
+        os.remove(write("still", ""))
+        node.start()
+
+    crash_after("A2.LEAVE")
+    node.logs("continues to leave")
+    until(lambda: node.call("A2.PEERS"))
+    crash_after("A2.EXPEL 2")
+    until(lambda: "expelled" in str(node.call("A2.PEERS")))
+
+
 def await_equal_digests(cluster):
     def are_equal():
         held = {node: holdings(node) for node in cluster.nodes}

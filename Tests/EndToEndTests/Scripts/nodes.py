@@ -3,6 +3,7 @@ import contextlib, os, signal, socket, ssl, subprocess, sys, tempfile, time, tra
 import redis
 
 BINARY = os.path.abspath(sys.argv[1])
+SHIMS = os.path.abspath(os.path.join(__file__, "../../Shims"))
 cleanup = contextlib.ExitStack()
 
 
@@ -35,6 +36,12 @@ def pause(process):
     """SIGSTOP is asynchronous: threads that are running may answer until the whole process has stopped."""
     process.send_signal(signal.SIGSTOP)
     os.waitpid(process.pid, os.WUNTRACED)
+
+
+def stall_disk(variable):
+    """Nodes that start after this call stall while the file `still` exists. still_disk.c lists the variables."""
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "still.so", os.path.join(SHIMS, "still_disk.c"), "-ldl"], check=True)
+    os.environ.update({"LD_PRELOAD": os.path.abspath("still.so"), variable: "still"})
 
 
 class Client:
