@@ -321,6 +321,25 @@
             #expect(scenario.cluster.failures == [])
         }
 
+        @Test("A node that had no partitions to drain still leaves after a restart") func drainedLeavesAfterRestart() {
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
+                ($0.copies, $0.durablePercent, $0.timing.planDelayMilliseconds) = (2, 100, 1000)
+            }
+            scenario.pass(8000)
+            let weightless = PeerRequest.place(PlacementOptions(copies: 2, weight: 0), replaceAfterMilliseconds: 0)
+            for (request, milliseconds) in [(weightless, Int64(15_000)), (.leave, 1)] {
+                scenario.node(0).stack.request(request, scenario.cluster.moment(0))
+                scenario.cluster.planTurn(0, in: 0)
+                scenario.pass(milliseconds)
+            }
+            #expect(!scenario.node(0).takesWrites && !scenario.node(0).hasLeft)
+            scenario.restart(0, seeds: [1])
+            let restarted = scenario.node(0)
+            scenario.pass(15_000)
+            #expect(restarted.hasLeft)
+            #expect(scenario.cluster.failures == [])
+        }
+
         @Test("An older quota is not written in a partition that takes no clients") func strandedQuota() throws {
             let world = QuotaWorld(nodes: 3, adjust: { $0.copies = 3 })
             for _ in 0..<100

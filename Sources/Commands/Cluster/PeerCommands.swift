@@ -27,7 +27,7 @@ let peerCommands: [Command] = [
     Command(
         name: "A2.LEAVE", arity: 1, flags: steeringFlags,
         summary:
-            "Permanently removes this node from the cluster, after the other members have received its writes. In a spread cluster it first serves on until they have taken its partitions; a restart or a new weight cancels that.",
+            "Permanently removes this node from the cluster, after the other members have received its writes. In a spread cluster it first serves on until they have taken its partitions; a new weight cancels that, but a restart does not.",
         since: "0.9.0",
         group: "a2", conflict: "the other nodes keep this node's earlier writes", handler: leave),
     Command(
@@ -168,7 +168,7 @@ extension ReplyWriter {
 // MARK: Requests
 
 extension Invocation {
-    /// The server replies OK when it forwards the request.
+    /// The server replies OK; see `PeerRequest.repliesWhenDone`.
     fileprivate mutating func ask(_ request: PeerRequest) { effect = .host(.peers(request)) }
 }
 
