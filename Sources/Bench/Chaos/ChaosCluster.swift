@@ -29,7 +29,8 @@ final class ChaosCluster {
 
     enum Change {
         case joining(Member)
-        case leaving(Member)
+        /// The replica id under which it was asked to leave.
+        case leaving(Member, replica: String?)
     }
 
     let layout: LocalCluster.Layout
@@ -113,7 +114,7 @@ final class ChaosCluster {
     /// Without one that is joining or leaving.
     var steadyMembers: [Member] {
         switch change {
-        case .joining(let member), .leaving(let member): members.filter { $0 != member }
+        case .joining(let member), .leaving(let member, _): members.filter { $0 != member }
         case nil: members
         }
     }
@@ -138,6 +139,10 @@ final class ChaosCluster {
             }
         }
         return replies
+    }
+
+    private func readInfo(of member: Member) throws(BenchFailure) -> InfoText {
+        InfoText(try ask(member, [["INFO", "everything"]])[0].text ?? "")
     }
 
     /// Polls until `obstacle` returns nil.
@@ -171,7 +176,7 @@ final class ChaosCluster {
     func waitUntilPlaced() throws(BenchFailure) {
         for member in members {
             try wait(patienceFactor: Self.changePatienceFactor) { () throws(BenchFailure) in
-                let info = InfoText(try ask(member, [["INFO", "everything"]])[0].text ?? "")
+                let info = try readInfo(of: member)
                 let isPlaced =
                     info.integer("a2_peers_up") == Int64(members.count - 1) && info["a2_plan_pending"] == "0"
                     && info["a2_moves"] == "0"
@@ -182,7 +187,7 @@ final class ChaosCluster {
 
     /// Anti-entropy repairs a divergence, which would hide it. A node counts them only until its process ends.
     func checkCounters(of member: Member) throws(BenchFailure) {
-        let info = InfoText(try ask(member, [["INFO", "a2"]])[0].text ?? "")
+        let info = try readInfo(of: member)
         for name in ["a2_keys_diverged", "a2_forks"] where info.integer(name) ?? 0 > 0 {
             board.noteViolation("divergence: node \(member.id) reports \(name):\(info[name] ?? "")")
         }
@@ -209,7 +214,7 @@ final class ChaosCluster {
 
     func leave(_ member: Member) throws(BenchFailure) {
         precondition(change == nil, "two changes of membership at once")
-        change = .leaving(member)
+        change = .leaving(member, replica: try readInfo(of: member)["a2_replica"])
         try ask(member, [["A2.LEAVE"]])
     }
 
@@ -224,7 +229,15 @@ final class ChaosCluster {
         case nil: return nil
         case .joining(let member):
             if let problem = session(member).run("A2.READY").problem { return "node \(member.id) joins: \(problem)" }
-        case .leaving(let member):
+        case .leaving(let member, let replica):
+            // A node that was killed just after it had left rejoins under a new replica id when it is restarted.
+            let info = try readInfo(of: member)
+            if info["loading"] == "1" { return "node \(member.id) leaves, but is loading" }
+            if info["a2_replica"] != replica {
+                change = nil
+                try leave(member)
+                return "node \(member.id) leaves, but has rejoined"
+            }
             for other in steadyMembers {
                 if let role = try role(of: member, at: other) {
                     return "node \(member.id) leaves, but is still \(role)"
