@@ -149,14 +149,40 @@
             #expect(scenario.read(2, key) == 1)
         }
 
-        @Test("Two of four nodes still form a quorum after an expel, since every former quorum included one of them")
+        @Test("Two of four nodes can read after an expel, and can write once the other silent node is expelled too")
         func expelledOfFour() {
             let scenario = Scenario.linked(4)
             #expect(scenario.increment(0, Self.key) == true)
             for index in [0, 1] { scenario.crash(index) }
             scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
             scenario.pass(1000)
+            #expect(scenario.read(3, Self.key) == 1 && scenario.increment(2, Self.key) == nil)
+            scenario.node(2).stack.request(.expel(node: 2, isForced: false), scenario.cluster.moment(2))
+            scenario.pass(1000)
             #expect(scenario.increment(2, Self.key) == true && scenario.read(3, Self.key) == 2)
+        }
+
+        @Test(
+            "No write is acknowledged while a member that has missed an expel can read without it",
+            arguments: copyCounts)
+        func missedExpel(copies: UInt8?) throws {
+            // Every node holds this partition, also in a spread cluster.
+            let (scenario, key) = (Scenario.linked(4, copies: copies), "{a2}n")
+            try #require(scenario.passes(60_000) { (0..<4).allSatisfy { scenario.phase($0, key) == .confirmed } })
+            scenario.pass(1000)
+            #expect(scenario.increment(0, key) == true)
+            for left in [0, 1] { for right in [2, 3] { scenario.part(left, right) } }
+            scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
+            scenario.pass(1000)
+            for index in [2, 3] { #expect(scenario.increment(index, key) == nil) }
+            // As a write that was admitted before the links failed.
+            #expect(scenario.increment(2, key, catchesUp: false) == false)
+            #expect(scenario.read(1, key) == 1)
+            for right in [2, 3] { scenario.join(1, right) }
+            scenario.pass(8000)
+            // All three know of the expel, so two of them are enough.
+            for right in [2, 3] { scenario.part(1, right) }
+            #expect(scenario.increment(2, key) == true && scenario.read(1, key) == nil)
         }
 
         @Test("A node whose plan still has one copy waits for the second, which already reads alone")

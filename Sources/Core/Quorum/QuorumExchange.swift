@@ -170,12 +170,11 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             atBest && !isOutOfReach(holder.node) ? .confirmed : holder.counted
         }
         let (copies, holders) = (region.copies(of: partition, network), round.holders[partition] ?? [])
-        var tally = QuorumTally(copies: copies)
         func silentNodes() -> [UInt8] { holders.filter { phase(of: $0) == nil }.map(\.node) }
+        let former = region.formerQuorum(of: partition, copies: copies, silent: silentNodes(), replicator.departures)
+        var tally = QuorumTally(copies: copies, formerCopies: former?.copies)
         // An empty tally admits nothing.
-        if region.mayMissFormerQuorum(of: partition, copies: copies, silent: silentNodes(), replicator.departures) {
-            return tally
-        }
+        if former?.mayHideWrite == true { return tally }
         tally.add(atBest ? .confirmed : ownPhase(partition))
         for holder in holders { tally.add(phase(of: holder)) }
         return tally
@@ -221,7 +220,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         let (kind, acknowledgements) = (
             isSynchronous ? PeerAcknowledgements.Kind.durable : .applied, node.cluster.acknowledgements
         )
-        var count = region.nodes.count { acknowledgements.has(kind, node: $0, upTo: position, in: partition) }
+        func hasWrite(_ node: UInt8) -> Bool { acknowledgements.has(kind, node: node, upTo: position, in: partition) }
+        var count = region.nodes.count(where: hasWrite)
         if network.holdings.own[partition] == .confirmed { count += 1 }
         if faults.contains(.countsUnconfirmedCopies) {
             count =
@@ -230,6 +230,9 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
                         && acknowledgements.position(kind, node: $0.node) ?? 0 >= position
                 } + 1
         }
-        return count >= QuorumTally(copies: region.copies(of: partition, network)).majority
+        let copies = region.copies(of: partition, network)
+        let former = region.formerQuorum(
+            of: partition, copies: copies, silent: region.nodes.filter { !hasWrite($0) }, replicator.departures)
+        return count >= QuorumTally(copies: copies, formerCopies: former?.copies).writeQuorum
     }
 }

@@ -2,6 +2,16 @@
 import Base
 import Replication
 
+/// The quorums from before a departure. Silent and departed nodes may have formed one, and may still do so.
+struct FormerQuorum {
+    let copies: Int
+    /// The silent and the departed nodes.
+    let absentCount: Int
+
+    /// They may have acknowledged a write that no other node has.
+    var mayHideWrite: Bool { absentCount >= QuorumTally(copies: copies).majority }
+}
+
 struct QuorumRegion {
     /// The other members. A node that is changing its generation has two.
     private(set) var peers: [Replica] = []
@@ -56,20 +66,22 @@ struct QuorumRegion {
         return max(plan.copies, min(wanted, others + (stays(network.holdings.own) ? 1 : 0)))
     }
 
-    /// Whether silent and departed nodes may have formed a write quorum, whose write this node has not seen since.
+    /// Nil unless a silent node has not been compared with since a departure.
     ///
-    /// It matters where every node has a copy, because the departure has then made the quorum smaller. Elsewhere
+    /// It matters where every node has a copy, because the departure has then made the quorums smaller. Elsewhere
     /// another node takes the copy, and is not confirmed while a member is silent.
-    func mayMissFormerQuorum(
+    func formerQuorum(
         of partition: Int, copies: Int, silent: @autoclosure () -> [UInt8], _ departures: Departures
-    ) -> Bool {
-        guard !departed.isEmpty, copies > nodes.count else { return false }
+    ) -> FormerQuorum? {
+        guard !departed.isEmpty, copies > nodes.count else { return nil }
         let silent = silent()
         let uncompared = departed.filter { departures.awaited(after: $0).contains { silent.contains($0.node) } }
         let departedCount = Set(uncompared.map(\.node)).count
+        guard departedCount > 0 else { return nil }
         let copiesMax = partition == Placement.sharedPartition ? nil : statedCopies.map(Int.init)
-        let formerCopies = min(nodes.count + 1 - joinerCount + departedCount, copiesMax ?? .max)
-        return departedCount > 0 && silent.count + departedCount >= QuorumTally(copies: formerCopies).majority
+        return FormerQuorum(
+            copies: min(nodes.count + 1 - joinerCount + departedCount, copiesMax ?? .max),
+            absentCount: silent.count + departedCount)
     }
 
     /// Every other node that may have acknowledged a write to the partition: in any phase, or with an unknown holding.

@@ -7,13 +7,20 @@ import Base
 
 public struct QuorumTally: Equatable, Sendable {
     private let copies: Int
+    private let formerCopies: Int
     private var silent = 0
     private var complete = 0
     private var confirmed = 0
 
-    public init(copies: Int) { self.copies = copies }
+    /// `formerCopies`: the number on which a node that has missed a departure may still base its read quorums.
+    public init(copies: Int, formerCopies: Int? = nil) {
+        (self.copies, self.formerCopies) = (copies, formerCopies ?? copies)
+    }
 
     public var majority: Int { copies / 2 + 1 }
+
+    /// The confirmed holders that have to acknowledge a write.
+    public var writeQuorum: Int { max(copies, formerCopies) / 2 + 1 }
 
     /// Nil for a holder that has not answered, or whose answer has writes that the asking node still lacks.
     public mutating func add(_ phase: HoldingPhase?) {
@@ -24,6 +31,6 @@ public struct QuorumTally: Equatable, Sendable {
 
     /// A write runs only if enough holders have answered to acknowledge it.
     public func admits(writes: Bool) -> Bool {
-        silent < majority && complete > copies - majority && (!writes || confirmed >= majority)
+        silent < majority && complete > copies - majority && (!writes || confirmed >= writeQuorum)
     }
 }
