@@ -123,9 +123,15 @@ public final class ForwardingWorld {
 
     // MARK: Moves and faults
 
+    /// The node rejects writes as it does after a restart, and no other node hears of that. Call before `run`.
+    public func recover(_ index: Int, milliseconds: Int) {
+        peers[index].sim.node[gate: .recovery] = .recovering
+        after(milliseconds) { self.peers[index].sim.node[gate: .recovery] = nil }
+    }
+
     private func act() {
         let user = users[random.below(users.count)]
-        if user.unanswered.isEmpty, random.below(3) == 0 {
+        if user.unanswered.isEmpty, peers[user.node].sim.node.shutGate == nil, random.below(3) == 0 {
             user.unsent = (0...random.below(6)).flatMap { _ in commands(for: user) }
             user.unanswered = user.unsent
         }

@@ -35,6 +35,15 @@ import Testing
         }
     }
 
+    @Test("A write that reaches a restarted home before it accepts writes is sent again")
+    func recoveringHome() {
+        let world = ForwardingWorld(seed: 0, breaksLinks: false)
+        world.recover(0, milliseconds: 300)
+        world.run(milliseconds: 1000)
+        #expect(world.failures.prefix(3) == [])
+        #expect(world.counts.replies > 100, "\(world.counts)")
+    }
+
     @Test("Without the handover a session misses its own write")
     func withoutHandover() {
         let failures = (0..<5).lazy.flatMap { play($0, breaksLinks: false, faults: .skipsHandover).failures }

@@ -1,7 +1,8 @@
 /// The home's side of forwarding: runs the requests of one client of another node, with a session of its own.
 ///
 /// The commands pass admission like those of any client, so they may have to wait. A request stops at the first item
-/// whose partition takes no clients here, and is never forwarded further. It also stops once its replies are large.
+/// whose partition takes no clients here, or that comes too soon after a restart, and is never forwarded further. It
+/// also stops once its replies are large.
 import Base
 import Commands
 import Consensus
@@ -89,7 +90,7 @@ public final class HostedSession {
                     isServed(request, host.served)
                 else { return true }
                 body.begin(bytes.dropFirst(offset))
-                guard startItem(request, host) else { return false }
+                guard startItem(request, host) else { return ending != nil }
                 (offset, isItemRunning) = (offset + body.bytes.offset, true)
             }
             return false
@@ -114,9 +115,17 @@ public final class HostedSession {
                 // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
                 if flags.contains(.usesWatch), !session.pointee.isWatching { return reply.pointee.ok() }
             }
-            hasStarted = host.run(command, arguments)
+            hasStarted = !stopsForRecovery(command.pointee.flags) && host.run(command, arguments)
         }
         return hasStarted
+    }
+
+    /// The link to a restarted node can open before the origin hears that the node rejects writes. Instead of passing
+    /// LOADING on to its client, the origin then routes the write again.
+    private func stopsForRecovery(_ flags: CommandFlags) -> Bool {
+        guard flags.mayWrite, !node.admitsPlainly(.write), node.shutGate == .recovering else { return false }
+        ending = .finished
+        return true
     }
 
     private func startTransaction(_ count: Int, _ flags: ItemFlags, _ host: some CommandHost) -> Bool {
@@ -136,6 +145,8 @@ public final class HostedSession {
             refuseCommand()
         } else if flags.contains(.usesWatch), !session.pointee.isWatching {
             reply.pointee.nullArray()
+        } else if stopsForRecovery(session.pointee.transaction?.flags ?? []) {
+            hasStarted = false
         } else {
             Transaction.exec.forEach { hasStarted = host.run($0, $1) }
         }
