@@ -165,6 +165,10 @@ struct IntendedDifference: Sendable {
             difference: "EXEC fails where it succeeds in Redis; the comparison restarts after that.",
             reason: "The bits are still written, so that they win over an earlier concurrent change in another region."),
         IntendedDifference(
+            commands: "XSETID, XGROUP CREATE, XGROUP DESTROY of a watched key",
+            difference: "EXEC fails where it succeeds in Redis.",
+            reason: "They change the stream's own metadata, which WATCH covers. The work of a group does not."),
+        IntendedDifference(
             commands: "BITFIELD SET and INCRBY of a field that ends beyond 512 MB; proto-max-bulk-len above 512 MB",
             difference: "Refused, where Redis makes the longer value.",
             reason: "Every node must accept the writes of every other, so all have the same limit."),
