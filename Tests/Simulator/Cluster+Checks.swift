@@ -368,7 +368,10 @@ extension Cluster {
                 return "\(name) has \(node.versions(partition)) of partition \(partition), node "
                     + "\(slots[first].number) \(model.versions(partition))"
             }
+            let sentBefore = node.core.sent.count
             if let history = historyLeft(index, node) { return "\(name) remembers \(history)" }
+            // That ran the node's maintenance, after the earlier nodes had been compared with it.
+            if node.core.sent.count > sentBefore { return "\(name) has just written during maintenance" }
         }
         return nil
     }
@@ -403,6 +406,8 @@ extension Cluster {
         check("at rest")
         checkSessions()
         if isSpread { checkNothingLost() }
+        // No event runs after a failure, so the checks below would report a cluster that is stuck.
+        guard failures.isEmpty else { return }
         // Comparing all data finds nothing.
         for index in members {
             slots[index].node?.stack.request(.sync(node: nil), moment(index))

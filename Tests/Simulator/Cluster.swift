@@ -330,6 +330,7 @@ public final class Cluster {
         while node.core.executor.maintain(partition, bucketsMax: 4), left > 0 { left -= 1 }
         guard node.core.node.backlog.end != end else { return }
         amendedAt = now
+        note("node \(slots[index].number) writes to partition \(partition) during maintenance")
         drain(index)
         if plan.hasShortLivedKeys { checkSweep(index, node, node.core.sent[sentBefore...]) }
         planTurn(index, in: 1)
