@@ -24,6 +24,23 @@ public enum UserConflicts {
         ("SETUSER U resetpass", "SETUSER U nopass", ["AUTH U old": "WRONGPASS"]),
         ("SETUSER U clearselectors", "SETUSER U (+get ~b)", ["ACL DRYRUN U GET b": denied]),
         ("SETUSER U resetkeys", "SETUSER U ~b", ["ACL DRYRUN U GET a": denied, "ACL DRYRUN U GET b": allowed]),
+        // A provisioning tool repeats all rules of a user.
+        (
+            "SETUSER U <old >new", "SETUSER U reset " + before,
+            ["AUTH U old": "WRONGPASS", "AUTH U new": "OK", "ACL DRYRUN U GET a": allowed]
+        ),
+        ("SETUSER U resetpass", "SETUSER U reset " + before, ["AUTH U old": "WRONGPASS"]),
+        ("SETUSER U resetkeys", "SETUSER U reset " + before, ["AUTH U old": "OK", "ACL DRYRUN U GET a": denied]),
+        ("SETUSER U reset " + before, "SETUSER U nopass", ["AUTH U guess": "WRONGPASS"]),
+        ("SETUSER U reset " + before, "SETUSER U ~*", ["ACL DRYRUN U GET a": allowed, "ACL DRYRUN U GET b": denied]),
+        (
+            "SETUSER U ~*; SETUSER U resetkeys ~b", "SETUSER U reset " + before,
+            ["ACL DRYRUN U GET a": denied, "ACL DRYRUN U GET b": allowed]
+        ),
+        (
+            "SETUSER U +publish &c; SETUSER U &* ~*", "SETUSER U >new",
+            ["ACL DRYRUN U PUBLISH d m": allowed, "ACL DRYRUN U GET b": allowed]
+        ),
         (
             "SETUSER U +select +config", "SETUSER U +select|0 +config|get",
             [

@@ -284,16 +284,16 @@ extension Invocation {
         for conflict in node.users.adopt(facts) { node.process.log(3, conflict) }
     }
 
-    /// Replaces the user's facts. Those of the `renewing` fields are rewritten even if unchanged.
+    /// Replaces the user's facts. The restrictions in the `renewing` fields are rewritten even if unchanged.
     func store(_ facts: [UserFact], renewing: [UserFact.Field] = [], of name: [UInt8]) throws(CommandError) {
         let life = facts == [.deleted] ? node.users.facts(of: name).life : node.users.nextLife(of: name)
         let facts = facts.map { $0.inLife(life) }
         guard !node.users.areLocal else { return node.users.set(Set(facts), of: name) }
         if let gate = node.systemGate { throw .built(gate.text) }
         let former = node.users.facts(of: name)
-        let gone = former.subtracting(facts).map { $0.member(of: name) }.sorted { $0.lexicographicallyPrecedes($1) }
+        let gone = former.removals(for: facts).map { $0.member(of: name) }.sorted { $0.lexicographicallyPrecedes($1) }
         let set = try collectionToFill(of: usersKey, .set)
-        for fact in facts where !former.contains(fact) || renewing.contains(fact.field) {
+        for fact in former.additions(for: facts, renewing: renewing) {
             fact.member(of: name).withView { _ = set.add($0) }
         }
         for member in gone { member.withView { _ = set.remove($0) } }

@@ -31,9 +31,17 @@ public struct UserFact: Hashable, Sendable {
     /// An explicit tombstone: a concurrent SETUSER would survive an observed remove.
     public static let deleted = UserFact(.state, "deleted".utf8)
 
+    fileprivate static let allKeys = UserFact(.key, "~*".utf8)
+    fileprivate static let allChannels = UserFact(.channel, "&*".utf8)
+
     /// Stored whenever ~* or &* is absent, and win over those. The default user's first edit stores its ~*.
     fileprivate static let someKeys = UserFact(.key, "resetkeys".utf8)
     fileprivate static let someChannels = UserFact(.channel, "resetchannels".utf8)
+
+    /// A password or a pattern, or the wildcard for either.
+    fileprivate var isGrant: Bool {
+        [.password, .key, .channel].contains(field) && !value.starts(with: "reset".utf8)
+    }
 
     public func inLife(_ life: UInt64) -> UserFact {
         var fact = self
@@ -47,8 +55,8 @@ public struct UserFact: Hashable, Sendable {
         [user, Array("\(life) \(field.rawValue)".utf8), value].spaced
     }
 
-    /// The fields that a rule affects. They are rewritten even if unchanged: `off` must win over a concurrent `on` even
-    /// if the user was already off.
+    /// The fields that a rule affects. Their restrictions are rewritten even if unchanged: `off` must win over a
+    /// concurrent `on` even if the user was already off.
     public static func fields(namedBy rule: [UInt8]) -> [Field] {
         switch rule.folded {
         case "on", "off": [.state]
@@ -71,6 +79,21 @@ extension Set<UserFact> {
         let life = life
         return Set(filter { $0.life == life }.map { $0.inLife(0) })
     }
+
+    /// What an edit that results in `facts` has to write. It never rewrites a password or pattern that the user has
+    /// already, because that would undo a concurrent revocation.
+    public func additions(for facts: [UserFact], renewing: [UserFact.Field]) -> [UserFact] {
+        facts.filter { !contains($0) || renewing.contains($0.field) && !$0.isGrant }
+    }
+
+    /// What that edit has to remove. ~* and &* keep the patterns that they cover, which apply again if a concurrent
+    /// edit overrules the wildcard.
+    public func removals(for facts: [UserFact]) -> [UserFact] {
+        let wildcards = facts.filter { [.allKeys, .allChannels].contains($0.inLife(0)) }
+        return subtracting(facts).filter { fact in
+            !(fact.isGrant && wildcards.contains { $0.field == fact.field && $0.life == fact.life })
+        }
+    }
 }
 
 extension UserRules {
@@ -80,7 +103,8 @@ extension UserRules {
             UserFact(.selectors, selectorRules.spaced),
         ]
         facts += passwords.map { UserFact(.password, "#".utf8 + $0) }
-        if passwords.isEmpty { facts.append(UserFact(.password, (takesEveryPassword ? "nopass" : "resetpass").utf8)) }
+        // `resetpass` is stored beside passwords too, to win over a concurrent `nopass` that removes them.
+        facts.append(UserFact(.password, (passwords.isEmpty && takesEveryPassword ? "nopass" : "resetpass").utf8))
         // Read and write are separate facts, so that granting one cannot restore the other.
         let keys =
             root.hasAllKeys
@@ -97,8 +121,8 @@ extension UserRules {
     init(_ table: CommandTable, facts: Set<UserFact>) {
         self.init(table, allChannels: false)
         var facts = facts.current
-        if facts.remove(.someKeys) != nil { facts.remove(UserFact(.key, "~*".utf8)) }
-        if facts.remove(.someChannels) != nil { facts.remove(UserFact(.channel, "&*".utf8)) }
+        if facts.remove(.someKeys) != nil { facts.remove(.allKeys) }
+        if facts.remove(.someChannels) != nil { facts.remove(.allChannels) }
         func values(_ field: UserFact.Field) -> [[UInt8]] {
             facts.filter { $0.field == field }.map(\.value).sorted { $0.lexicographicallyPrecedes($1) }
         }
