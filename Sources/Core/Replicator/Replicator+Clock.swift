@@ -26,16 +26,15 @@ extension Replicator {
             clock.isRefused || clock.latestMomentMilliseconds > followedMax ? clock.latestMomentMilliseconds : nil
         guard let verdict = network.clockGuard?.verdict(leaseUnixMilliseconds: lease, now) else { return }
         switch verdict {
-        case .trusted:
-            if clock.trustAgain() {
-                node[gate: .clock] = nil
-                log(.notice, "the clock is correct again: this node accepts writes")
-            }
-        case .behind(let text): complainAboutClock(text)
+        case .trusted: trustClockAgain()
+        case .behind(let text):
+            if clock.isRefused { trustClockAgain() }
+            complainAboutClock(text)
         case .refuseWrites(let text):
             complainAboutClock(text)
-            guard !clock.isRefused, node[gate: .barred] == nil else { return }
+            guard node[gate: .barred] == nil else { return }
             clock.refuse()
+            // Set each time, because the reason and the remedy change once the clock has been corrected.
             node[gate: .clock] = WriteGate("MISCONF \(text)")
         }
     }
@@ -44,6 +43,12 @@ extension Replicator {
     func stopRefusingClock() {
         clock.yieldGate()
         node[gate: .clock] = nil
+    }
+
+    private func trustClockAgain() {
+        guard clock.trustAgain() else { return }
+        node[gate: .clock] = nil
+        log(.notice, "the clock is no longer ahead: this node accepts writes")
     }
 
     private func complainAboutClock(_ text: String) {
