@@ -22,6 +22,7 @@ public enum UserConflicts {
         ),
         ("SETUSER U resetpass", "SETUSER U >new", ["AUTH U old": "WRONGPASS", "AUTH U new": "OK"]),
         ("SETUSER U resetpass", "SETUSER U nopass", ["AUTH U old": "WRONGPASS"]),
+        ("SETUSER U <old", "SETUSER U nopass", ["AUTH U old": "WRONGPASS"]),
         ("SETUSER U clearselectors", "SETUSER U (+get ~b)", ["ACL DRYRUN U GET b": denied]),
         ("SETUSER U resetkeys", "SETUSER U ~b", ["ACL DRYRUN U GET a": denied, "ACL DRYRUN U GET b": allowed]),
         // A provisioning tool repeats all rules of a user.

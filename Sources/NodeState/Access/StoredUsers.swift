@@ -63,7 +63,7 @@ public struct UserFact: Hashable, Sendable {
         case "reset": [.state, .commands, .selectors, .key, .channel, .password]
         case "resetkeys": [.key]
         case "resetchannels": [.channel]
-        case "resetpass": [.password]
+        case let word where word == "resetpass" || word.hasPrefix("<") || word.hasPrefix("!"): [.password]
         case "clearselectors": [.selectors]
         case let word where word == "nocommands" || word.hasPrefix("-"): [.commands]
         default: []
