@@ -80,14 +80,14 @@ extension Set<UserFact> {
         return Set(filter { $0.life == life }.map { $0.inLife(0) })
     }
 
-    /// What an edit that results in `facts` has to write. It never rewrites a password or pattern that the user has
-    /// already, because that would undo a concurrent revocation.
+    /// The facts to write so that the user ends up with `facts`. Existing passwords and patterns are not rewritten,
+    /// because that would undo a concurrent revocation.
     public func additions(for facts: [UserFact], renewing: [UserFact.Field]) -> [UserFact] {
         facts.filter { !contains($0) || renewing.contains($0.field) && !$0.isGrant }
     }
 
-    /// What that edit has to remove. ~* and &* keep the patterns that they cover, which apply again if a concurrent
-    /// edit overrules the wildcard.
+    /// The facts to remove so that the user ends up with `facts`. Patterns covered by ~* or &* stay, so that they
+    /// still apply if a concurrent edit overrules the wildcard.
     public func removals(for facts: [UserFact]) -> [UserFact] {
         let wildcards = facts.filter { [.allKeys, .allChannels].contains($0.inLife(0)) }
         return subtracting(facts).filter { fact in
