@@ -14,7 +14,7 @@ extension EndToEnd {
 
         @Test(
             "Every recorded message is read, and is written again with the same bytes",
-            arguments: 1...FormatLevel.released.rawValue, ["link-upstream", "link-downstream"])
+            arguments: FormatLevel.base.rawValue...FormatLevel.released.rawValue, ["link-upstream", "link-downstream"])
         func recordedMessages(level: UInt8, file: String) throws {
             let bytes = [UInt8](try Data(contentsOf: URL(fileURLWithPath: helper("../Samples/level-\(level)/\(file)"))))
             var (offset, kinds) = (0, Set<MessageKind>())

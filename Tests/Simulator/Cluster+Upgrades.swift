@@ -12,9 +12,9 @@ extension Cluster {
 
     func advanceUpgrade() {
         guard !members.isEmpty else { return }
-        let older = members.filter { slots[$0].release == .first }
+        let older = members.filter { slots[$0].release == .base }
         if chance(10) {
-            install(.first, on: pick(members))
+            install(.base, on: pick(members))
         } else if !older.isEmpty, chance(80) {
             install(.newest, on: pick(older))
         } else {
@@ -37,8 +37,8 @@ extension Cluster {
 
     /// An older binary may have returned or joined just as the level was raised, and is refused from then on.
     func finishUpgrade() {
-        guard slots.contains(where: { $0.release > .first }) else { return }
-        for index in slots.indices where slots[index].release == .first {
+        guard slots.contains(where: { $0.release > .base }) else { return }
+        for index in slots.indices where slots[index].release == .base {
             slots[index].release = .newest
             if slots[index].node?.isOutside == false { restart(index) }
         }

@@ -108,7 +108,7 @@ public final class Cluster {
         /// The life that began with such a copy.
         var lifeSetBack = 0
         /// The highest level that the installed binary reads.
-        var release = FormatLevel.first
+        var release = FormatLevel.base
 
         /// What this process has announced is there, whatever happened to the one before.
         var keepsWhatItSays: Bool { disk?.isCopy == false && lifeSetBack != lives }
@@ -281,7 +281,7 @@ public final class Cluster {
             mayHaveTwoClusters = true
         }
         // An older binary refuses the directory, so the operator installs the newer one.
-        slots[index].release = max(slots[index].release, slots[index].disk?.formatLevel ?? .first)
+        slots[index].release = max(slots[index].release, slots[index].disk?.formatLevel ?? .base)
         settings.readableLevel = slots[index].release
         settings.timing = plan.timing
         settings.placement = placement(index)

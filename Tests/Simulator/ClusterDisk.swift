@@ -57,7 +57,7 @@ struct ClusterDisk {
     var members: [UInt8] = []
     var resumePoints: [HandshakeFacts.ResumePoint] = []
     var isUnsure = false
-    var formatLevel = FormatLevel.first
+    var formatLevel = FormatLevel.base
     var cluster = KeptCluster()
     var hasBookedMeters = true
     var knownIncarnation: UInt128?

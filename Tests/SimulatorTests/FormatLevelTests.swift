@@ -47,36 +47,36 @@ extension Scenario {
 
     @Test("The level rises only once every member reads it, and until then the older binary can return")
     func rollingUpgrade() {
-        let scenario = Scenario(releases: [.first, .first, .first])
-        for (index, release) in [(0, FormatLevel.trial), (1, .trial), (0, .first), (2, .trial)] {
+        let scenario = Scenario(releases: [.base, .base, .base])
+        for (index, release) in [(0, FormatLevel.trial), (1, .trial), (0, .base), (2, .trial)] {
             scenario.install(release, on: index)
             scenario.raise(at: 1)
             scenario.incrementEverywhere()
-            #expect(scenario.levels == [1, 1, 1])
+            #expect(scenario.levels == [2, 2, 2])
         }
         #expect(
-            scenario.run(1, "A2.UPGRADE 2")
+            scenario.run(1, "A2.UPGRADE 3")
                 == .error(
                     Array(
-                        "ERR node1 reads format levels up to 1: upgrade or remove it first".utf8)))
+                        "ERR node1 reads format levels up to 2: upgrade or remove it first".utf8)))
         scenario.install(.trial, on: 0)
         scenario.raise(at: 1)
         scenario.incrementEverywhere()
-        #expect(scenario.levels == [2, 2, 2] && scenario.counts == all(15))
+        #expect(scenario.levels == [3, 3, 3] && scenario.counts == all(15))
         // The log now has frames of both levels.
         scenario.install(.trial, on: 2)
-        #expect(scenario.levels == [2, 2, 2] && scenario.counts == all(15) && scenario.rest() == [])
+        #expect(scenario.levels == [3, 3, 3] && scenario.counts == all(15) && scenario.rest() == [])
     }
 
     @Test("An absent member holds the level back, unless it has announced the next", arguments: [false, true])
     func absentMember(hasAnnounced: Bool) {
-        let scenario = Scenario(releases: [.trial, .trial, hasAnnounced ? .trial : .first])
+        let scenario = Scenario(releases: [.trial, .trial, hasAnnounced ? .trial : .base])
         scenario.cluster.end(2, scenario.node(2), isSilent: false, isClean: true)
         scenario.raise(at: 0)
         scenario.incrementEverywhere()
         scenario.cluster.start(2, seeds: [0])
         scenario.pass(3000)
-        #expect(scenario.levels == (hasAnnounced ? [2, 2, 2] : [1, 1, 1]) && scenario.counts == all(2))
+        #expect(scenario.levels == (hasAnnounced ? [3, 3, 3] : [2, 2, 2]) && scenario.counts == all(2))
         #expect(scenario.rest() == [])
     }
 
@@ -84,17 +84,17 @@ extension Scenario {
     func returnsUnnoticed() {
         let scenario = Scenario(releases: [.trial, .trial, .trial])
         for other in 1...2 { scenario.part(0, other) }
-        scenario.install(.first, on: 2)
+        scenario.install(.base, on: 2)
         scenario.raise(at: 0)
-        #expect(scenario.levels == [2, 1, 1])
+        #expect(scenario.levels == [3, 2, 2])
         for other in 1...2 { scenario.join(0, other) }
         scenario.pass(12_000)
         scenario.incrementEverywhere()
-        #expect(scenario.levels == [2, 2, 1] && scenario.counts.last == .bulk(Array("1".utf8)))
+        #expect(scenario.levels == [3, 3, 2] && scenario.counts.last == .bulk(Array("1".utf8)))
         let refusals = scenario.node(2).lines.map(\.text)
-        #expect(refusals.contains { $0.contains("(format level 1)") && $0.contains("(format level 2)") }, "\(refusals)")
+        #expect(refusals.contains { $0.contains("(format level 2)") && $0.contains("(format level 3)") }, "\(refusals)")
         scenario.install(.trial, on: 2)
-        #expect(scenario.rest() == [] && scenario.levels == [2, 2, 2] && scenario.counts == all(3))
+        #expect(scenario.rest() == [] && scenario.levels == [3, 3, 3] && scenario.counts == all(3))
     }
 
     @Test("A new node adopts the level, and one with an older binary cannot join", arguments: [false, true])
@@ -102,10 +102,10 @@ extension Scenario {
         let scenario = Scenario(releases: [.trial, .trial, .trial])
         scenario.raise(at: 0)
         scenario.incrementEverywhere()
-        scenario.cluster.slots[3].release = isOlder ? .first : .trial
+        scenario.cluster.slots[3].release = isOlder ? .base : .trial
         scenario.cluster.start(3, seeds: [0])
         scenario.pass(5000)
-        #expect(scenario.node(3).isComplete == !isOlder && scenario.levels.last == (isOlder ? 1 : 2))
+        #expect(scenario.node(3).isComplete == !isOlder && scenario.levels.last == (isOlder ? 2 : 3))
         #expect(scenario.report(0).peers.count == (isOlder ? 2 : 3) && scenario.rest() == [])
     }
 

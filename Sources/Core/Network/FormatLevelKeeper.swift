@@ -22,7 +22,7 @@ final class FormatLevelKeeper: PeerProtocol {
         // The node discards its data, and must not raise the level of the next cluster that it joins.
         case .startedOver:
             reviewedTableVersion = nil
-            adopt(.first)
+            adopt(.base)
         default: break
         }
     }

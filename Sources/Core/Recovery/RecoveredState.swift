@@ -20,7 +20,7 @@ public struct RecoveredState: Sendable {
     /// The directory is a copy. The original may have been written since, under generations unknown to it.
     public var isCopy: Bool
     public var meters: Meters
-    public var formatLevel = FormatLevel.first
+    public var formatLevel = FormatLevel.base
 
     /// How much is known about the tokens that the previous process spent.
     public enum Meters: Sendable {

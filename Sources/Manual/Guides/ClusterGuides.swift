@@ -121,6 +121,17 @@ extension Guide {
             levels up to its own, and writes the level of the cluster. So old and new nodes work together, and the old
             release can return, until you raise the level in the last step.
 
+            # From release 0.9
+
+            This one upgrade needs a full stop, because 0.9 does not link with later releases. Save a snapshot, with
+            --cluster if the data is spread. Stop all nodes with SHUTDOWN or SIGTERM, install the new binary, and start
+            them. Each node converts its data directory to format level 2 at its first start. That step is atomic, so
+            after a crash just start the node again. Nodes with --ephemeral lose their data in a full stop: restore the
+            snapshot into them.
+
+            A member that is down does not prevent the upgrade. Install the new binary on it before it returns. The way
+            back to 0.9 is to restore the snapshot that 0.9 has saved, which loses the writes since; see a2 help backup.
+
             # Replace the binaries
 
             Begin with a healthy cluster and a backup:

@@ -46,7 +46,7 @@ public final class Backlog: @unchecked Sendable {
     /// Nil on a node without a log.
     public let log: LogBuffer?
     private let largeFrames: Guarded<LargeFrames>
-    private let level = Atomic(FormatLevel.first.rawValue)
+    private let level = Atomic(FormatLevel.base.rawValue)
 
     private static let wordBytes = 8
     private static let lengthBits: UInt64 = 28
@@ -71,7 +71,7 @@ public final class Backlog: @unchecked Sendable {
     /// The level that this node writes, which its disk already records. A build with one level never loads it.
     public var formatLevel: FormatLevel {
         @inline(__always) get {
-            FormatLevel.newest == .first ? .first : FormatLevel(rawValue: level.load(ordering: .relaxed)) ?? .first
+            FormatLevel.newest == .base ? .base : FormatLevel(rawValue: level.load(ordering: .relaxed)) ?? .base
         }
         set { level.store(newValue.rawValue, ordering: .relaxed) }
     }

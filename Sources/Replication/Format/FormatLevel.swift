@@ -28,17 +28,21 @@ public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
     @inline(__always)
     private init(known rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// The level of release 0.9, and of a new cluster.
+    /// The level of release 0.9. Its files are read, but its peer protocol is not spoken.
     @inline(__always)
     public static var first: FormatLevel { FormatLevel(known: 1) }
 
+    /// The level of release 0.10, and the lowest at which a node runs. New and converted clusters begin here.
+    @inline(__always)
+    public static var base: FormatLevel { FormatLevel(known: 2) }
+
     /// The highest level that this release offers.
     @inline(__always)
-    public static var released: FormatLevel { first }
+    public static var released: FormatLevel { base }
 
     #if DEBUG
         /// Stands in for the next release in tests. Its frames have another version and an inverted checksum.
-        public static var trial: FormatLevel { FormatLevel(known: 2) }
+        public static var trial: FormatLevel { FormatLevel(known: 3) }
     #endif
 
     /// The highest level for which this build has code.
@@ -56,19 +60,22 @@ public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
 
     public var description: String { "\(rawValue)" }
 
+    private static let firstPeerProtocol: UInt8 = 15
+
     /// Each level has its own version of the peer protocol.
-    public var peerProtocol: UInt8 { Handshake.lowestProtocol - 1 + rawValue }
+    public var peerProtocol: UInt8 { Self.firstPeerProtocol - 1 + rawValue }
 
     /// Nil for a version from before the first level.
-    public init?(peerProtocol: UInt8) { self.init(rawValue: Int(peerProtocol) - Int(Handshake.lowestProtocol) + 1) }
+    public init?(peerProtocol: UInt8) { self.init(rawValue: Int(peerProtocol) - Int(Self.firstPeerProtocol) + 1) }
 }
 
-/// The levels that a node states in its row of the member table.
+/// The levels that a node states in its row of the member table. A row of release 0.9 states none, and gets the
+/// defaults, because its node can only return with a later release.
 public struct FormatRecord: Equatable, Sendable {
     /// The level that the node writes. It only rises, and the highest in the table is the cluster's.
-    public var written = FormatLevel.first
+    public var written = FormatLevel.base
     /// The highest level that its binary reads. It falls when an older binary returns.
-    public var readable = FormatLevel.first
+    public var readable = FormatLevel.base
     /// Grows with every statement of `readable`.
     public var version: UInt64 = 0
 
@@ -83,7 +90,7 @@ public struct FormatRecord: Equatable, Sendable {
 
 extension Sequence<MemberEntry> {
     /// Departed members count too, so that the level never falls.
-    public var formatLevel: FormatLevel { reduce(.first) { Swift.max($0, $1.formats.written) } }
+    public var formatLevel: FormatLevel { reduce(.base) { Swift.max($0, $1.formats.written) } }
 }
 
 extension MemberTable {

@@ -88,7 +88,7 @@ public enum FrameCodec {
     public static func encodeHeader(
         partition: Int, stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: borrowing FewStamps,
         hasAllDependencies: Bool,
-        isLarge: Bool = false, isGrouped: Bool, level: FormatLevel = .first, records: ByteView,
+        isLarge: Bool = false, isGrouped: Bool, level: FormatLevel = .base, records: ByteView,
         into buffer: inout ByteBuffer
     ) {
         buffer.removeAll()

@@ -40,8 +40,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    /// That of the first format level. A node speaks the protocols from its cluster's level to its binary's.
-    public static let lowestProtocol: UInt8 = 15
+    /// A node speaks the protocols from its cluster's level to its binary's.
+    public static let lowestProtocol = FormatLevel.base.peerProtocol
     public static let highestProtocol = FormatLevel.released.peerProtocol
 
     private enum State: Sendable {
@@ -147,10 +147,14 @@ public struct Handshake: Sendable {
 
     private func check(_ spoken: ClosedRange<UInt8>, of theirs: PeerIdentity) throws(Refusal) {
         guard spoken.overlaps(protocols) else {
+            let remedy =
+                spoken.upperBound == FormatLevel.first.peerProtocol
+                ? "release 0.9 does not link with 0.10 or later, so upgrade all nodes; see a2 help upgrade"
+                : "upgrade the older one"
             throw Refusal(
                 .protocolVersion,
                 "\(theirs.label) speaks peer protocol \(Self.text(spoken.lowerBound, spoken.upperBound)), "
-                    + "\(own.label) speaks \(Self.text(protocols.lowerBound, protocols.upperBound)): upgrade the older one"
+                    + "\(own.label) speaks \(Self.text(protocols.lowerBound, protocols.upperBound)): \(remedy)"
             )
         }
         try HandshakeFacts.checkCluster(theirs, own)

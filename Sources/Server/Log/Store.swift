@@ -145,6 +145,7 @@ final class Store: Sendable {
         shared.node.goOn(as: replica)
         shared.node.cluster.holdings.resume(Holding(of: shared.node.partitions))
         do throws(StorageError) {
+            try convertFormat()
             try beginWriting(found.log, settings)
         } catch {
             throw .storage(error)
@@ -154,8 +155,16 @@ final class Store: Sendable {
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
         report(found.start, found.log, load, shared)
         var recovered = try past(load, found.log)
-        recovered.formatLevel = identity.formatLevel
+        recovered.formatLevel = keeper.formatLevel
         return recovered
+    }
+
+    /// Converts a directory of release 0.9, once all of it has been read. Its other files are valid as they are, so
+    /// the atomic replacement of the identity is the only step.
+    private func convertFormat() throws(StorageError) {
+        guard identity.formatLevel < .base else { return }
+        try keeper.keep(FormatLevel.base)
+        logger.notice("converted the data directory to format level \(FormatLevel.base): release 0.9 cannot use it any more")
     }
 
     private func recover(

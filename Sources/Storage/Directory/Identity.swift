@@ -32,7 +32,7 @@ public struct Identity: Equatable, Sendable {
     /// The member table, in its own encoding.
     public var members: [UInt8] = []
     /// No file of the directory has a higher one.
-    public var formatLevel = FormatLevel.first
+    public var formatLevel = FormatLevel.base
 
     public init(owner: LogOwner, clusterName: String) {
         self.owner = owner

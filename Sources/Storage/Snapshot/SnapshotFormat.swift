@@ -28,7 +28,7 @@ public struct SnapshotHeader: Equatable, Sendable {
 
     public init(
         createdUnixMilliseconds: Int64, owner: LogOwner, clusterName: String, databaseCount: UInt32, start: UInt64,
-        formatLevel: FormatLevel = .first
+        formatLevel: FormatLevel = .base
     ) {
         self.formatLevel = formatLevel
         self.createdUnixMilliseconds = createdUnixMilliseconds

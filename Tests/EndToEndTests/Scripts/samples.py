@@ -158,9 +158,12 @@ def read():
         level = dict(zip(*[iter(node.call("A2.FORMAT")[0])] * 2))[b"level-max"]
         assert [each.name for each in folders] == sorted(f"level-{n + 1}" for n in range(level)), "each level needs its samples"
         expect(node, expected["stored"], expected["tag"])
-        with socket.create_connection(("127.0.0.1", node.peer_port)) as link:
-            link.sendall((folder / "link-upstream").read_bytes())
-            expect(node, expected["merged"], expected["tag"])
+        if folder.name == "level-1":
+            node.logs("converted the data directory to format level 2")
+        else:
+            with socket.create_connection(("127.0.0.1", node.peer_port)) as link:
+                link.sendall((folder / "link-upstream").read_bytes())
+                expect(node, expected["merged"], expected["tag"])
         # The old clock readings on that link have made the node reject writes, and so the recovery of the keyspace.
         node.process.kill(), node.process.wait()
         unpack(folder)
