@@ -82,6 +82,8 @@ public final class ForwardingWorld {
     /// Each written value is unique. This counts how often it was written.
     private var runs: [String: Int] = [:]
     private var lastValue = 0
+    /// The node that gets no frames before this time. Nothing moves at random in such a run.
+    private var lagging: (index: Int, untilMilliseconds: Int64)?
 
     private static let nodeCount = 4
     private static let tags = ["{a}", "{b}", "{c}"]
@@ -129,13 +131,26 @@ public final class ForwardingWorld {
         after(milliseconds) { self.peers[index].sim.node[gate: .recovery] = nil }
     }
 
+    /// The first node, which all others prefer, begins to take clients long before it has their writes. Call before `run`.
+    public func returnLaggingHolder(atMilliseconds start: Int, catchesUpAtMilliseconds end: Int64) {
+        lagging = (0, end)
+        after(start) { [self] in
+            for tag in serving.indices.dropFirst() { serving[tag].append(0) }
+            for index in peers.indices { peers[index].forwarder.update(view(of: index), now: now) }
+        }
+    }
+
+    public func isHomeOfAllKeys(_ index: Int) -> Bool {
+        Self.tags.allSatisfy { peers[index].forwarder.routes.atHome.contains($0.withBytes { Slots.partition(of: $0) }) }
+    }
+
     private func act() {
         let user = users[random.below(users.count)]
         if user.unanswered.isEmpty, peers[user.node].sim.node.shutGate == nil, random.below(3) == 0 {
             user.unsent = (0...random.below(6)).flatMap { _ in commands(for: user) }
             user.unanswered = user.unsent
         }
-        if now % 150 == 0 { move(random.below(Self.tags.count)) }
+        if now % 150 == 0, lagging == nil { move(random.below(Self.tags.count)) }
         guard breaksLinks, random.below(60) == 0 else { return }
         let (first, second) = (random.below(peers.count), random.below(peers.count))
         guard let number = peers[first].links[second], peers[second].links[first] == number else { return }
@@ -196,6 +211,7 @@ public final class ForwardingWorld {
             user.isHeld = false
         }
         for other in peers.indices where other != index {
+            if let lagging, lagging.index == other, now < lagging.untilMilliseconds { continue }
             while let (frames, next) = peer.sim.readFrames(at: peers[other].readPositions[index]) {
                 peers[other].readPositions[index] = next
                 after(20 + random.below(200), on: [index, other, 0]) {

@@ -233,6 +233,7 @@ public struct MessageMaker {
             holding[partition] = HoldingPhase.allCases[random.below(5)]
         }
         holding.takesWrites = flag()
+        holding.isBehind = flag()
         return holding
     }
 

@@ -44,6 +44,15 @@ import Testing
         #expect(world.counts.replies > 100, "\(world.counts)")
     }
 
+    @Test("A holder that lags becomes the home only once it has caught up", arguments: [true, false])
+    func laggingHolder(hasRule: Bool) {
+        let world = ForwardingWorld(seed: 0, breaksLinks: false, faults: hasRule ? [] : .acceptsLaggingHome)
+        world.returnLaggingHolder(atMilliseconds: 300, catchesUpAtMilliseconds: 2500)
+        world.run(milliseconds: 3500)
+        #expect(world.failures.isEmpty == hasRule, "\(world.failures.prefix(3))")
+        #expect(world.isHomeOfAllKeys(0))
+    }
+
     @Test("Without the handover a session misses its own write")
     func withoutHandover() {
         let failures = (0..<5).lazy.flatMap { play($0, breaksLinks: false, faults: .skipsHandover).failures }
@@ -63,7 +72,7 @@ import Testing
             let rest = (0..<random.below(24)).map { _ in
                 UInt8(random.below(4) == 0 ? random.below(256) : random.below(4))
             }
-            let bytes = [UInt8(32 + random.below(12))] + rest
+            let bytes = [UInt8(32 + random.below(13))] + rest
             _ = ForwardedMessage.receivingLoop(of: bytes, from: 255, loopCount: 3)
             guard let encoded = ForwardedMessage(decoding: bytes)?.encoded else { continue }
             #expect(ForwardedMessage(decoding: encoded)?.encoded == encoded)

@@ -38,6 +38,9 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
         let report = call.node.cluster.withLock { $0 }
         if report.isDraining { throw .fixed("ERR This node is leaving the cluster") }
         guard report.hasServedPlan else { throw .fixed("LOADING This node is taking its partitions; see A2.PLACEMENT") }
+        if report.freshness == .behindSinceStart {
+            throw .fixed("LOADING This node is catching up with the other holders of its partitions; see A2.PEERS")
+        }
     }
     let strong = call.node.cluster.keyspaces.contents
     for declared in strong.declared

@@ -20,6 +20,7 @@ extension PeerNetwork {
                 link?.send(.probe(sequence: sequence, about: about))
             case .changed(let peer, let former, let condition): noteCondition(peer, former, condition, now)
             case .refuted:
+                notify(.wasAbsent)
                 log(
                     .warning,
                     "a peer suspected this node of being down, and this node has announced that it is alive. If this "

@@ -47,6 +47,8 @@ enum PeerEvent {
     /// A known replica has returned as a new incarnation, without the data of the former.
     case peerReplaced(Replica)
     case peerDied
+    /// This node was paused, or a peer has suspected it of being down.
+    case wasAbsent
     /// `resume`: how far the downstream has applied the upstream's backlog, if it knows.
     case linkEstablished(PeerLink, resume: UInt64?)
     /// May be raised twice for a link. `wasCurrent` is true only once, and only for an established link.
@@ -79,6 +81,9 @@ enum PeerEvent {
     /// All writes that the peer made before this heartbeat are applied.
     case heartbeatApplied(Heartbeat, PeerLink)
     case heartbeatAcknowledged(by: Replica, sent: Moment)
+
+    /// A peer has answered a question for its version vectors that no quorum round is waiting for.
+    case versionsAnswered(QuorumAnswer, PeerLink)
 }
 
 /// Erases a protocol's type. Unlike an existential, closures let the optimizer specialize a generic protocol.

@@ -103,15 +103,24 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     private func review(_ now: Moment) {
         nextReviewMilliseconds = now.monotonicMilliseconds + Self.reviewMilliseconds
-        let takesWrites = replicator.executor.takesWrites
-        if takesWrites != holdings.own.takesWrites {
-            (holdings.own.takesWrites, holdings.logged.takesWrites, isViewOutdated) = (takesWrites, takesWrites, true)
+        if updateFlags() {
+            isViewOutdated = true
             exchange.announce(asks: false)
         }
         if holdings.pendingPosition == nil, discards.isEmpty { decide() }
         guard isViewOutdated else { return }
         reviewSpread()
         publish()
+    }
+
+    /// The flags of the holding promise nothing, so they do not wait for the disk. Returns whether they have changed.
+    private func updateFlags() -> Bool {
+        let former = holdings.own
+        holdings.own.takesWrites = replicator.executor.takesWrites
+        holdings.own.isBehind = network.counters.freshness != .current
+        holdings.logged.takesWrites = holdings.own.takesWrites
+        holdings.logged.isBehind = holdings.own.isBehind
+        return holdings.own != former
     }
 
     private func decide() {
@@ -164,7 +173,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         guard holdings.isSpread else { return }
         let wasAnnouncing = holdings.isAnnouncing
         holdings.isAnnouncing = true
-        if !wasAnnouncing { holdings.own.takesWrites = replicator.executor.takesWrites }
+        if !wasAnnouncing { _ = updateFlags() }
         let isDemoted = (doubt != nil || network.formation.isJoining && !wasAnnouncing) && demote()
         if !wasAnnouncing, !isDemoted { exchange.announce(asks: false) }
         if !node.cluster.holdings.isSpread || !wasAnnouncing { publish() }
@@ -208,7 +217,6 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     /// Acts on the logged holding.
     private func apply(asks: Bool) {
         let former = holdings.own
-        holdings.logged.takesWrites = former.takesWrites
         let next = holdings.logged
         guard next != former else { return }
         for partition in 0..<Slots.partitionCount where next[partition] != former[partition] {

@@ -91,7 +91,9 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             }
             link.send(.quorumAnswer(QuorumAnswer(round: round, copies: copies)))
         case (.quorumAnswer(let answer), false):
-            guard let round = rounds.first(where: { $0.number == answer.round }), let peer = link.peer else { return }
+            guard let round = rounds.first(where: { $0.number == answer.round }), let peer = link.peer else {
+                return network.notify(.versionsAnswered(answer, link))
+            }
             for copy in answer.copies { round.take(copy, from: peer.replica.node, now) }
         default: network.reject(message, link)
         }

@@ -81,7 +81,7 @@ public struct ForwardedMessage {
         case release
         /// To the former home of these partitions.
         case askVersions(PartitionSet)
-        /// To their next home, which answers `caughtUp`.
+        /// To their next home, which answers `caughtUp` or `stillBehind`.
         case awaitVersions([Int: VersionVector])
 
         case reply(ForwardedReply)
@@ -91,6 +91,7 @@ public struct ForwardedMessage {
         case invalidate([[UInt8]]?)
         case versions([Int: VersionVector])
         case caughtUp
+        case stillBehind
         /// To all loops, after the home's last reply: the requests without one have not run, and no more will.
         case stopped
     }
@@ -99,7 +100,7 @@ public struct ForwardedMessage {
     private enum Kind: UInt8 {
         case request = 32
         case cancel, release, askVersions, awaitVersions
-        case reply, blocked, invalidate, invalidateAll, versions, caughtUp, stopped
+        case reply, blocked, invalidate, invalidateAll, versions, caughtUp, stopped, stillBehind
 
         var isForHome: Bool { rawValue < Kind.reply.rawValue }
     }
@@ -165,6 +166,7 @@ public struct ForwardedMessage {
             begin(.versions)
             bytes.append(versions: versions)
         case .caughtUp: begin(.caughtUp)
+        case .stillBehind: begin(.stillBehind)
         case .stopped: begin(.stopped)
         }
         return bytes.array
@@ -188,6 +190,7 @@ public struct ForwardedMessage {
                 case .invalidateAll: .invalidate(nil)
                 case .versions: .versions(reader.versionsByPartition())
                 case .caughtUp: .caughtUp
+                case .stillBehind: .stillBehind
                 case .stopped: .stopped
                 }
             return reader.isValid && reader.isAtEnd ? ForwardedMessage(loop: loop, id: id, content) : nil

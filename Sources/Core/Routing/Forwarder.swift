@@ -345,6 +345,9 @@ public final class Forwarder {
         case .caughtUp:
             routes.finishHandover(message.id, now: now)
             followRoutes(now: now)
+        case .stillBehind:
+            routes.timeOutHandover(message.id, now: now)
+            followRoutes(now: now)
         case .invalidate(let keys):
             if let address = clients[message.id]?.address { events.append(.invalidated(address, keys: keys)) }
         case .blocked(let timeoutMilliseconds, let body):

@@ -240,7 +240,7 @@ public struct HandoverService {
         var parcels: [(link: LinkEnd, bytes: [UInt8])] = []
         questions.removeAll { question in
             let isLate = now >= question.untilMilliseconds
-            var answer = ForwardedMessage.Content.caughtUp
+            let answer: ForwardedMessage.Content
             switch question.message.content {
             case .askVersions(let partitions):
                 var found: [Int: VersionVector] = [:]
@@ -248,7 +248,9 @@ public struct HandoverService {
                 guard found.count == partitions.count || isLate else { return false }
                 answer = .versions(found)
             case .awaitVersions(let wanted):
-                guard isLate || wanted.allSatisfy({ versions($0.key)?.covers($0.value) == true }) else { return false }
+                let hasCaughtUp = wanted.allSatisfy { versions($0.key)?.covers($0.value) == true }
+                guard hasCaughtUp || isLate else { return false }
+                answer = hasCaughtUp ? .caughtUp : .stillBehind
             default: return true
             }
             let message = ForwardedMessage(loop: question.message.loop, id: question.message.id, answer)

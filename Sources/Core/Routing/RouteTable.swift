@@ -2,7 +2,8 @@
 ///
 /// A client's DEL must see its earlier SET although the home has changed in between. So a *handover* holds new
 /// requests back until those under way have ended, reads the former home's version vectors, and waits until the next
-/// home has caught up with them. All times are monotonic milliseconds.
+/// home has caught up with them. If that takes too long, the former home stays, and *trials* repeat the comparison
+/// without holding requests back, until another handover can succeed. All times are monotonic milliseconds.
 import Base
 import Consensus
 
@@ -27,6 +28,7 @@ public final class RouteTable {
         let to: UInt8
         var partitions: PartitionSet
         var stage = Stage.draining
+        var isTrial = false
     }
 
     /// False where every command runs on this node.
@@ -128,10 +130,12 @@ public final class RouteTable {
     /// Starts the handovers that are due, and derives the sets of partitions.
     private func reconcile(now: Int64) {
         guard isActive else { return }
+        narrowHandovers()
         // A former home that is lost cannot be asked. If the next one is lost, the handover starts over.
         for handover in handovers where !isLinked(handover.from) { install(handover.to, for: handover.partitions) }
         handovers.removeAll { !isLinked($0.from) || !isLinked($0.to) }
-        moving = handovers.reduce(PartitionSet()) { $0.union($1.partitions) }
+        moving = handovers.filter { !$0.isTrial }.reduce(PartitionSet()) { $0.union($1.partitions) }
+        let onTrial = handovers.filter(\.isTrial).reduce(PartitionSet()) { $0.union($1.partitions) }
         (atHome, down, steady, inOtherRegion) = (PartitionSet(), PartitionSet(), PartitionSet(), PartitionSet())
         let distant = Set(view.holders.lazy.filter { $0.distance > 0 }.map(\.node))
         for partition in wanted.indices where !moving.contains(partition) {
@@ -140,13 +144,30 @@ public final class RouteTable {
                 if age >= Self.patienceMilliseconds { down.insert(partition) }
                 continue
             }
-            if homes[partition] != home { beginHandover(of: partition) }
-            guard homes[partition] == home else { continue }
-            if distant.contains(home) { inOtherRegion.insert(partition) }
-            if home == view.own { atHome.insert(partition) }
-            if age >= Self.steadyMillisecondsMin { steady.insert(partition) }
+            if homes[partition] != home, !onTrial.contains(partition) { beginHandover(of: partition) }
+            guard !moving.contains(partition) else { continue }
+            if distant.contains(homes[partition]) { inOtherRegion.insert(partition) }
+            if homes[partition] == view.own { atHome.insert(partition) }
+            if homes[partition] == home, age >= Self.steadyMillisecondsMin { steady.insert(partition) }
         }
         if !view.isSpread, atHome == .all { (isActive, wanted) = (false, []) }
+    }
+
+    /// Removes the partitions that have another destination by now, and those on trial whose home cannot stay.
+    private func narrowHandovers() {
+        for (index, handover) in handovers.enumerated() {
+            let partitions = handover.isTrial ? keepable(in: handover) : handover.partitions
+            handovers[index].partitions = PartitionSet(partitions.array.filter { wanted[$0] == handover.to })
+        }
+        handovers.removeAll(where: \.partitions.isEmpty)
+    }
+
+    /// The partitions that the former home can still serve as well as the next one.
+    private func keepable(in handover: Handover) -> PartitionSet {
+        guard !faults.contains(.acceptsLaggingHome), isLinked(handover.from), !stopping.contains(handover.from),
+            let former = view[handover.from], former.trouble <= view[handover.to]?.trouble ?? .max
+        else { return PartitionSet() }
+        return handover.partitions.intersection(former.takingClients)
     }
 
     private func isLinked(_ node: UInt8) -> Bool { link(to: node) != nil }
@@ -157,7 +178,7 @@ public final class RouteTable {
         moving.insert(partition)
         let joinable = handovers.firstIndex {
             guard case .draining = $0.stage else { return false }
-            return $0.from == from && $0.to == to
+            return !$0.isTrial && $0.from == from && $0.to == to
         }
         if let joinable { return handovers[joinable].partitions.insert(partition) }
         lastHandover += 1
@@ -179,14 +200,15 @@ public final class RouteTable {
             case .draining:
                 // The requests at a silent node may not end before its link does.
                 guard let link = link(to: handover.from),
-                    !isInUse(link, handover.partitions) || view[handover.from]?.isResponsive != true,
+                    handover.isTrial || !isInUse(link, handover.partitions)
+                        || view[handover.from]?.isResponsive != true,
                     let index = handovers.firstIndex(where: { $0.id == handover.id })
                 else { continue }
                 handovers[index].stage = .askingVersions(untilMilliseconds: now + Self.stageMillisecondsMax)
                 messages.append((link, handover.id, .askVersions(handovers[index].partitions)))
                 if view[handover.from]?.isResponsive == false { silentLinks.append(link) }
             case .askingVersions(let until), .catchingUp(let until):
-                if now >= until { finishHandover(handover.id, now: now) }
+                if now >= until { timeOutHandover(handover.id, now: now) }
             }
         }
     }
@@ -195,6 +217,10 @@ public final class RouteTable {
         guard let index = handovers.firstIndex(where: { $0.id == id }), case .askingVersions = handovers[index].stage,
             let link = link(to: handovers[index].to)
         else { return }
+        // The answer lacks a partition that was locked for long.
+        if keepable(in: handovers[index]).array.contains(where: { versions[$0] == nil }) {
+            return timeOutHandover(id, now: now)
+        }
         handovers[index].stage = .catchingUp(untilMilliseconds: now + Self.stageMillisecondsMax)
         messages.append((link, id, .awaitVersions(versions)))
     }
@@ -202,7 +228,20 @@ public final class RouteTable {
     func finishHandover(_ id: UInt64, now: Int64) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers.remove(at: index)
-        install(handover.to, for: handover.partitions)
+        // Clients have written during a trial, so a real handover follows it.
+        if !handover.isTrial { install(handover.to, for: handover.partitions) }
+        reconcile(now: now)
+    }
+
+    /// The next home has not caught up in time. It gets only the partitions that the former home cannot keep.
+    func timeOutHandover(_ id: UInt64, now: Int64) {
+        guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
+        let handover = handovers[index]
+        let kept = keepable(in: handover)
+        install(handover.to, for: handover.partitions.subtracting(kept))
+        lastHandover += 1
+        handovers[index] = Handover(
+            id: lastHandover, from: handover.from, to: handover.to, partitions: kept, isTrial: true)
         reconcile(now: now)
     }
 
@@ -217,4 +256,5 @@ public struct RoutingFaults: OptionSet, Sendable {
 
     public static let skipsHandover = RoutingFaults(rawValue: 1)
     public static let repeatsLostWrites = RoutingFaults(rawValue: 2)
+    public static let acceptsLaggingHome = RoutingFaults(rawValue: 4)
 }

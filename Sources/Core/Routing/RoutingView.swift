@@ -11,13 +11,19 @@ public struct RoutingView: Equatable {
         /// It has sent a heartbeat lately.
         public var isResponsive = true
         public var takesWrites = true
+        /// See `FreshnessCheck`.
+        public var isBehind = false
         /// 0 in this region; elsewhere it rises with the round trip to the region.
         public var distance = 0
 
         public init(node: UInt8, _ holding: Holding) {
             (self.node, held, takingClients) = (node, holding.held, holding.takingClients)
             takesWrites = holding.takesWrites
+            isBehind = holding.isBehind
         }
+
+        /// Orders holders by their fitness to be a home; 0 is best. Stale answers are worse than rejected writes.
+        var trouble: Int { (isResponsive ? 0 : 4) + (isBehind ? 2 : 0) + (takesWrites ? 0 : 1) }
     }
 
     public var own: UInt8
@@ -25,6 +31,8 @@ public struct RoutingView: Equatable {
     /// With this node, ascending.
     public var holders: [Holder]
     public var plan: Placement?
+    /// The other members that the failure detector takes to be running, with or without a link.
+    public var aliveNodes: [UInt8] = []
 
     /// Round trips count in steps, so that jitter does not move homes between distant regions.
     private static let distanceStepMilliseconds: Int64 = 20
@@ -33,15 +41,19 @@ public struct RoutingView: Equatable {
         (self.own, self.isSpread, self.holders, self.plan) = (own, isSpread, holders, plan)
     }
 
-    public init(_ node: Node, region: String) {
+    /// `now` is in monotonic milliseconds.
+    public init(_ node: Node, region: String, now: Int64) {
         let holdings = node.cluster.holdings.view
-        let peers = node.cluster.withLock { $0.peers.filter(\.isPresent) }
+        let report = node.cluster.withLock { $0 }
+        let peers = report.peers.filter(\.isPresent)
         var roundTrips: [String: Int64] = [:]
         for peer in peers {
             guard let milliseconds = peer.roundTripMilliseconds else { continue }
             roundTrips[peer.region] = min(roundTrips[peer.region] ?? .max, milliseconds)
         }
         var holders = [Holder(node: node.replica.node, holdings.own)]
+        // After a pause, a loop may run before the peer thread has noticed it.
+        holders[0].isBehind = report.freshness != .current || now >= report.expiryMilliseconds
         for peer in peers {
             let id = peer.replica.node
             guard let holding = holdings.peers[id], !holders.contains(where: { $0.node == id }) else { continue }
@@ -55,6 +67,7 @@ public struct RoutingView: Equatable {
         self.init(
             own: node.replica.node, isSpread: node.cluster.holdings.isSpread,
             holders: holders.sorted { $0.node < $1.node }, plan: node.cluster.plans.current)
+        aliveNodes = peers.filter { $0.health.isEmpty || $0.health == PeerCondition.alive.name }.map(\.replica.node)
     }
 
     subscript(node: UInt8) -> Holder? { holders.first { $0.node == node } }
@@ -66,17 +79,24 @@ public struct RoutingView: Equatable {
     }
 
     /// For each partition the first planned holder that takes clients, else another of the region, else one of the
-    /// nearest region; 0 if there is none. A holder that is silent or rejects writes comes after all others.
+    /// nearest region; 0 if there is none. A holder that is silent, is behind or rejects writes comes after all others.
+    /// One that is behind is not chosen while the link to a better holder may be about to open.
     func homes(isLinked: (UInt8) -> Bool) -> [UInt8] {
         guard isSpread else { return Array(repeating: own, count: Slots.partitionCount) }
         let reachable = holders.filter { $0.node == own || isLinked($0.node) }
+        let expected = aliveNodes.reduce(PartitionSet()) { expected, node in
+            guard let holder = self[node] else { return .all }
+            let isUsable = isLinked(node) && holder.isResponsive
+            return isUsable || holder.isBehind ? expected : expected.union(holder.takingClients)
+        }
         return (0..<Slots.partitionCount).map { partition in
             let planned = plan?.homes(of: partition) ?? []
             func rank(_ holder: Holder) -> (Int, Int, Int) {
-                let trouble = (holder.isResponsive ? 0 : 2) + (holder.takesWrites ? 0 : 1)
-                return (trouble, holder.distance, planned.firstIndex(of: holder.node) ?? planned.count)
+                (holder.trouble, holder.distance, planned.firstIndex(of: holder.node) ?? planned.count)
             }
-            return reachable.filter { $0.takingClients.contains(partition) }.min { rank($0) < rank($1) }?.node ?? 0
+            let best = reachable.filter { $0.takingClients.contains(partition) }.min { rank($0) < rank($1) }
+            guard let best, !best.isBehind || !expected.contains(partition) else { return 0 }
+            return best.node
         }
     }
 }

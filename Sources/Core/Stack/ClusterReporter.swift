@@ -32,10 +32,13 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
 
     func publish(_ now: Moment) {
         // A process that was stopped may never see a silent peer, but its peers have sent its clients elsewhere.
-        // They count its silence from its last heartbeat, which may be older than the stop.
-        let gapMilliseconds = now.monotonicMilliseconds - (dueMilliseconds - reportMilliseconds)
-        let silentMilliseconds = gapMilliseconds + settings.timing.heartbeatIdleMilliseconds
-        if silentMilliseconds >= ClusterReport.Peer.silentMillisecondsMax { seniority = Seniority() }
+        if now.monotonicMilliseconds >= network.counters.expiryMilliseconds {
+            seniority = Seniority()
+            network.notify(.wasAbsent)
+        }
+        // Peers count the silence from the last heartbeat, which may be older than the stop.
+        let pauseMillisecondsMax = ClusterReport.Peer.silentMillisecondsMax - settings.timing.heartbeatIdleMilliseconds
+        network.counters.expiryMilliseconds = now.monotonicMilliseconds + pauseMillisecondsMax
         dueMilliseconds = now.monotonicMilliseconds + reportMilliseconds
         let stability = replicator.stability
         var report = network.counters

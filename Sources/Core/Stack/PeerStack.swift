@@ -17,6 +17,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let pubSub: PubSubRelay
     private let commandRelay: CommandRelay<Locking>
     private let quorums: QuorumExchange<Locking>
+    private let freshness: FreshnessCheck<Locking>
     private let planFollower: PlanFollower
     private let formatLevels: FormatLevelKeeper
     private let reporter: ClusterReporter<Locking>
@@ -37,10 +38,12 @@ public final class PeerStack<Locking: PartitionLocking> {
         commandRelay = CommandRelay(replicator)
         reporter = ClusterReporter(replicator)
         quorums = QuorumExchange(replicator)
+        freshness = FreshnessCheck(replicator)
         planFollower = PlanFollower(network)
         formatLevels = FormatLevelKeeper(network)
         network.register(formatLevels)
         network.register(planFollower)
+        network.register(freshness)
         // On a link, a holding precedes the version report that it applies to.
         network.register(moves)
         network.register(replicator)

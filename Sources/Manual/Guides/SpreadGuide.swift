@@ -64,6 +64,9 @@ extension Guide {
             The alert A2CopiesMissing, a2 cluster status and :placement report missing copies. A2.PLACEMENT shows one
             partition's holders, and what its move waits for.
 
+            A node that returns forwards its clients to the other holders until it has caught up. After a restart,
+            A2.READY fails for that time, so wait for it before you stop the next node.
+
             An empty node that starts with a member's id replaces that member. If the member may have the only copy of
             a partition, as with --copies 1, the cluster refuses the new node, because the real data directory may only
             not be mounted. A2.EXPEL ID FORCE gives up those keys and lets it join. With --ephemeral it joins at once.

@@ -64,6 +64,17 @@ public struct ClusterReport: Sendable {
         public var isLinked: Bool { outgoing == "up" && incoming == "up" }
     }
 
+    /// Whether a node of a spread cluster has the writes that the other holders accepted while it was away.
+    public enum Freshness: Sendable {
+        case behindSinceStart
+        /// The node was paused or cut off.
+        case behindSinceAbsence
+        case current
+    }
+
+    public var freshness = Freshness.current
+    /// Without a newer report by this monotonic time, the process was paused, and peers may have taken its clients.
+    public var expiryMilliseconds = Int64.max
     /// The name that peers know the node by.
     public var name = ""
     /// Nil while the node waits for a cluster.

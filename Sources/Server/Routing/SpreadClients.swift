@@ -302,7 +302,8 @@ final class SpreadClients {
         guard isInUse || loop.node.cluster.holdings.isSpread else { return }
         isInUse = true
         let served = routes.served
-        forwarder.update(RoutingView(loop.node, region: loop.node.settings.text(.region)), now: loop.steadyMilliseconds)
+        let view = RoutingView(loop.node, region: loop.node.settings.text(.region), now: loop.steadyMilliseconds)
+        forwarder.update(view, now: loop.steadyMilliseconds)
         // A node that has not joined yet may still get another id.
         if !wasLoading { shared.voting.startOnce() }
         if routes.isActive, !isRouting {

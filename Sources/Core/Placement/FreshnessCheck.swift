@@ -1,0 +1,106 @@
+/// Decides when a node of a spread cluster has caught up after a start or an absence. Until then it is *behind*, and
+/// every node prefers other holders as homes.
+///
+/// The node asks each holder that may have served its partitions meanwhile for their version vectors. It has caught up
+/// with a holder once it has the writes of an answer within a second of asking. An older answer proves nothing, because
+/// the holder keeps accepting writes.
+import Base
+import NodeState
+import Replication
+
+private let lagMillisecondsMax: Int64 = 1000
+private let reviewMilliseconds: Int64 = 10
+
+final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
+    private struct Question {
+        let round: UInt64
+        let link: Int
+        let deadlineMilliseconds: Int64
+        /// The version vectors of the answer that this node does not cover yet. Nil until the answer arrives.
+        var leads: [PartitionVersions]?
+    }
+
+    let network: PeerNetwork
+    let kinds: [MessageKind] = []
+    private let replicator: Replicator<Locking>
+    private var questions: [Replica: Question] = [:]
+    private var caughtUpWith: Set<Replica> = []
+    /// Quorum rounds use the same messages, and count from 1.
+    private var lastRound: UInt64 = 1 << 62
+    private var nextReviewMilliseconds = Int64.min
+
+    init(_ replicator: Replicator<Locking>) {
+        self.replicator = replicator
+        network = replicator.network
+        network.counters.freshness = .behindSinceStart
+    }
+
+    private var isBehind: Bool { network.counters.freshness != .current }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .wasAbsent where network.holdings.isSpread:
+            if !isBehind { network.counters.freshness = .behindSinceAbsence }
+            questions = [:]
+            caughtUpWith = []
+        case .versionsAnswered(let answer, let link):
+            guard let peer = link.peer?.replica, questions[peer]?.round == answer.round else { return }
+            questions[peer]?.leads = answer.copies.map(\.contents)
+        default: break
+        }
+    }
+
+    func tick(_ now: Moment) {
+        guard isBehind, network.formation.isMember, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
+        nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
+        guard network.holdings.isSpread else { return network.counters.freshness = .current }
+        let awaited = awaitedHolders.filter { !caughtUpWith.contains($0.replica) }
+        for holder in awaited { compare(holder.partitions, with: holder.replica, now) }
+        guard awaited.allSatisfy({ caughtUpWith.contains($0.replica) }) else { return }
+        network.counters.freshness = .current
+        network.notify(.statusChanged)
+    }
+
+    /// The members of this region that are not dead, and those of other regions for the partitions that none of these has.
+    private var awaitedHolders: [(replica: Replica, partitions: PartitionSet)] {
+        let others = network.members.present.filter {
+            $0.replica.node != replica.node && network.detector.condition(of: $0.replica) != .dead
+        }
+        func served(by member: MemberEntry) -> PartitionSet { network.holdings[member.replica]?.takingClients ?? .all }
+        let own = network.holdings.own.takingClients
+        let onlyHere = others.filter { $0.region == settings.region }.reduce(own) { $0.subtracting(served(by: $1)) }
+        return others.compactMap { member in
+            let partitions = served(by: member).intersection(member.region == settings.region ? own : onlyHere)
+            return partitions.isEmpty ? nil : (member.replica, partitions)
+        }
+    }
+
+    private func compare(_ partitions: PartitionSet, with peer: Replica, _ now: Moment) {
+        guard let link = network.downstream(from: peer), network.holdings[peer] != nil else { return }
+        if let question = questions[peer], question.link == link.number {
+            guard let leads = question.leads else { return }
+            if now.monotonicMilliseconds <= question.deadlineMilliseconds {
+                let open = leads.filter { partitions.contains($0.partition) && !hasApplied($0, now) }
+                questions[peer]?.leads = open
+                if open.isEmpty { caughtUpWith.insert(peer) }
+                return
+            }
+        }
+        lastRound += 1
+        // The measured round trip includes the queue of a link that is catching up, so only a part of it is excused.
+        let roundTripMilliseconds = min(network.detector.roundTrip(with: peer)?.milliseconds ?? 0, lagMillisecondsMax)
+        questions[peer] = Question(
+            round: lastRound, link: link.number,
+            deadlineMilliseconds: now.monotonicMilliseconds + lagMillisecondsMax + roundTripMilliseconds)
+        link.send(.quorumQuestion(round: lastRound, partitions: partitions.array))
+    }
+
+    /// Ignores the writes that this node refuses, or one faulty member would keep it behind for ever.
+    private func hasApplied(_ lead: PartitionVersions, _ now: Moment) -> Bool {
+        let applied = replicator.executor.versions(lead.partition)
+        return lead.versions.stamps.allSatisfy { stamp in
+            stamp <= applied[stamp.replica] || network.members.isForcedOut(stamp.replica)
+                || network.clockGuard?.isTooFarAhead(stamp, now) == true
+        }
+    }
+}
