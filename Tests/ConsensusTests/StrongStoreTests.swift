@@ -190,7 +190,7 @@ import Testing
         let directory = try TemporaryDirectory()
         try fill(directory.path, on: SystemDisk())
         let folder = directory.file("strong/\(keyspace)")
-        let inner = (try? SystemDisk().list("\(folder)/\(part)"))?.filter { $0 != "next" }.max()
+        let inner = (try? SystemDisk().list("\(folder)/\(part)"))?.filter { $0.contains(".a2") }.max()
         let name = inner.map { "\(part)/\($0)" } ?? part
         var bytes = try Data(contentsOf: URL(filePath: "\(folder)/\(name)"))
         bytes[try #require(bytes.lastIndex { $0 != 0 })] ^= 1

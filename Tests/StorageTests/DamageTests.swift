@@ -102,6 +102,29 @@ struct DamageTests {
         #expect(seen > 3 * Int(small.durable))
     }
 
+    @Test("Damage to the last synced batch is corruption, and without the sync mark its bytes are kept")
+    func lastSyncedBatch() throws {
+        let small = try Self.make()
+        let directory = try DataDirectory(Self.path, on: small.disk, for: .serving(processIdentifier: 1))
+        func recover() throws -> RecoveredLog {
+            try LogRecovery.open(directory, from: 0, durable: 0, owner: Self.owner)
+        }
+        var writer = try LogWriter.open(continuing: recover(), in: directory, owner: Self.owner, segmentBytes: 4096)
+        try small.contents[0].withView { try writer.append($0, entryCount: 1, unixMilliseconds: 1000) }
+        try writer.sync()
+        let last = try #require(small.disk.paths.last { $0.hasSuffix(".a2l") })
+        var bytes = try #require(small.disk.bytes(of: last))
+        let end = try #require(bytes.lastIndex { $0 != 0 })
+        bytes[end] ^= 2
+        small.disk.setBytes(bytes, of: last)
+        #expect((try? recover()) == nil)
+
+        small.disk.setBytes(nil, of: Self.path + "/log/synced")
+        let log = try recover()
+        let saved = try #require(try log.saveTornTail(on: small.disk))
+        #expect(log.end == small.end && small.disk.bytes(of: saved) == Array(bytes[...end].suffix(log.tornBytes)))
+    }
+
     @Test("A log that ends before what was promised, in any way, is seen")
     func shortened() throws {
         let small = try Self.make()

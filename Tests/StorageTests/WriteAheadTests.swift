@@ -34,9 +34,10 @@ struct WriteAheadTests {
         let count = 12_000
         let without = try Self.operations(appending: count, writingAhead: false, on: plain)
         let with = try Self.operations(appending: count, writingAhead: true, on: ahead)
-        #expect(without == 2 * count)
+        // The batch, its sync, and the write of the sync mark.
+        #expect(without == 3 * count)
         #expect(with - without > 1 && with - without <= 4)
-        for path in plain.paths where path.contains("log/") {
+        for path in plain.paths where path.contains("log/") && !path.hasSuffix("/synced") {
             #expect(ahead.bytes(of: path)?.count == Self.segmentBytes, "\(path)")
             // Without the bytes in the message.
             let isSame = ahead.bytes(of: path) == plain.bytes(of: path)

@@ -146,6 +146,7 @@ final class Store: Sendable {
         shared.node.cluster.holdings.resume(Holding(of: shared.node.partitions))
         do throws(StorageError) {
             try convertFormat()
+            try setAsideTornTail(of: found.log)
             try beginWriting(found.log, settings)
         } catch {
             throw .storage(error)
@@ -164,7 +165,8 @@ final class Store: Sendable {
     private func convertFormat() throws(StorageError) {
         guard identity.formatLevel < .base else { return }
         try keeper.keep(FormatLevel.base)
-        logger.notice("converted the data directory to format level \(FormatLevel.base): release 0.9 cannot use it any more")
+        logger.notice(
+            "converted the data directory to format level \(FormatLevel.base): release 0.9 cannot use it any more")
     }
 
     private func recover(
@@ -225,6 +227,17 @@ final class Store: Sendable {
         return origin
     }
 
+    private func setAsideTornTail(of log: RecoveredLog) throws(StorageError) {
+        guard log.tornBytes > 0 else { return }
+        var path: String?
+        do { path = try log.saveTornTail(on: SystemDisk()) } catch { if !error.isFull { throw error } }
+        logger.warning(
+            "removed unreadable bytes from the end of the write-ahead log. A crash in the middle of a write leaves such "
+                + "bytes, but if the disk has damaged them, acknowledged writes may be lost: check the disk, then delete "
+                + "the kept file",
+            ["bytes": .number(log.tornBytes), "kept": .text(path ?? "nothing, because the disk is full")])
+    }
+
     private func beginWriting(_ log: RecoveredLog, _ settings: Settings) throws(StorageError) {
         try writing.withLock { (writing) throws(StorageError) in
             writing.writer = try LogWriter.open(
@@ -252,7 +265,7 @@ final class Store: Sendable {
         if log.repair != nil { keeper.note([], onceSynced: false) }
         return RecoveredState(
             members: kept.members, cut: load.cut, settleCut: load.settleCut,
-            isWhole: identity.ending != .mayHaveLost && !keeper.isCopy && log.repair == nil,
+            isWhole: identity.ending != .mayHaveLost && !keeper.isCopy && log.repair == nil && log.tornBytes == 0,
             resumePoints: log.repair == nil ? kept.resumePoints : [], isUnsure: kept.isUnsure,
             cluster: kept.cluster, incarnation: kept.incarnation, isCopy: keeper.isCopy,
             meters: keeper.isCopy || log.repair != nil
@@ -266,11 +279,6 @@ final class Store: Sendable {
             logger.error(
                 "the write-ahead log was damaged and has been truncated: later writes are fetched from the peers, and are lost if no peer has them; check the disk",
                 ["reason": .text("\(repair.problem)"), "kept": .text(repair.saved.joined(separator: ", "))])
-        }
-        if log.tornBytes > 0 {
-            logger.warning(
-                "discarded an incomplete write that a crash left at the end of the write-ahead log; no action is needed",
-                ["bytes": .number(log.tornBytes)])
         }
         if keeper.isCopy {
             logger.warning(

@@ -4,7 +4,7 @@
 ///     identity        the node's identity and its clock lease
 ///     identity.tmp    space reserved for the next version of that file
 ///     MANIFEST        the list of valid snapshots
-///     log/            00000001.a2l …, and `next`, preallocated
+///     log/            00000001.a2l …; `next`, preallocated; `synced`, see `SyncMark`
 ///     snapshot/       00000001.a2s …
 ///     strong/         a folder for each strong keyspace, see `StrongFormat`
 ///

@@ -121,6 +121,19 @@ extension Disk {
         return FileContents(copying: bytes.view)
     }
 
+    /// `path` itself, or with a number appended if that name is taken.
+    func unusedPath(like path: String) throws(StorageError) -> String {
+        let names = try Set(list(FileNames.parent(of: path)))
+        let name = path.split(separator: "/").last.map(String.init) ?? path
+        var suffix = ""
+        var count = 1
+        while names.contains(name + suffix) {
+            count += 1
+            suffix = ".\(count)"
+        }
+        return path + suffix
+    }
+
     func exists(_ name: String, in directory: String) throws(StorageError) -> Bool {
         try list(directory).contains(name)
     }

@@ -7,6 +7,8 @@ enum FileNames {
     static let snapshot = "snapshot"
     /// The preallocated segment. It gets its number when the log reaches it.
     static let spareSegment = "next"
+    static let syncMark = "synced"
+    static let tornSuffix = ".torn"
     static let besideSuffix = ".tmp"
     static let damagedSuffix = ".damaged"
     static let segmentSuffix = ".a2l"

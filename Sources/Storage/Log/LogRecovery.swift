@@ -2,8 +2,8 @@
 ///
 /// A crash may lose any unsynced write, in any part and order, and nothing else. So unreadable data is a *torn tail* if
 /// it lies in the last segment, at or beyond every position recorded as durable: in batch headers (including those
-/// after it), segment headers, the identity or the manifest. A torn tail is dropped. Anything below is *corruption*:
-/// that data was acknowledged to a client or a peer, so recovery fails instead of losing it.
+/// after it), segment headers, the sync mark, the identity or the manifest. A torn tail is dropped. Anything below is
+/// *corruption*: that data was acknowledged to a client or a peer, so recovery fails instead of losing it.
 import Base
 
 public enum LogRecovery {
@@ -34,12 +34,15 @@ public struct LogFiles: Sendable {
     /// The starts of older segments, which are not needed from `from` on: an older snapshot may need them, or a crash
     /// undid their removal. An unreadable one counts as starting at 0.
     let older: [OlderSegment]
+    fileprivate let syncedPosition: UInt64
 
     /// `mayChange`: a process may be writing the last segment, which is then copied instead of mapped.
     public init<D: Disk>(
         _ directory: borrowing DataDirectory<D>, from position: UInt64, mayChange: Bool = false
     ) throws(StorageError) {
         from = position
+        // Before the segments, so that a running writer cannot move the mark beyond what is read of them.
+        syncedPosition = try SyncMark.read(in: directory.logPath, on: directory.disk)
         let numbers = try Self.numbers(in: directory)
         // From the newest down to the one that contains `position`; older ones are not examined.
         var pieces: [Piece] = []
@@ -135,7 +138,7 @@ private struct LogJoining {
         self.owner = owner
         self.faults = faults
         end = files.from
-        self.durable = max(durable, files.from)
+        self.durable = max(durable, files.from, files.syncedPosition)
         for scan in scans { self.durable = max(self.durable, scan.durableSeen) }
         for segment in files.segments.dropFirst() { self.durable = max(self.durable, segment.header.previousEnd) }
         if faults.contains(.durableIgnored) { self.durable = files.from }
@@ -225,29 +228,17 @@ private struct LogJoining {
         let disk = directory.disk
         var saved: [String] = []
         if let last = kept.last, last.endOffset < last.segment.contents.view.count, problem.path == last.segment.path {
-            let copy = try free(last.segment.path, on: disk)
+            let copy = try disk.unusedPath(like: last.segment.path + FileNames.damagedSuffix)
             try disk.replace(copy, in: directory.logPath, with: last.segment.contents.view)
             saved.append(copy)
         }
         for number in numbers.reversed() where number > kept.last?.segment.number ?? 0 {
             let path = FileNames.join(directory.logPath, FileNames.segment(number))
-            let other = try free(path, on: disk)
+            let other = try disk.unusedPath(like: path + FileNames.damagedSuffix)
             try disk.rename(path, to: other)
             saved.append(other)
         }
         try disk.syncDirectory(directory.logPath)
         return LogRepair(problem: problem, end: end, nextPosition: nextPosition, saved: saved.sorted())
-    }
-
-    /// An unused name under which to keep the file at `path`.
-    private func free<D: Disk>(_ path: String, on disk: D) throws(StorageError) -> String {
-        let names = try Set(disk.list(FileNames.parent(of: path)))
-        var count = 1
-        while true {
-            let candidate = path + FileNames.damagedSuffix + (count > 1 ? ".\(count)" : "")
-            let name = candidate.split(separator: "/").last.map(String.init) ?? candidate
-            if !names.contains(name) { return candidate }
-            count += 1
-        }
     }
 }

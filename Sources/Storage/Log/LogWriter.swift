@@ -55,6 +55,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
     var current: Current?
     /// The preallocated next segment.
     var spare: Spare?
+    var syncMark: SyncMark<D>?
     /// Where the next batch begins.
     public private(set) var endPosition: UInt64
     /// Everything before is on disk.
@@ -182,7 +183,10 @@ public struct LogWriter<D: Disk>: ~Copyable {
     public mutating func sync() throws(StorageError) {
         try refuseWhenStopped()
         guard durablePosition < endPosition, let current else { return }
-        do throws(StorageError) { try disk.sync(current.file, path: current.path) } catch { throw stop(error) }
+        do throws(StorageError) {
+            try disk.sync(current.file, path: current.path)
+            try syncMark?.advance(to: endPosition)
+        } catch { throw stop(error) }
         durablePosition = endPosition
     }
 

@@ -41,6 +41,16 @@ public struct RecoveredLog: Sendable {
     public var firstPosition: UInt64? { segments.first?.segment.header.position }
     public var batchBytes: Int { segments.reduce(0) { $0 + $1.endOffset } }
 
+    /// Copies the torn tail to a file of its own, and returns its path. After a power failure the sync mark may be
+    /// outdated, and the tail may then be a damaged batch that was acknowledged.
+    public func saveTornTail(on disk: some Disk) throws(StorageError) -> String? {
+        guard tornBytes > 0, let last = segments.last else { return nil }
+        let path = try disk.unusedPath(like: "\(last.segment.path).\(last.endOffset)\(FileNames.tornSuffix)")
+        let tail = last.segment.contents.view.slice(last.endOffset, tornBytes)
+        try disk.replace(path, in: FileNames.parent(of: path), with: tail)
+        return path
+    }
+
     /// The batches that reach beyond `from`, in order, until `body` throws.
     public func forEachBatch<Failure: Error>(_ body: (LogBatch) throws(Failure) -> Void) throws(Failure) {
         for segment in segments where segment.end > from {
@@ -73,12 +83,14 @@ extension LogWriter {
             segments: log.older.map { Segment(number: $0.number, position: $0.position) }
                 + log.segments.map { Segment(number: $0.segment.number, position: $0.segment.header.position) })
         if let last = log.segments.last { try writer.reopen(last, log) }
+        writer.syncMark = try SyncMark(in: path, on: disk)
         try disk.syncDirectory(path)
         // The first segment ever, or the first after a repair.
         if log.isEmpty || log.next != log.end {
             if case .full(let error) = try writer.prepareNext() { throw error }
             try writer.begin(previousEnd: log.isEmpty ? log.next : log.end)
         }
+        try writer.syncMark?.advance(to: writer.durablePosition)
         _ = try writer.prepareNext()
         return writer
     }

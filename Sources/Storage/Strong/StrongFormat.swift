@@ -3,9 +3,8 @@
 ///     voter        preamble(16) voter id(8) home(8) crc(4)
 ///     checkpoint   preamble(16) promise, commit, log start, durable, last segment, label, restored length,
 ///                  snapshot number [snapshot mark, file length], crc(4)
-///     synced       position(8) crc(4): the end of the log at its last sync
 ///     earlier-N-T  the checkpoint of snapshot N, replaced at Unix time T; kept with its log for undo
-///     log/         segments as in `LogFormat`, whose entries are records:
+///     log/         a `SyncMark`, and segments as in `LogFormat`, whose entries are records:
 ///                  promise: ballot   entry: index, entry   commit: index
 ///     snapshot/    preamble(16), then chunks: length(8) crc(4) bytes
 ///     restored     a state from a backup, in the format of a snapshot
@@ -29,7 +28,6 @@ struct StrongPaths {
     var root: String { FileNames.parent(of: folder) }
     var voter: String { FileNames.join(folder, "voter") }
     var checkpoint: String { FileNames.join(folder, "checkpoint") }
-    var synced: String { FileNames.join(folder, "synced") }
     var restored: String { FileNames.join(folder, "restored") }
     var log: String { FileNames.join(folder, FileNames.log) }
     var snapshots: String { FileNames.join(folder, FileNames.snapshot) }

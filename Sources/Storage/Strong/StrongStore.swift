@@ -178,13 +178,6 @@ public final class StrongStore<D: Disk> {
                 {
                     throw StorageError(.damaged, last.path, at: last.contents.view.count, "the file is truncated")
                 }
-                // The mark of a copy may have been read later than its log.
-                if !folder.isCopy, !faults.contains(.durableIgnored),
-                    case let synced = try SyncMark.read(paths, on: disk), folder.log.end < synced
-                {
-                    let reason = "the log ends at position \(folder.log.end), but was synced up to \(synced)"
-                    throw StorageError(.damaged, paths.log, reason)
-                }
                 return folder
             } catch {
                 guard error.isCorruption else { throw error }

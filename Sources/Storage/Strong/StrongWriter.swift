@@ -20,7 +20,6 @@ final class StrongWriter<D: Disk> {
     /// Opened by the first write, because it allocates two segments, and most nodes never write.
     private var writer: LogWriter<D>?
     private var unopenedLog: RecoveredLog?
-    private var syncMark: SyncMark<D>?
     private var promised: Ballot
     private var commit: Int
     /// Of the entries after the snapshot. The last `unplacedCount` are still in `batch`, and hold their offset in it.
@@ -61,14 +60,10 @@ final class StrongWriter<D: Disk> {
     private func openLog() throws(StorageError) {
         guard let log = unopenedLog else { return }
         let directory = DataDirectory(folder: paths.folder, on: disk)
-        if syncMark == nil { syncMark = try SyncMark(paths, on: disk) }
         writer = try LogWriter.open(continuing: log, in: directory, owner: Self.owner, segmentBytes: segmentBytes)
         writer?.writesAhead = true
         unopenedLog = nil
-        try markSynced()
     }
-
-    private func markSynced() throws(StorageError) { try syncMark?.advance(to: writer?.durablePosition ?? 0) }
 
     /// A full disk is final once it has failed a write or a sync, rather than an allocation.
     private func stopping(_ error: StorageError) -> StorageError {
@@ -132,7 +127,6 @@ final class StrongWriter<D: Disk> {
     func sync() throws(StorageError) {
         try appendBatch()
         do { try writer?.sync() } catch { throw stopping(error) }
-        try markSynced()
         // Otherwise the loss of the newest segment could not be noticed.
         if writer?.segmentNumber ?? 0 != checkpoint.lastSegment { try writeCheckpoint { _ in } }
         if checkpoint.restoredBytes > 0, !places.isEmpty || checkpoint.snapshot != nil {
@@ -257,7 +251,7 @@ final class StrongWriter<D: Disk> {
     /// Call about once a second.
     func maintain() throws(StorageError) {
         do throws(StorageError) {
-            try syncMark?.sync()
+            try writer?.syncMark?.sync()
             try shortenHistory()
         } catch { throw stopping(error) }
     }

@@ -1,0 +1,62 @@
+/// Records how far a log has been synced, in a file beside its segments.
+///
+///     synced   position(8) home(8) crc(4)
+///
+/// The segments alone cannot show that their last batches are damaged: that looks like a write which a crash has
+/// interrupted. The mark is written after each sync and before its acknowledgement, so it survives the process. It is
+/// not synced with each batch, because that would halve the rate of writes. It is never ahead of the disk, so an older,
+/// torn or missing mark is no damage. A copy of a running node may have a later mark than log, so a mark counts only in
+/// the file in which it was written, which `home` identifies.
+import Base
+
+final class SyncMark<D: Disk> {
+    private let disk: D
+    private let path: String
+    private let file: DiskFile
+    private let home: UInt64
+    private var bytes = ByteBuffer(capacity: 32)
+    private var isSynced = true
+
+    private static var byteCount: Int { 20 }
+
+    /// 0 if there is no valid mark.
+    static func read(in directory: String, on disk: D) throws(StorageError) -> UInt64 {
+        let path = FileNames.join(directory, FileNames.syncMark)
+        let file: DiskFile
+        do { file = try disk.open(path, for: .reading, permissions: 0) } catch {
+            guard error.errno == StorageError.noEntry else { throw error }
+            return 0
+        }
+        defer { disk.close(file) }
+        var bytes = ByteBuffer(capacity: byteCount)
+        try disk.readAll(file, at: 0, count: byteCount, into: &bytes, path: path)
+        guard bytes.count == byteCount, checksum(bytes.view.slice(0, 16)) == bytes.view.word32(at: 16).littleEndian,
+            bytes.view.word64(at: 8).littleEndian == disk.home(file)
+        else { return 0 }
+        return bytes.view.word64(at: 0).littleEndian
+    }
+
+    /// The caller syncs the directory.
+    init(in directory: String, on disk: D) throws(StorageError) {
+        let path = FileNames.join(directory, FileNames.syncMark)
+        let file = try disk.open(path, for: .writingOrCreating, permissions: FileNames.filePermissions)
+        self.disk = disk
+        self.path = path
+        self.file = file
+        home = disk.home(file)
+    }
+
+    deinit { disk.close(file) }
+
+    /// The log must be synced up to `end`. On a full disk the older mark stays.
+    func advance(to end: UInt64) throws(StorageError) {
+        bytes.removeAll()
+        bytes.append(littleEndian: end)
+        bytes.append(littleEndian: home)
+        bytes.append(littleEndian: checksum(bytes.view))
+        isSynced = false
+        do { try disk.writeAll(bytes.view, to: file, at: 0, path: path) } catch { if !error.isFull { throw error } }
+    }
+
+    func sync() throws(StorageError) { if !exchange(&isSynced, with: true) { try disk.sync(file, path: path) } }
+}
