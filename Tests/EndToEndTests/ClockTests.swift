@@ -38,6 +38,35 @@ import Testing
         server.end(SIGTERM)
     }
 
+    @Test("A clock that jumps ahead does not extend the lease, so the node accepts writes after a restart")
+    func jumpAhead() throws {
+        let directories = [try TemporaryDirectory(), try TemporaryDirectory()]
+        let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
+        let peer = try DurableServer(in: directories[1], linked(1, ports))
+        var server = try DurableServer(
+            in: directories[0], linked(0, ports), environment: try shimmed(directories[0], seconds: 0))
+        let client = try server.connect()
+        try #require(try poll(forSeconds: 30) { try client.call("SET", "key", "1") == .ok && hasRoundTrip(client) })
+        _ = try directories[0].write("86400", to: "offset")
+        #expect(try client.errorCode("SET key 2") == "MISCONF")
+        server.end(SIGKILL)
+        #expect(try directories[0].leaseMilliseconds() < nowMilliseconds() + 60_000)
+        server = try DurableServer(in: directories[0], linked(0, ports))
+        #expect(try poll(forSeconds: 30) { try server.connect().call("SET", "key", "3") == .ok })
+        for each in [server, peer] { each.end(SIGTERM) }
+    }
+
+    @Test("The lease of a single node falls again once its clock is corrected")
+    func leaseFalls() throws {
+        let directory = try TemporaryDirectory()
+        let server = try DurableServer(in: directory, environment: try shimmed(directory, seconds: 0))
+        _ = try directory.write("86400", to: "offset")
+        try #require(try poll(forSeconds: 30) { try directory.leaseMilliseconds() > nowMilliseconds() + 60_000 })
+        _ = try directory.write("0", to: "offset")
+        #expect(try poll(forSeconds: 30) { try directory.leaseMilliseconds() < nowMilliseconds() + 60_000 })
+        server.end(SIGTERM)
+    }
+
     @Test("A clock that is set back stops nothing: timeouts, expiry, rates and the log go on")
     func clockSetBack() throws {
         let directory = try TemporaryDirectory()

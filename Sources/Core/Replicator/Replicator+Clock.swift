@@ -2,6 +2,7 @@
 import Base
 import NodeState
 import Replication
+import Synchronization
 
 extension Replicator {
     func startClockGuard(_ now: Moment) {
@@ -17,7 +18,13 @@ extension Replicator {
 
     /// Closes the write gate while the local clock is too far ahead of the peers', and reopens it afterwards.
     func checkClock(_ now: Moment) {
-        guard isCounting, !recovery.isAsking, network.membership.isStaying else { return }
+        let isGuarding = isCounting && !recovery.isAsking && network.membership.isStaying
+        defer {
+            let offsetMax =
+                isGuarding && node[gate: .barred] == nil ? network.clockGuard?.trustedOffsetMillisecondsMax : nil
+            node.backlog.log?.trustedOffsetMillisecondsMax.store(offsetMax ?? .max, ordering: .relaxed)
+        }
+        guard isGuarding else { return }
         // Writes made before the jump was detected have advanced partition clocks, and peers would hold their stamps.
         // Observing a peer that leads this node, as it leads the others, adds at most twice the limit.
         let followedMax = now.unixMilliseconds + 2 * settings.timing.clockLeadMilliseconds
@@ -26,9 +33,9 @@ extension Replicator {
             clock.isRefused || clock.latestMomentMilliseconds > followedMax ? clock.latestMomentMilliseconds : nil
         guard let verdict = network.clockGuard?.verdict(leaseUnixMilliseconds: lease, now) else { return }
         switch verdict {
-        case .trusted: trustClockAgain()
+        case .trusted: trustClockAgain(now)
         case .behind(let text):
-            if clock.isRefused { trustClockAgain() }
+            if clock.isRefused { trustClockAgain(now) }
             complainAboutClock(text)
         case .refuseWrites(let text):
             complainAboutClock(text)
@@ -36,17 +43,22 @@ extension Replicator {
             clock.refuse()
             // Set each time, because the reason and the remedy change once the clock has been corrected.
             node[gate: .clock] = WriteGate("MISCONF \(text)")
+            node.backlog.log?.isClockRefused.store(true, ordering: .releasing)
         }
     }
 
     /// A node that is barred from writing has to raise its fence again, or it could not leave.
     func stopRefusingClock() {
         clock.yieldGate()
+        node.backlog.log?.isClockRefused.store(false, ordering: .releasing)
         node[gate: .clock] = nil
     }
 
-    private func trustClockAgain() {
+    private func trustClockAgain(_ now: Moment) {
         guard clock.trustAgain() else { return }
+        // If the peers have confirmed a jump, the lease has not followed it yet.
+        node.backlog.log?.isClockRefused.store(false, ordering: .releasing)
+        node.backlog.log?.reserve(unixMilliseconds: now.unixMilliseconds)
         node[gate: .clock] = nil
         log(.notice, "the clock is no longer ahead: this node accepts writes")
     }

@@ -16,6 +16,10 @@ public final class LogBuffer: Sendable {
     public let isSynchronous = Atomic<Bool>(false)
     private let withheld = Atomic<UInt64>(0)
     private let lease = Atomic<Int64>(.max)
+    /// See `ClockGuard.trustedOffsetMillisecondsMax`. The lease does not follow a wall clock beyond it.
+    public let trustedOffsetMillisecondsMax = Atomic<Int64>(.max)
+    /// The write gate is shut because of the clock, so writes get its error instead of waiting for a lease.
+    public let isClockRefused = Atomic<Bool>(false)
     private let besideBytes = Atomic<Int>(0)
     /// The bytes of all bodies that were ever stored outside the ring.
     private let besideTotalBytes = Atomic<UInt64>(0)
@@ -25,11 +29,11 @@ public final class LogBuffer: Sendable {
     private let places = Guarded<LogPlaces>(LogPlaces())
     /// Called repeatedly by a writer that waits for room in the middle of a frame, to make a thread drain the ring.
     private let hastenReader: (@Sendable () -> Void)?
-    /// Persists a lease beyond the given time, and returns its end.
-    private let extendLease: (@Sendable (Int64) -> Int64)?
+    /// Persists a lease beyond the given time, and publishes it in the buffer.
+    private let extendLease: (@Sendable (Int64, LogBuffer) -> Void)?
 
     public init(
-        hastenReader: (@Sendable () -> Void)? = nil, extendLease: (@Sendable (Int64) -> Int64)? = nil
+        hastenReader: (@Sendable () -> Void)? = nil, extendLease: (@Sendable (Int64, LogBuffer) -> Void)? = nil
     ) {
         self.hastenReader = hastenReader
         self.extendLease = extendLease
@@ -51,9 +55,16 @@ public final class LogBuffer: Sendable {
 
     /// Extends the lease past a peer's stamp before a partition observes it, because the partition's clock continues
     /// from there. It may wait for the disk, so the caller must hold no partition lock.
-    public func reserve(_ stamp: Stamp) {
-        guard let extendLease, stamp.unixMilliseconds >= leaseMilliseconds else { return }
-        leaseMilliseconds = extendLease(stamp.unixMilliseconds)
+    public func reserve(_ stamp: Stamp) { reserve(unixMilliseconds: stamp.unixMilliseconds) }
+
+    public func reserve(unixMilliseconds: Int64) {
+        if unixMilliseconds >= leaseMilliseconds { extendLease?(unixMilliseconds, self) }
+    }
+
+    /// Whether client writes have to wait for a new lease at this wall time.
+    @inline(__always)
+    public func awaitsLease(atMilliseconds now: Int64) -> Bool {
+        now >= leaseMilliseconds && !isClockRefused.load(ordering: .acquiring)
     }
 
     /// The latest stamp that needs no `reserve`.

@@ -45,6 +45,9 @@ public struct ClockGuard: Sendable {
         lastMonotonicMilliseconds = now.monotonicMilliseconds
     }
 
+    /// A wall clock that leads the monotonic clock by more than this has jumped, and is refused until peers confirm it.
+    public var trustedOffsetMillisecondsMax: Int64 { Self.sum(baselineMilliseconds, limitMilliseconds) }
+
     /// Whether a frame of this stamp must wait: its author's clock is too far ahead of ours.
     public func isTooFarAhead(_ stamp: Stamp, _ now: Moment) -> Bool {
         stamp.unixMilliseconds > followedMilliseconds(now)

@@ -17,7 +17,7 @@ struct LeaseLength {
 
     private static let millisecondsMin: Int64 = 3000
     /// Well below the minute by which a node's stamps may lead the clocks of its peers.
-    private static let millisecondsMax: Int64 = 20_000
+    static let millisecondsMax: Int64 = 20_000
 
     mutating func noteRenewal(tookMilliseconds took: Int64) {
         let repeated = min(took, exchange(&lastRenewalMilliseconds, with: took))
@@ -36,10 +36,20 @@ final class IdentityKeeper: @unchecked Sendable {
     private var isAtHome: Bool
     private var lastResumePoints: [HandshakeFacts.ResumePoint]?
     private var leaseLength = LeaseLength()
+    /// The last trusted lead of the wall clock over the monotonic clock.
+    private var clockOffsetMilliseconds: Int64
+    /// Backlog positions and request numbers count from the time or the lease at the start, and must not repeat in the
+    /// next run. So the lease never falls below the monotonic time plus this.
+    private let startOffsetMilliseconds: Int64
+    /// The latest stamp that was ever reserved. A peer's stamp is reserved before any partition has observed it.
+    private var reservedMilliseconds: Int64 = 0
+    /// The monotonic time since which the lease in memory is lower than that in the file.
+    private var loweredAtMilliseconds: Int64?
 
     /// The lease's extent when stamps are ahead of the clock. It is shorter because the next start resumes at the
     /// lease's end, so a node that restarts repeatedly would get further and further ahead.
     private static let leaseMillisecondsAhead: Int64 = 500
+    private static let loweringMilliseconds: Int64 = 1000
 
     init(_ file: consuming IdentityFile<SystemDisk>) {
         self.file = file
@@ -49,27 +59,67 @@ final class IdentityKeeper: @unchecked Sendable {
         let home = self.file.home
         isCopy = kept.home != 0 && kept.home != home
         isAtHome = !isCopy
+        let monotonic = SystemClock.monotonicMilliseconds
+        clockOffsetMilliseconds = SystemClock.wallMilliseconds - monotonic
+        startOffsetMilliseconds = max(
+            clockOffsetMilliseconds, Int64(self.file.identity.leaseUnixMilliseconds) - monotonic)
     }
 
-    /// Renews the clock lease, twice as often as needed, and returns its end. Stamps up to `latest` are in use.
+    /// Renews the clock lease, twice as often as needed, and publishes its end. Stamps up to `latest` are in use.
     /// `logPosition` is how far the log is durable. `ending` is what a crash would mean from now on; nil keeps it.
     func renewLease(
-        latestMilliseconds latest: Int64, logPosition: UInt64, ending: Identity.Ending? = nil
-    ) throws(StorageError) -> Int64 {
+        of buffer: LogBuffer, latestMilliseconds latest: Int64, logPosition: UInt64, ending: Identity.Ending? = nil
+    ) throws(StorageError) {
         try lock.withLock { (_) throws(StorageError) in
-            let (lease, now) = (Int64(file.identity.leaseUnixMilliseconds), SystemClock.wallMilliseconds)
+            let now = readClock(buffer)
+            reservedMilliseconds = max(reservedMilliseconds, latest)
+            var lease = min(buffer.leaseMilliseconds, Int64(file.identity.leaseUnixMilliseconds))
             // If stamps follow a peer's clock that is ahead, most of the lease is used up between two checks.
             let isEnough =
                 lease >= now + leaseLength.milliseconds / 2 && lease >= latest + Self.leaseMillisecondsAhead * 3 / 4
-            if isEnough, ending == nil || ending == file.identity.ending { return lease }
-            let renewed = max(lease, now + leaseLength.milliseconds, latest + Self.leaseMillisecondsAhead)
-            try write {
-                $0.leaseUnixMilliseconds = UInt64(max(renewed, 0))
-                $0.logPosition = max(logPosition, $0.logPosition)
-                if let ending { $0.ending = ending }
+            if !isEnough || ending != nil && ending != file.identity.ending {
+                lease = max(lease, usualLease(nowMilliseconds: now, latestMilliseconds: latest))
+                try write {
+                    $0.leaseUnixMilliseconds = max(UInt64(lease), $0.leaseUnixMilliseconds)
+                    $0.logPosition = max(logPosition, $0.logPosition)
+                    if let ending { $0.ending = ending }
+                }
             }
-            return renewed
+            buffer.leaseMilliseconds = lease
         }
+    }
+
+    /// Lowers a lease that a wrong clock has left far ahead, because the next start would issue stamps from its end.
+    /// The lease falls in memory first. The file follows in a later call, whose `latest` includes the stamps of writes
+    /// that were admitted under the former lease. `latest` must cover all partitions.
+    func lowerLease(of buffer: LogBuffer, latestMilliseconds latest: Int64) throws(StorageError) {
+        try lock.withLock { (_) throws(StorageError) in
+            let monotonic = SystemClock.monotonicMilliseconds
+            let now = max(readClock(buffer), monotonic + startOffsetMilliseconds)
+            let usual = usualLease(nowMilliseconds: now, latestMilliseconds: max(latest, reservedMilliseconds))
+            guard Int64(file.identity.leaseUnixMilliseconds) > usual + LeaseLength.millisecondsMax else {
+                return loweredAtMilliseconds = nil
+            }
+            guard let loweredAt = loweredAtMilliseconds else {
+                buffer.leaseMilliseconds = min(buffer.leaseMilliseconds, usual)
+                return loweredAtMilliseconds = monotonic
+            }
+            guard monotonic - loweredAt >= Self.loweringMilliseconds else { return }
+            try write { $0.leaseUnixMilliseconds = UInt64(max(usual, buffer.leaseMilliseconds)) }
+            loweredAtMilliseconds = nil
+        }
+    }
+
+    private func usualLease(nowMilliseconds now: Int64, latestMilliseconds latest: Int64) -> Int64 {
+        max(now + leaseLength.milliseconds, latest + Self.leaseMillisecondsAhead)
+    }
+
+    /// Needs the lock. Returns the wall time, or after a jump that `ClockGuard` refuses, the time without that jump.
+    private func readClock(_ buffer: LogBuffer) -> Int64 {
+        let monotonic = SystemClock.monotonicMilliseconds
+        let offset = SystemClock.wallMilliseconds - monotonic
+        if offset <= buffer.trustedOffsetMillisecondsMax.load(ordering: .relaxed) { clockOffsetMilliseconds = offset }
+        return monotonic + clockOffsetMilliseconds
     }
 
     /// The time includes the sync of the log that follows a renewal, because held writes resume only after both.

@@ -136,8 +136,8 @@ final class LogControl: Sendable {
     /// Renews the lease beyond the clocks of all partitions, which peers may have advanced past this machine's. It
     /// never waits for a lock: the holder of a partition may be waiting for room in the ring, which needs the pump to
     /// run. Returns false if a partition was locked, so its clock must be checked again soon.
-    func renewLease(_ shared: ProcessState, logPosition: UInt64, _ now: Int64) throws(StorageError) -> Bool {
-        var latest = now
+    func renewLease(_ shared: ProcessState, logPosition: UInt64) throws(StorageError) -> Bool {
+        var latest: Int64 = 0
         var hasSeenAll = true
         for partition in 0..<Slots.partitionCount {
             guard shared.locks.tryAcquire(partition) else {
@@ -148,8 +148,10 @@ final class LogControl: Sendable {
             shared.locks.release(partition)
         }
         let wasAlways = isAlways.withLock { $0 }
-        buffer.leaseMilliseconds = try keeper.renewLease(
-            latestMilliseconds: latest, logPosition: logPosition, ending: ending(wasAlways, shared.node.backlog))
+        if hasSeenAll { try keeper.lowerLease(of: buffer, latestMilliseconds: latest) }
+        try keeper.renewLease(
+            of: buffer, latestMilliseconds: latest, logPosition: logPosition,
+            ending: ending(wasAlways, shared.node.backlog))
         // A client may have set `always` while the identity was being written.
         isAlways.withLock { if !$0, !wasAlways { buffer.isSynchronous.store(false, ordering: .relaxed) } }
         return hasSeenAll
@@ -173,7 +175,7 @@ final class LogControl: Sendable {
     /// and a later stamp could be issued again after a crash.
     @inline(__always)
     func mustHold(_ backlog: Backlog, nowMilliseconds: Int64) -> Bool {
-        if nowMilliseconds >= buffer.leaseMilliseconds {
+        if buffer.awaitsLease(atMilliseconds: nowMilliseconds) {
             holdForLease()
             return true
         }

@@ -89,7 +89,7 @@ extension LogPump {
     /// Resumes the writes that were held because the log was behind.
     func letWritesGoOn() {
         guard control.holdsWrites.load(ordering: .relaxed) else { return }
-        let hasLease = SystemClock.wallMilliseconds < control.buffer.leaseMilliseconds
+        let hasLease = !control.buffer.awaitsLease(atMilliseconds: SystemClock.wallMilliseconds)
         let hasRoom = control.buffer.pendingBytes(end: backlog.end) < backlog.capacity / 4
         guard hasLease, hasRoom, !control.isTooOld(SystemClock.monotonicMilliseconds) else { return }
         control.holdsWrites.store(false, ordering: .sequentiallyConsistent)

@@ -97,12 +97,12 @@ final class LogThread {
     }
 
     private func renewLease(_ now: Int64) throws(StorageError) {
-        let isOver = SystemClock.wallMilliseconds >= control.buffer.leaseMilliseconds
+        let isOver = control.buffer.awaitsLease(atMilliseconds: SystemClock.wallMilliseconds)
         let isStale = control.isEndingStale.exchange(false, ordering: .acquiringAndReleasing)
         guard now >= nextLeaseMilliseconds || isOver || isStale else { return }
         control.keeper.note(control.buffer.placesNow.sample)
         hasMissedPartition = try !control.renewLease(
-            shared, logPosition: control.durableEnd.load(ordering: .acquiring), SystemClock.wallMilliseconds)
+            shared, logPosition: control.durableEnd.load(ordering: .acquiring))
         nextLeaseMilliseconds = now + (hasMissedPartition ? Self.leaseRetryMilliseconds : Self.leaseCheckMilliseconds)
     }
 

@@ -125,9 +125,9 @@ final class Runtime {
         let bell = try Bell()
         let buffer = LogBuffer(
             hastenReader: { bell.wakeUp.signal() },
-            extendLease: { moment in
+            extendLease: { moment, buffer in
                 do throws(StorageError) {
-                    return try keeper.renewLease(latestMilliseconds: moment, logPosition: 0)
+                    try keeper.renewLease(of: buffer, latestMilliseconds: moment, logPosition: 0)
                 } catch { LogControl.die(error, logger) }
             })
         return try LogControl(buffer, keeper, bell, logger)
@@ -182,7 +182,7 @@ final class Runtime {
         log.follow(FsyncPolicy(shared.node.settings))
         // Persist a lease first, so that no stamp can be issued again after a crash.
         do throws(StorageError) {
-            _ = try log.renewLease(shared, logPosition: 0, SystemClock.wallMilliseconds)
+            _ = try log.renewLease(shared, logPosition: 0)
         } catch { log.die(error) }
         log.isRunning.store(true, ordering: .releasing)
         log.snapshots.isRunning.store(true, ordering: .releasing)

@@ -134,9 +134,6 @@ public struct IdentityFile<D: Disk>: ~Copyable {
     public mutating func write(_ new: Identity) throws(StorageError) {
         if isStopped { throw StorageError(.stopped, path, "closed after a failure") }
         precondition(
-            new.leaseUnixMilliseconds >= identity.leaseUnixMilliseconds,
-            "a lease back from \(identity.leaseUnixMilliseconds) to \(new.leaseUnixMilliseconds)")
-        precondition(
             new.logPosition >= identity.logPosition, "a log back from \(identity.logPosition) to \(new.logPosition)")
         isStopped = true
         if !hasRoom(for: new) {
