@@ -55,7 +55,7 @@ final class StrongHarness {
         origin.faults = faults
         var catalog = KeyspaceCatalog()
         let voter = Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")
-        let first = Configuration(VoterSet(zones: [[voter]], zoneFailures: 0), scope: .global, founder: 1)
+        let first = Configuration(VoterSet(zones: [[voter]], zoneFailures: 0), scope: .automatic, founder: 1)
         let wish = [1] + KeyspaceDefinition(name: "s", database: 0, prefix: []).encoded
         for (field, value) in [(KeyspaceCatalog.Field.wish, wish), (.open, first.encoded)] {
             field.name(of: Self.id).withView { name in value.withView { catalog.add(field: name, value: $0) } }

@@ -32,7 +32,7 @@ import Testing
         "The mean latency of each region is within 5% or 1 ms of the table",
         arguments: [
             (CommitScope.local, [100.0: [51.0, 27, 11, 14, 45], 61: [17, 9, 4, 5, 15]]),
-            (.global, [100: [146, 80, 28, 34, 112], 50: [117, 55, 13, 14, 76]]),
+            (.automatic, [100: [146, 80, 28, 34, 112], 50: [117, 55, 13, 14, 76]]),
         ])
     func table(scope: CommitScope, rows: [Double: [Double]]) throws {
         let owners: [UInt8] = [1, 4, 7, 10, 13]
@@ -53,7 +53,7 @@ import Testing
 
     @Test(
         "At Virginia, failures raise the latency by the paper's steps, without an election",
-        arguments: [(CommitScope.local, [UInt8(11), 12], 1.0, 11.0), (.global, [7, 8, 9], 11, 60)])
+        arguments: [(CommitScope.local, [UInt8(11), 12], 1.0, 11.0), (.automatic, [7, 8, 9], 11, 60)])
     func steps(scope: CommitScope, down: [UInt8], before: Double, after: Double) throws {
         let cluster = try cluster(scope, founders: [10])
         #expect(abs(try cluster.write(at: 10) + Self.clientMilliseconds - before) <= 2)

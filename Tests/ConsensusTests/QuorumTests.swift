@@ -14,7 +14,8 @@ import Testing
         }
     }
 
-    private func first(_ shape: [Int], _ scope: CommitScope = .global, named: [UInt8]? = nil) throws -> Configuration {
+    private func first(_ shape: [Int], _ scope: CommitScope = .automatic, named: [UInt8]? = nil) throws -> Configuration
+    {
         let applicants = zones(shape).flatMap { $0 }.map { Applicant(voter: $0, isDurable: true) }
         return try .first(applicants: applicants, scope: scope, namedNodes: named, founder: 1)
     }
@@ -27,6 +28,18 @@ import Testing
             + smaller.filter { $0.count == zoneCount - 1 }.flatMap { shape in
                 (shape[shape.count - 1]...4).map { shape + [$0] }
             }
+    }
+
+    @Test(
+        "GLOBAL is refused exactly where one region could commit alone",
+        arguments: [
+            ([1], nil, false), ([3], nil, false), ([3, 3], nil, false), ([3, 3], [1, 2, 4], false),
+            ([3, 1, 1], [1, 2, 3, 4, 5], false), ([3, 3], [1, 2, 4, 5], true), ([3, 1, 1], nil, true),
+            ([3, 3, 3], nil, true),
+        ] as [([Int], [UInt8]?, Bool)])
+    func explicitGlobal(cluster: [Int], named: [UInt8]?, isKept: Bool) throws {
+        #expect(((try? first(cluster, .global, named: named)) != nil) == isKept)
+        #expect(try first(cluster, named: named).current.commitsAcrossRegions == isKept)
     }
 
     @Test("Every Q1 meets every Q2, in all layouts up to 4 × 4") func quorumsMeet() {
@@ -51,10 +64,10 @@ import Testing
     @Test(
         "AUTO chooses the layouts of the design, which survive what it says",
         arguments: [
-            ([1], CommitScope.global, [1], "no failure"), ([2], .global, [2], "no failure"),
-            ([5], .global, [3], "any node"), ([2, 2], .global, [3], "any node"),
-            ([1, 1, 1], .global, [1, 1, 1], "any region"), ([3, 3, 1, 1], .global, [1, 1, 1], "any region"),
-            ([3, 4, 3], .global, [3, 3, 3], "any region and 1 more node, or any 3 nodes"),
+            ([1], CommitScope.automatic, [1], "no failure"), ([2], .automatic, [2], "no failure"),
+            ([5], .automatic, [3], "any node"), ([2, 2], .automatic, [3], "any node"),
+            ([1, 1, 1], .automatic, [1, 1, 1], "any region"), ([3, 3, 1, 1], .automatic, [1, 1, 1], "any region"),
+            ([3, 4, 3], .automatic, [3, 3, 3], "any region and 1 more node, or any 3 nodes"),
             ([3, 3, 3], .local, [3, 3, 3], "a node in each region"), ([3, 2], .local, [3], "any node"),
         ])
     func automatic(cluster: [Int], scope: CommitScope, layout: [Int], survives: String) throws {
@@ -73,7 +86,7 @@ import Testing
                     func isUp(_ voter: Voter) -> Bool { down >> (voter.node - 1) & 1 == 0 }
                     return !set.isCommitQuorum(isUp) || !set.isTakeoverQuorum(isUp)
                 }
-                let nodes = Configuration(set, scope: .global, founder: 1).tolerance.nodes
+                let nodes = Configuration(set, scope: .automatic, founder: 1).tolerance.nodes
                 #expect(nodes + 1 == fatal.map(\.nonzeroBitCount).min(), "\(shape), fz \(zoneFailures)")
             }
         }
@@ -84,9 +97,9 @@ import Testing
         #expect(throws: VoterChoiceError.self) { try first([3], named: [1, 9]) }
         let applicants = zones([3])[0].map { Applicant(voter: $0, isDurable: $0.node == 2) }
         #expect(throws: VoterChoiceError.self) {
-            try Configuration.first(applicants: applicants, scope: .global, namedNodes: [1, 2], founder: 1)
+            try Configuration.first(applicants: applicants, scope: .automatic, namedNodes: [1, 2], founder: 1)
         }
-        let chosen = try Configuration.first(applicants: applicants, scope: .global, namedNodes: nil, founder: 1)
+        let chosen = try Configuration.first(applicants: applicants, scope: .automatic, namedNodes: nil, founder: 1)
         #expect(chosen.voters.map(\.node) == [2] && chosen.founder == 2)
     }
 }

@@ -31,7 +31,7 @@ import Testing
         let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
         let mark = SnapshotMark(
             first: LogPosition(index: 20, ballot: ballot), lastIndex: 22,
-            configuration: Configuration(voters, scope: .global, founder: 1), byteCount: 3)
+            configuration: Configuration(voters, scope: .automatic, founder: 1), byteCount: 3)
         let replaced = (1...25).map { LogChange.entry(LogItem(ballot: .zero, .payload([0])), index: $0) }
         let entries = (1...40).map { LogChange.entry(LogItem(ballot: ballot, .payload(payload($0))), index: $0) }
         let outcomes = try perform(
@@ -80,7 +80,7 @@ import Testing
             let (store, indices) = (try start(), 20 * round - 19...20 * round)
             let mark = SnapshotMark(
                 first: LogPosition(index: indices.upperBound, ballot: ballot), lastIndex: indices.upperBound,
-                configuration: Configuration(voters, scope: .global, founder: 1), byteCount: 1)
+                configuration: Configuration(voters, scope: .automatic, founder: 1), byteCount: 1)
             let entries = indices.map { LogChange.entry(LogItem(ballot: ballot, .payload(payload($0))), index: $0) }
             let operations: [DiskOperation] = [
                 .write(entries + [.commit(indices.upperBound)]), .writeDraft(draft: 0, chunks: [[UInt8(round)]]),
@@ -156,7 +156,7 @@ import Testing
         let node = ConsensusNode(node: 1, region: "", isDurable: true, random: SeededRandom(seed: 1))
         let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
         for input in [
-            ConsensusInput.open(keyspace, first: Configuration(voters, scope: .global, founder: 1), label: [7]),
+            ConsensusInput.open(keyspace, first: Configuration(voters, scope: .automatic, founder: 1), label: [7]),
             .recover(keyspace, as: new),
         ] {
             node.take(input)

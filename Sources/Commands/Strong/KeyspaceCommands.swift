@@ -215,7 +215,7 @@ extension KeyspaceReport {
         let fields: KeyValuePairs<String, Value> = [
             "name": .text(definition.name), "id": .text(keyspace.id.description), "db": .number(definition.database),
             "prefix": .bytes(definition.prefix), "state": .text(state),
-            "commit-scope": .text(definition.scope == .local ? "local" : "global"),
+            "commit-scope": .text(commitScope), "commit-requested": .text("\(definition.scope)"),
             "owner": .number(status?.owner.map { Int($0) }),
             "owner-mode": .text(configuration?.pinnedOwner == nil ? "auto" : "pinned"),
             "voters-mode": .text(configuration?.namedNodes == nil ? "auto" : "named"), "role": .text(role),
@@ -240,6 +240,11 @@ extension KeyspaceReport {
             reply.map(fields.count)
             Self.write(fields, to: &reply)
         }
+    }
+
+    /// The durability that the present voters give, which may be less than was requested.
+    private var commitScope: String {
+        status.map { $0.configuration.current.commitsAcrossRegions ? "global" : "local" } ?? ""
     }
 
     /// Null before the log has been read. A commit of 0 would make an operator RECOVER from another, older copy.

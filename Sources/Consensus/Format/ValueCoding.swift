@@ -140,7 +140,7 @@ extension ByteReader {
         let (scope, founder, pinned, named) = (CommitScope(rawValue: byte()), byte(), byte(), lengthPrefixed().array)
         if scope == nil { fail() }
         var configuration = Configuration(
-            voterSet(), scope: scope ?? .global, namedNodes: named.isEmpty ? nil : named, founder: founder)
+            voterSet(), scope: scope ?? .automatic, namedNodes: named.isEmpty ? nil : named, founder: founder)
         configuration.pinnedOwner = pinned == 0 ? nil : pinned
         if flag() { configuration.next = voterSet() }
         return configuration

@@ -44,8 +44,7 @@ final class VoterChanges {
             // A new owner has not heard from the other nodes yet.
             guard !context.isRecent(ownership.sinceMilliseconds, from: context.node) || hasHeardAll else { return nil }
             do {
-                let choice = choice(scope: configuration.scope)
-                _ = if let nodes { try choice.named(nodes) } else { try choice.automatic() }
+                _ = try choice(scope: configuration.scope).voters(named: nodes)
             } catch { return error.message }
             request = (nodes.map { Set($0).sorted() }, context.now + 4 * context.settings.reportMilliseconds)
         }
@@ -72,6 +71,12 @@ final class VoterChanges {
         let nodes = voters.voters.map(\.node).sorted()
         if let pinned = configuration.pinnedOwner, !nodes.contains(pinned) { configuration.pinnedOwner = nil }
         context.notice(log.keyspace, "the voters are now the nodes \(nodes.map(String.init).joined(separator: ", "))")
+        if configuration.scope == .global, !voters.commitsAcrossRegions {
+            context.warn(
+                log.keyspace,
+                "too few regions remain for COMMIT GLOBAL, so the loss of one region can lose acknowledged writes: "
+                    + "add a node in another region")
+        }
         return configuration
     }
 
@@ -110,14 +115,15 @@ final class VoterChanges {
     private func wanted(_ configuration: Configuration) -> VoterSet? {
         let choice = choice(scope: configuration.scope)
         let available = choice.applicants.map(\.voter)
-        // A named node that has left is left out. Under LOCAL, too few nodes may remain for that layout.
+        // A named node that has left is left out. Under LOCAL or GLOBAL, too few nodes may remain for that layout.
         func choose(_ choice: VoterChoice) -> VoterSet? {
             let nodes = configuration.namedNodes?.filter { node in available.contains { $0.node == node } } ?? []
-            return nodes.isEmpty ? try? choice.automatic() : try? choice.named(nodes)
+            return try? choice.voters(named: nodes.isEmpty ? nil : nodes)
         }
         if let set = choose(choice) { return set }
-        guard !configuration.voters.allSatisfy(available.contains) else { return nil }
-        return choose(self.choice(scope: .global))
+        let isDegraded = configuration.scope == .global && !configuration.current.commitsAcrossRegions
+        guard isDegraded || !configuration.voters.allSatisfy(available.contains) else { return nil }
+        return choose(self.choice(scope: .automatic))
     }
 
     private func choice(scope: CommitScope) -> VoterChoice {

@@ -20,10 +20,12 @@ public struct Voter: Hashable, Sendable {
 }
 
 public enum CommitScope: UInt8, Sendable {
-    /// A commit survives the loss of a region.
-    case global
+    /// As `global` with voters in three regions. Otherwise a commit waits for a majority, which may be in one region.
+    case automatic
     /// A commit waits only for the owner's region.
     case local
+    /// Every commit is on disks in two regions. Voters that cannot ensure that are refused.
+    case global
 }
 
 public struct VoterSet: Equatable, Sendable {
@@ -38,6 +40,11 @@ public struct VoterSet: Equatable, Sendable {
     }
 
     public var voters: [Voter] { zones.flatMap { $0 } }
+
+    /// Whether no region can commit alone.
+    public var commitsAcrossRegions: Bool {
+        !Set(voters.map(\.region)).contains { region in isCommitQuorum { $0.region == region } }
+    }
 
     public func isCommitQuorum(_ includes: (Voter) -> Bool) -> Bool {
         let count = tally(includes)

@@ -25,7 +25,18 @@ struct VoterChoice {
     /// The nodes to choose where there is a choice, the most wanted first.
     let preferred: [UInt8]
 
-    func automatic() throws(VoterChoiceError) -> VoterSet {
+    /// Chooses automatically if `nodes` is nil.
+    func voters(named nodes: [UInt8]?) throws(VoterChoiceError) -> VoterSet {
+        let set = if let nodes { try named(nodes) } else { try automatic() }
+        guard scope != .global || set.commitsAcrossRegions else {
+            throw VoterChoiceError(
+                message: "COMMIT GLOBAL needs every commit in two regions, but one region would have a quorum: add a "
+                    + "third region, name as many VOTERS in each of two regions, or create the keyspace without COMMIT")
+        }
+        return set
+    }
+
+    private func automatic() throws(VoterChoiceError) -> VoterSet {
         let durable = ranked(applicants.filter(\.isDurable))
         let voters = durable.isEmpty ? Array(ranked(applicants).prefix(1)) : durable
         guard !voters.isEmpty else { throw VoterChoiceError(message: "no node can be a voter") }
@@ -40,7 +51,7 @@ struct VoterChoice {
         return Self.layout([Array(voters.prefix(3))], zoneFailures: 0)
     }
 
-    func named(_ nodes: [UInt8]) throws(VoterChoiceError) -> VoterSet {
+    private func named(_ nodes: [UInt8]) throws(VoterChoiceError) -> VoterSet {
         var voters: [Voter] = []
         for node in Set(nodes).sorted() {
             guard let applicant = applicants.first(where: { $0.voter.node == node }) else {
@@ -65,7 +76,7 @@ struct VoterChoice {
     }
 
     private static let noFullRegion = VoterChoiceError(
-        message: "COMMIT LOCAL needs a region with three voters: add nodes with the same --region, or use GLOBAL")
+        message: "COMMIT LOCAL needs a region with three voters: add nodes with the same --region, or omit COMMIT")
 
     private func ranked(_ applicants: [Applicant]) -> [Voter] {
         func rank(_ voter: Voter) -> (Int, UInt8) { (preferred.firstIndex(of: voter.node) ?? .max, voter.node) }
@@ -98,7 +109,7 @@ extension Configuration {
         applicants: [Applicant], scope: CommitScope, namedNodes: [UInt8]?, founder: UInt8
     ) throws(VoterChoiceError) -> Configuration {
         let choice = VoterChoice(applicants: applicants, scope: scope, preferred: [founder])
-        let set = if let namedNodes { try choice.named(namedNodes) } else { try choice.automatic() }
+        let set = try choice.voters(named: namedNodes)
         let nodes = set.voters.map(\.node)
         return Configuration(
             set, scope: scope, namedNodes: namedNodes.map { Set($0).sorted() },

@@ -46,7 +46,7 @@ struct Demo {
         self.cluster = cluster
         try cluster.launch()
         try cluster.run(DemoShop.sampleData + [cluster.replicationWait], on: 0)
-        try cluster.run([request("A2.KEYSPACE CREATE locks PREFIX lock: COMMIT GLOBAL")], on: 0)
+        try cluster.run([request("A2.KEYSPACE CREATE locks PREFIX lock:")], on: 0)
         try cluster.addDelays()
         if hasLoad { try shop.open(at: cluster.nodes.map(cluster.endpoint)) }
         Self.isRunning.store(true, ordering: .relaxed)

@@ -32,6 +32,15 @@ struct KeyspaceReading {
     /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
     var authority: (Int64, Int) { (reply.amount("ballot"), reply.text("role") == "owner" ? 1 : 0) }
 
+    var durability: String {
+        switch (reply.text("commit-scope"), reply.text("commit-requested")) {
+        case ("global", _): "commits in two regions"
+        case ("local", "global"): "commits in one region, because too few remain for COMMIT GLOBAL"
+        case ("local", _): "commits in one region"
+        default: "is loading"
+        }
+    }
+
     var condition: ViewCell {
         if isCreating { return ViewCell("being created", .warning) }
         if reply.text("state") == "loading" { return ViewCell("loading", .warning) }
@@ -69,7 +78,7 @@ final class KeyspaceSurvey: Survey {
                 ViewColumn(title: "CAN LOSE"), ViewColumn(title: "STATE"),
             ], rows: keyspaces.map(row),
             notes: keyspaces.filter { !$0.isCreating }.map {
-                "\($0.name) commits \($0.reply.text("commit-scope"))ly; with all voters up it survives \($0.reply.text("survives"))"
+                "\($0.name) \($0.durability); with all voters up it survives \($0.reply.text("survives"))"
             }, isMissing: !stopped.isEmpty)
     }
 
@@ -97,6 +106,7 @@ final class KeyspaceSurvey: Survey {
                 "keys": .integer(reply.amount("keys")), "owner": .number(keyspace.owner),
                 "is_pinned": .boolean(isPinned),
                 "voters": .list(voters), "spare_nodes": .integer(keyspace.spareNodes),
+                "commit_scope": .text(reply.text("commit-scope")),
                 "survives": .text(reply.text("survives")), "state": .text(keyspace.condition.text),
             ])
     }

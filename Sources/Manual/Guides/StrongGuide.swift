@@ -122,9 +122,16 @@ extension Guide {
             the loss of a region and one more node. Two voters survive no failure. A node with --ephemeral votes only
             if it is the single voter. A2.KEYSPACE VOTERS names the voters instead.
 
-            With COMMIT GLOBAL, the default, a write is on disks in two regions before its reply. With COMMIT LOCAL it
-            waits only for two of three voters in the owner's region. That is as fast as a local cluster, but the
-            keyspace stops while that region is down.
+            By default, a write is on disks in two regions before its reply if a2 has chosen voters in three regions.
+            With fewer regions it waits for a majority of the voters, which may all be in one region: the loss of that
+            region then loses the keyspace. :keyspaces, and commit-scope in A2.KEYSPACE INFO, show which case applies.
+
+            COMMIT GLOBAL demands two regions, and CREATE and VOTERS refuse voters of which one region has a quorum. With
+            two regions, name as many voters in each; the keyspace then stops while either is down. If you remove members
+            until too few regions remain, the keyspace continues as by default, and the owner logs a warning.
+
+            With COMMIT LOCAL a write waits only for two of three voters in the owner's region. That is as fast as a
+            local cluster, but the keyspace stops while that region is down.
 
             Ownership moves to the region that sends most of the requests. Create one keyspace for each region's data,
             such as eu: and us:, to have a near owner everywhere. This pins the owner, and releases it again:

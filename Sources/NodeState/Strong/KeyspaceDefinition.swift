@@ -7,7 +7,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     public var name: String
     public var database: Int
     public var prefix: [UInt8]
-    public var scope = CommitScope.global
+    public var scope = CommitScope.automatic
     /// The first voters, if the operator has named them.
     public var namedNodes: [UInt8]?
     /// The same on every voter, so that a SCAN cursor survives a change of owner. Never shown to clients.

@@ -37,7 +37,7 @@ public struct VotingPlan: Sendable {
 
     /// By node, from node 1 on.
     public var regions: [Int]
-    public var scope = CommitScope.global
+    public var scope = CommitScope.automatic
     /// Nil for AUTO.
     public var namedNodes: [UInt8]?
     public var settings = ConsensusSettings()
