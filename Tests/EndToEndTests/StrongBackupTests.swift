@@ -49,6 +49,29 @@ extension EndToEnd {
             #expect(try next.run("KEYS *") == .array([.text("plain")]))
         }
 
+        @Test("A voter that was only cut off from a recovery keeps its copy, and its writes can be restored")
+        func supersededFolder() throws {
+            let mesh = try DurableMesh(3, extra: ["--strong-timeout", "35000"])
+            let majority = try mesh.connect(0)
+            let isolated = try mesh.connect(2)
+            try #require(try majority.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok)
+            try #require(try majority.run("SET s:order old") == .ok && isolated.run("A2.READ LOCAL") == .ok)
+            try #require(try poll(forSeconds: 40) { try isolated.run("GET s:order").string == "old" })
+            for other in 0..<2 { try mesh.link(2, other, "DOWN") }
+            try #require(try isolated.run("A2.KEYSPACE RECOVER s FORCE") == .ok)
+            try #require(try majority.run("SET s:order acknowledged") == .ok)
+            for other in 0..<2 { try mesh.link(2, other, "UP") }
+            try #require(poll(forSeconds: 40) { mesh.log(1).contains(".superseded") })
+            try #require(try poll(forSeconds: 40) { try majority.run("GET s:order").string == "old" })
+
+            let folder = try #require(mesh.log(1).split(separator: " ").first { $0.hasSuffix(".superseded") })
+            let scratch = try TemporaryDirectory()
+            try tool("snapshot save --data-dir \(folder) -o \(scratch.file("kept.a2s"))")
+            try tool(
+                "snapshot restore \(scratch.file("kept.a2s")) --into \(mesh.address(0)) --as-new-writes --key s:order")
+            #expect(try majority.run("GET s:order").string == "acknowledged")
+        }
+
         @Test("Undo restores strong keys after a flush and after one write, and lists their history")
         func undo() throws {
             let scratch = try TemporaryDirectory()

@@ -20,6 +20,8 @@ public enum DiskOperation: Sendable {
     /// Opens or creates the folder. One that is new, damaged or a copy gets `newVoter` as its id.
     case open(newVoter: VoterID, label: [UInt8]?)
     case remove
+    /// As `remove`, but a folder with entries is kept under another name.
+    case setAside
     /// Copies the folder to another keyspace with another voter id, and writes `changes` there. A restored state
     /// becomes the snapshot draft.
     case copy(to: KeyspaceID, newVoter: VoterID, changes: [LogChange])

@@ -28,7 +28,7 @@ public enum ConsensusInput: Sendable {
     /// stored in the folder for offline tools.
     case open(KeyspaceID, first: Configuration, label: [UInt8])
     /// Forget the keyspace and delete its folder, whether it is open or not.
-    case drop(KeyspaceID)
+    case drop(KeyspaceID, keepsFolder: Bool = false)
     /// Copy this node's whole log into a new keyspace whose only voter is this node, and answer `recovered`.
     case recover(KeyspaceID, as: KeyspaceID)
     /// Forwarded to the owner, and answered with `changed`.

@@ -113,7 +113,7 @@ public final class ConsensusNode {
             guard participant(keyspace) == nil, openings[keyspace]?.first == nil else { return }
             labels[keyspace] = label
             open(keyspace) { $0.first = first }
-        case .drop(let keyspace):
+        case .drop(let keyspace, let keepsFolder):
             if let participant = participant(keyspace) {
                 close(participant)
                 var route = KeyspaceRoute()
@@ -121,7 +121,8 @@ public final class ConsensusNode {
                 context.output.events.append(.route(keyspace, route))
             }
             (openings[keyspace], labels[keyspace]) = (nil, nil)
-            context.output.diskRequests.append(DiskRequest(keyspace, .remove))
+            context.output.diskRequests.append(
+                DiskRequest(keyspace, keepsFolder && context.isDurable ? .setAside : .remove))
         case .recover(let old, let new): recover(old, as: new)
         case .change(let keyspace, let change, let ticket):
             guard let participant = participant(keyspace) else {

@@ -109,7 +109,7 @@ public final class CatalogKeeper {
                 .setCatalogFields([
                     (KeyspaceCatalog.Field.wish.name(of: id), [node.replica.node] + definition.encoded),
                     (KeyspaceCatalog.Field.open.name(of: id), first.encoded),
-                    (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), []),
+                    (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), [1]),
                 ]))
             drops.append((recovery.ticket, [recovery.old.id]))
         default: return
@@ -198,7 +198,7 @@ public final class CatalogKeeper {
             if entry.isOpen, let first = entry.firstVoters, let definition = entry.definition {
                 inputs.append(.open(entry.id, first: first, label: definition.encoded))
             } else {
-                inputs.append(.drop(entry.id))
+                inputs.append(.drop(entry.id, keepsFolder: entry.isSuperseded))
             }
         }
         guard owesEdit, mayWrite else { return }

@@ -147,6 +147,12 @@ extension Guide {
             again. Writes that this node had not received are lost, so choose the node with the highest commit in
             A2.KEYSPACE INFO, and make sure that the lost nodes stay stopped.
 
+            If the other voters were only cut off, they keep acknowledging writes until they hear of the recovery. Each
+            former voter then keeps its copy as strong/ID.superseded in its data directory, and logs a warning. a2
+            snapshot diff compares such a folder with a node, and a2 snapshot save --data-dir turns it into a snapshot,
+            from which restore --into --as-new-writes --key writes chosen keys back. Its last writes may never have been
+            acknowledged. Delete the folder when you are done.
+
             a2 snapshot save includes strong keys, and undo restores them from the directory of a voter. After a restore into a new data directory the old voters are gone,
             so run RECOVER on the restored node. A damaged keyspace folder needs no action while a quorum is intact:
             the node moves it aside and returns as a new voter. It also notices that synced writes are missing from the

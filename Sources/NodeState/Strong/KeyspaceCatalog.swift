@@ -5,7 +5,7 @@
 ///     id(8) vote node(1)        see `KeyspaceVote`                         that node
 ///     id(8) open                the first voters                           the creator
 ///     id(8) heard node(1)       nothing                                    that node
-///     id(8) dropped             nothing                                    any node
+///     id(8) dropped             nothing, or 1 after a RECOVER              any node
 ///     id(8) orphaned node(1)    nothing                                    that node
 ///
 /// No field but `dropped` has two writers, so the merge of the hash decides nothing. `dropped` wins over the others
@@ -74,6 +74,8 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         /// The nodes that had not seen it open when its creator was no member any more.
         public var orphanedBy: Set<UInt8> = []
         public var isDropped = false
+        /// A recovery has dropped it, so its voters may have acknowledged writes that the new keyspace lacks.
+        public var isSuperseded = false
         /// All its fields but `dropped`.
         public var fieldNames: [[UInt8]] = []
 
@@ -109,7 +111,10 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         case .open: entries[index].firstVoters = Configuration(decoding: value)
         case .heard: entries[index].heardBy.insert(field[9])
         case .orphaned: entries[index].orphanedBy.insert(field[9])
-        case .dropped: return entries[index].isDropped = true
+        case .dropped:
+            entries[index].isDropped = true
+            entries[index].isSuperseded = !value.isEmpty
+            return
         }
         entries[index].fieldNames.append(field.array)
         entries[index].fieldNames.sort { $0.lexicographicallyPrecedes($1) }

@@ -88,13 +88,23 @@ enum SnapshotOpening {
 
     static func isDirectory(_ path: String) -> Bool { (try? SystemDisk().list(path)) != nil }
 
+    /// A data directory, or the folder of one strong keyspace.
+    static func directory(_ path: String, _ tool: Tool) throws -> any SnapshotSource {
+        if StrongFolder.exists(at: path, on: SystemDisk()) { return try KeyspaceFolderSnapshot(path) }
+        let snapshot = try DirectorySnapshot(path, tool)
+        if snapshot.tornBytes > 0 {
+            tool.note("\(path): the last \(snapshot.tornBytes) bytes of the log are incomplete and were left out")
+        }
+        return snapshot
+    }
+
     /// A node, a data directory, or a file.
     static func anything(_ text: String, _ tool: Tool) throws -> any SnapshotSource {
         if NodeAccess.isNode(text) {
             return try NodeSnapshot(
                 try NodeAccess.connect(text, tool.arguments), tool, readsCluster: tool.has("cluster"))
         }
-        if isDirectory(text) { return try DirectorySnapshot(text, tool) }
+        if isDirectory(text) { return try directory(text, tool) }
         return try file(text)
     }
 

@@ -57,11 +57,7 @@ enum SaveVerb {
                 throw UsageError("--node and --data-dir cannot be combined")
             }
             if tool.has("cluster") { throw UsageError("--cluster reads running nodes, and not --data-dir") }
-            let taken = try DirectorySnapshot(directory, tool)
-            if taken.tornBytes > 0 {
-                tool.note("\(directory): the last \(taken.tornBytes) bytes of the log are incomplete and were left out")
-            }
-            source = taken
+            source = try SnapshotOpening.directory(directory, tool)
         } else {
             let nodes = try NodeAccess.nodes(tool.arguments)
             guard nodes.count == 1 else { throw UsageError("save takes one --node") }

@@ -66,8 +66,14 @@ struct StrongKeys {
     static func state(of keyspace: OpenKeyspace, in directory: String) throws -> [UInt8]? {
         guard try StrongFolder.list(in: directory, on: SystemDisk()).contains(keyspace.id) else { return nil }
         let folder = try StrongFolder(keyspace.id, in: directory, on: SystemDisk())
+        return try state(of: keyspace.definition, in: folder, path: directory)
+    }
+
+    static func state(of definition: KeyspaceDefinition, in folder: StrongFolder<SystemDisk>, path: String) throws
+        -> [UInt8]?
+    {
         guard folder.isConsistent, folder.commit > 0 || folder.restoredBytes != nil else { return nil }
-        let state = KeyspaceState(keyspace.definition)
+        let state = KeyspaceState(definition)
         var context = ExecutionContext(random: SeededRandom(seed: 1))
         var failure: ReplayFailure?
         try folder.replay { order in
@@ -75,7 +81,7 @@ struct StrongKeys {
             do throws(ReplayFailure) { try state.follow(order, &context) } catch { failure = error }
         }
         if let failure {
-            throw ToolFailure.corrupt("\(directory): keyspace \(keyspace.definition.name) contains \(failure)")
+            throw ToolFailure.corrupt("\(path): keyspace \(definition.name) contains \(failure)")
         }
         return withExtendedLifetime(state) { StateExport.whole(state.partition) }
     }

@@ -11,6 +11,7 @@ enum FileNames {
     static let tornSuffix = ".torn"
     static let besideSuffix = ".tmp"
     static let damagedSuffix = ".damaged"
+    static let supersededSuffix = ".superseded"
     static let segmentSuffix = ".a2l"
     static let snapshotSuffix = ".a2s"
 

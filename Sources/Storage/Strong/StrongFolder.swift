@@ -78,6 +78,17 @@ public struct StrongFolder<D: Disk> {
             StrongPaths(keyspace, in: directory), from: earlier, on: disk, mayChange: true, faults: [])
     }
 
+    public static func exists(at path: String, on disk: D) -> Bool {
+        (try? disk.copy(of: StrongPaths(folder: path).checkpoint)) != nil
+    }
+
+    /// Reads a folder by its path. All entries count as committed, because a voter records a commit only after the
+    /// client has its reply.
+    public init(salvaging path: String, on disk: D) throws(StorageError) {
+        try self.init(StrongPaths(folder: path), on: disk, mayChange: true, faults: [])
+        commit = lastIndex
+    }
+
     init(
         _ paths: StrongPaths, from earlier: EarlierCheckpoint? = nil, on disk: D, mayChange: Bool, faults: StorageFaults
     )

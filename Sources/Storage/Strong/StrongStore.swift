@@ -124,6 +124,7 @@ public final class StrongStore<D: Disk> {
         case .remove:
             (slot.writer, slot.unsyncedWriteCount) = (nil, 0)
             try remove(StrongPaths(slot.keyspace, in: directory))
+        case .setAside: try setAside(slot)
         case .copy(let keyspace, let newVoter, let changes):
             try sync(slot)
             let source = StrongPaths(slot.keyspace, in: directory)
@@ -217,6 +218,23 @@ public final class StrongStore<D: Disk> {
         try disk.rename(paths.folder, to: paths.unfinished.folder)
         try disk.syncDirectory(paths.root)
         try erase(paths.unfinished)
+    }
+
+    private func setAside(_ slot: Slot) throws(StorageError) {
+        try slot.writer?.sync()
+        slot.writer = nil
+        slot.unsyncedWriteCount = 0
+        let paths = StrongPaths(slot.keyspace, in: directory)
+        guard try exists(paths), (try? StrongFolder(paths, on: disk, mayChange: false, faults: faults))?.lastIndex != 0
+        else { return try remove(paths) }
+        let aside = try disk.unusedPath(like: paths.folder + FileNames.supersededSuffix)
+        try disk.rename(paths.folder, to: aside)
+        try disk.syncDirectory(paths.root)
+        let text =
+            "A2.KEYSPACE RECOVER has replaced this keyspace by the copy of one node, which may lack acknowledged writes. "
+            + "This node's copy is kept: read it with 'a2 snapshot save --data-dir \(aside) -o FILE', and delete "
+            + "that folder when you no longer need it"
+        reply(slot, .warning(text))
     }
 
     private func erase(_ paths: StrongPaths) throws(StorageError) {
