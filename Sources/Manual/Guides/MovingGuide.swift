@@ -41,6 +41,8 @@ extension Guide {
             tls-replication-ca-cert-file. REPLICAOF HOST PORT and a2 snapshot import-rdb --follow start the same copy
             without the check. You may copy from a replica, but name its primary for the switch.
 
+            The node announces port 0 to the source, so a Sentinel lists it as a dead replica and leaves it alone.
+
             If a hosted service refuses PSYNC, set its notify-keyspace-events to AE. The node then copies each key
             again when it changes, which is slow for large keys that change often.
 

@@ -59,9 +59,10 @@ final class PrimaryLink {
     var endpoint: Endpoint { connection.endpoint }
 
     func synchronize(from position: StreamPosition?) throws(FollowFailure) -> Answer {
-        let port = run.host.node.process.readings().port
+        // Sentinel connects to the port that a replica announces. After the switch it would take this node for a stray
+        // replica and close its clients, so the port is 0.
         // Without a version, Valkey sends a format that cannot hold the deadlines of fields. Errors do not matter.
-        for option in ["listening-port \(port)", "capa eof capa psync2", "version 9.1.0"] {
+        for option in ["listening-port 0", "capa eof capa psync2", "version 9.1.0"] {
             let words = "REPLCONF \(option)".split(separator: " ").map { Array($0.utf8) }
             _ = try FollowFailure.linking { try connection.call(words) }
         }

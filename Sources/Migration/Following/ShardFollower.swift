@@ -234,6 +234,9 @@ final class ShardFollower {
             database = Int(number)
         } else if arguments.isWord(0, "replconf") {
             owesAcknowledgement = true
+        } else if arguments.isWord(0, "publish"), arguments.count > 1, arguments.isWord(1, "__sentinel__:hello") {
+            // The source's Sentinels find each other on this channel, which must not reach this cluster's subscribers.
+            return Outcome()
         } else if arguments.isWord(0, "flushall") {
             writer.flush(databases)
         } else if arguments.isWord(0, "flushdb") {

@@ -234,6 +234,21 @@ extension EndToEnd {
             #expect(try server.connect().replication("a2_source_shard0").contains("method=scan"))
         }
 
+        @Test("The source's Sentinels learn no port of the follower, and their messages are not passed on")
+        func hiddenFromSentinel() throws {
+            let source = try RedisServer()
+            let server = try ServerProcess.start(.a2)
+            let redis = try source.connect()
+            let client = try server.connect()
+            try client.texts("REPLICAOF 127.0.0.1 \(source.port)")
+            try client.catchUp(with: [source])
+            #expect(try redis.replication("slave0").contains("port=0,"))
+            try client.run("PSUBSCRIBE *")
+            try redis.run("PUBLISH __sentinel__:hello first")
+            try redis.run("PUBLISH news second")
+            #expect(try client.receive().elements?.last == .text("second"))
+        }
+
         @Test("a2 migrate loses and doubles no write of a running client", arguments: RedisServer.programs)
         func migrate(program: String) throws {
             let (source, server) = (try RedisServer(program), try ServerProcess.start(.a2))
