@@ -23,12 +23,12 @@ static int set_int(int socket, int level, int option, int value) {
     return RETRY(setsockopt(socket, level, option, &value, sizeof value));
 }
 
-// The first address of `name`; passive addresses are for listening.
-static int resolve(const char *name, uint16_t port, int passive, struct sockaddr_storage *address, socklen_t *length) {
+// The first address of `name`, for a listener.
+static int resolve(const char *name, uint16_t port, struct sockaddr_storage *address, socklen_t *length) {
     char service[8];
     snprintf(service, sizeof service, "%u", port);
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
-    if (passive) hints.ai_flags |= AI_PASSIVE;
+    hints.ai_flags |= AI_PASSIVE;
     if (strcmp(name, "*") == 0) {
         hints.ai_family = AF_INET;
         name = NULL;
@@ -61,7 +61,7 @@ static int prepare_listener(int listener, const struct sockaddr_storage *address
 int a2_listen(const char *name, uint16_t port, int backlog, int share_port) {
     struct sockaddr_storage address;
     socklen_t length;
-    int result = resolve(name, port, 1, &address, &length);
+    int result = resolve(name, port, &address, &length);
     if (result < 0) return result;
     int listener = RETRY(socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
     if (listener < 0) return listener;
@@ -81,16 +81,15 @@ static int finish_connecting(int socket, int timeout_milliseconds) {
 }
 
 int a2_connect(const char *name, uint16_t port, int timeout_milliseconds) {
-    struct sockaddr_storage address;
-    socklen_t length;
-    int result = resolve(name, port, 0, &address, &length);
-    if (result < 0) return result;
-    int descriptor = RETRY(socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-    if (descriptor < 0) return descriptor;
-    result = connect(descriptor, (struct sockaddr *)&address, length) < 0 ? -errno : 0;
-    if (result == -EINPROGRESS || result == -EINTR) result = finish_connecting(descriptor, timeout_milliseconds);
-    if (result == 0) return descriptor;
-    close(descriptor);
+    struct a2_address addresses[8];
+    int count = a2_resolve(name, port, 0, addresses, sizeof addresses / sizeof addresses[0]);
+    int result = count < 0 ? count : -EADDRNOTAVAIL;
+    for (int index = 0; index < count; index++) {
+        int descriptor = a2_connect_begin(&addresses[index]);
+        result = descriptor < 0 ? descriptor : finish_connecting(descriptor, timeout_milliseconds);
+        if (result == 0) return descriptor;
+        if (descriptor >= 0) close(descriptor);
+    }
     return result;
 }
 

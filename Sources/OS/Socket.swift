@@ -41,7 +41,7 @@ public enum Socket {
         Descriptor(owning: try check(a2_listen_unix(path, Int32(clamping: backlog), permissions), "listen on \(path)"))
     }
 
-    /// Connects, waiting at most `timeoutMilliseconds`. Blocks (names are resolved): not for a loop.
+    /// Tries each address of the host in turn, for at most `timeoutMilliseconds` each. Blocks, so no loop may call it.
     public static func connect(
         address: String, port: UInt16, timeoutMilliseconds: Int = 5000
     ) throws(SystemError) -> Descriptor {

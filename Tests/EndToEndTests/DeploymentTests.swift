@@ -7,7 +7,7 @@ extension EndToEnd {
             "It runs where others expect it to",
             arguments: [
                 "gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy",
-                "careful_console", "unauthenticated_bodies", "links_only_read", "monitoring_only",
+                "careful_console", "unauthenticated_bodies", "links_only_read", "monitoring_only", "second_address",
             ])
         func steps(name: String) throws { try runSteps(name, of: "operation.py") }
     }

@@ -93,6 +93,8 @@ struct LoadConnection: ~Copyable {
     var unmarked = 0
     var database = 0
     var retryAt: Int64 = 0
+    /// The address of its node to which it reconnects: the one that worked last, or the next after a failure.
+    var addressIndex = 0
 
     init(node: Int, successor: Int, pipeline: Int) {
         self.node = node

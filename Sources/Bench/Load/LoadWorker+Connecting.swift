@@ -14,6 +14,9 @@ extension LoadWorker {
             do {
                 let target = plan.targets[connections[index].node]
                 connections[index].socket = try target.connect()
+                let reached = Socket.peerAddress(connections[index].socket)
+                let known = addresses[connections[index].node]
+                connections[index].addressIndex = known.firstIndex { $0.description == reached } ?? 0
                 try adopt(index)
                 greet(index)
             } catch {
@@ -156,18 +159,24 @@ extension LoadWorker {
                 try adopt(index)
                 return greet(index)
             }
-            guard let address = addresses[node].first else { return }
+            guard let address = addresses[node].dropFirst(connections[index].addressIndex).first else { return }
             connections[index].socket = try address.beginConnecting()
             connections[index].state = .connecting
             try adopt(index)
         } catch {
-            drop(index)
+            failConnecting(index)
         }
+    }
+
+    private func failConnecting(_ index: Int) {
+        drop(index)
+        let addressCount = max(addresses[connections[index].node].count, 1)
+        connections[index].addressIndex = (connections[index].addressIndex + 1) % addressCount
     }
 
     func finishConnecting(_ index: Int) {
         if Socket.pendingError(connections[index].socket) != 0 {
-            drop(index)
+            failConnecting(index)
             return
         }
         greet(index)

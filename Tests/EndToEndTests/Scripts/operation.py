@@ -182,6 +182,15 @@ def careful_console():
     assert node.call("HGET h f") == b"new" and node.call("HTTL h FIELDS 1 f")[0] > 0
 
 
+def second_address():
+    node = Node()
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "two.so", os.path.join(SHIMS, "two_addresses.c"), "-ldl"], check=True)
+    os.environ["LD_PRELOAD"] = os.path.abspath("two.so")
+    for keepalive in 1, 0:
+        ended = a2(f"bench -h two.test -p {node.port} -t get -n 10 -c 1 -q -k {keepalive}")
+        assert ended.returncode == 0, ended
+
+
 def large_copy():
     nodes = [Node()]
     nodes.append(Node(f"--peer 127.0.0.1:{nodes[0].peer_port}", 2))
