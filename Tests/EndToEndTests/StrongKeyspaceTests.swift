@@ -57,6 +57,9 @@ extension EndToEnd {
             #expect(try client.run("A2.KEYSPACE LIST") == .array([]))
         }
 
+        @Test("A flush that stops after some keyspaces replies UNCERTAIN")
+        func partialFlush() throws { try runSteps("partial_flush", of: "operation.py") }
+
         @Test("A restarted voter shows no commit index before it has read its log")
         func infoWhileLoading() throws {
             let directory = try TemporaryDirectory()

@@ -99,6 +99,8 @@ struct Admission {
                 } else if let keyspaces, session.pointee.spread.scope == nil,
                     let route = try call.route(in: keyspaces, protocolVersion, canWait: loop != nil, isOutOfMemory)
                 {
+                    // A flush that cannot finish must not begin with the strong keys.
+                    if case .gather = route, call.isFlush { try call.checkNode(isOutOfMemory) }
                     return route
                 } else {
                     try call.checkClient(protocolVersion)
@@ -110,7 +112,7 @@ struct Admission {
             case .blockedClient: try call.checkPermission(in: .topLevel)
             case .script(let isReadOnly, let isShortOfMemory): try call.checkScript(isReadOnly, isShortOfMemory)
             }
-        } catch { return .reject(error) }
+        } catch { return call.rejection(error) }
         return .run
     }
 
@@ -128,6 +130,18 @@ struct Admission {
     private var executed: Transaction? { flags.contains(.runsTransaction) ? session.pointee.transaction : nil }
 
     // MARK: Rejecting
+
+    private var isFlush: Bool { CommandReach(command) == .flushAll || CommandReach(command) == .flushDatabase }
+
+    /// A flush empties one keyspace after the other, and the CRDT keys last. Once it has begun, its error must not be
+    /// one of those that promise that nothing has changed.
+    @inline(never)
+    private func rejection(_ error: CommandError) -> Route {
+        guard session.pointee.strong.gathered?.first?.first == UInt8(ascii: "+"), isFlush else { return .reject(error) }
+        let code = String(decoding: error.text.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self)
+        return .reject(
+            .built("UNCERTAIN The flush emptied some strong keyspaces and then got \(code); repeat it to finish"))
+    }
 
     @inline(__always)
     private func checkPermission(in place: AccessLog.Place) throws(CommandError) {
@@ -254,8 +268,9 @@ struct Admission {
         try checkClient(protocolVersion)
         guard let route = spread.route else { return nil }
         if node.isLoading { throw .loading }
-        if case .reject(let error) = route { SpreadAdmission.count(error, on: node) }
-        return route
+        guard case .reject(let error) = route else { return route }
+        SpreadAdmission.count(error, on: node)
+        throw error
     }
 
     // MARK: Waiting

@@ -138,7 +138,8 @@ final class ForwardedBatch {
         case .everyHome(let merge):
             appendWhole(.partitions(.all))
             item.merge = ReplyMerge(merge, order: [])
-            if merge != .sum, merge != .allSucceed {
+            // With the replies of the keyspaces, a flush that fails at every home still counts as begun.
+            if merge != .sum {
                 for reply in session.pointee.strong.gathered ?? [] { appendAnswered(reply) }
             }
         case .scan(let partition):

@@ -172,6 +172,26 @@ def package():
             assert "--" + name.lower().replace("_", "-") in known, name
 
 
+def partial_flush():
+    first = Node("--strong-timeout 30000")
+    nodes = [first, Node(f"--strong-timeout 30000 --peer 127.0.0.1:{first.peer_port}", 2)]
+    for node in nodes:
+        until(lambda: node.call(f"A2.KEYSPACE CREATE s{node.number} PREFIX {node.number}: VOTERS {node.number}") == b"OK")
+    for node, other in zip(nodes, nodes[::-1]):
+        until(lambda: node.call(f"SET {other.number}:key v") == b"OK")
+    for node, other in zip(nodes, nodes[::-1]):
+        assert node.call(f"A2.LINK {other.number} DOWN") == node.call("CONFIG SET strong-timeout 300") == b"OK"
+    # Both nodes flush the keyspaces in the same order, so one of them begins with the keyspace that it can reach.
+    for command in "FLUSHALL", "FLUSHDB":
+        def stops_halfway(node):
+            until(lambda: node.call(f"SET {node.number}:key v") == b"OK")
+            error = node.call(command)
+            assert error.startswith("UNCERTAIN") or node.call(f"GET {node.number}:key") is not None, error
+            return "emptied some" in error
+
+        until(lambda: any(map(stops_halfway, nodes)))
+
+
 def careful_console():
     node = Node()
     console = [BINARY, "console", "-p", str(node.port)]
