@@ -132,7 +132,7 @@ public struct KeyPlacement {
             // The owner reads and deletes the keys, and this node talks to the target.
             addKeys(command, arguments, reach)
             if let whole = keyspace, whole.isOpen, !touchesCRDTKeys { (spanned, keyspace) = ([whole], nil) }
-        case .range: note(map.keyspace(of: arguments[1], database: database))
+        case .range: note(scannedKeyspace(arguments))
         case .database: note(map.keyspace(of: .empty, database: database))
         case .keysMatching: addAll(under: arguments[1].literalPrefix)
         case .flushDatabase, .randomKey: addAll(under: .empty)
@@ -183,6 +183,16 @@ public struct KeyPlacement {
 
     private static func database(_ argument: ByteView) -> Int? {
         argument.canonicalInteger.flatMap { 0..<Int64(Limits.databasesMax) ~= $0 ? Int($0) : nil }
+    }
+
+    /// The keyspace in which A2.SCAN begins. With REV that is just below the end key, if there is a keyspace.
+    private func scannedKeyspace(_ arguments: Arguments) -> Keyspace? {
+        let end = arguments[2]
+        let isReversed = (3..<arguments.count).contains { arguments.isWord($0, "rev") }
+        if isReversed, !end.isEmpty, let upper = map.keyspace(of: end.slice(0, end.count - 1), database: database) {
+            return upper
+        }
+        return map.keyspace(of: arguments[1], database: database)
     }
 
     private mutating func addScan(_ arguments: Arguments) {

@@ -30,7 +30,7 @@ let versionCommands: [Command] = [
     Command(
         name: "A2.SCAN", arity: -3, flags: [.readOnly], arguments: "start-key end-key [LIMIT count] [REV]",
         summary:
-            "Lists the keys from start-key to before end-key in byte order, within the strong keyspace of start-key; an empty end-key means all the rest. The reply ends with the next start-key, or with REV the next end-key.",
+            "Lists the keys from start-key to before end-key in byte order, within the strong keyspace of start-key; an empty end-key means all the rest. REV descends, within the keyspace of end-key if that is longer than its prefix. The reply ends with the next start-key, or with REV the next end-key.",
         since: "0.9.0", group: "a2",
         complexity: "O(log N + M) for M of N keys. The first call on a voter sorts the names, in O(N log N).",
         categories: "@keyspace", handler: scanRange),

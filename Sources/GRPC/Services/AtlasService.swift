@@ -107,9 +107,14 @@ enum AtlasService {
 
     @Sendable private static func scan(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
         let limit = Int64(Int32(truncatingIfNeeded: try unsigned(ofField: 3, in: request)))
-        return page(
-            from: try bytes(ofField: 1, in: request).array, to: try bytes(ofField: 2, in: request).array,
-            keysLeft: limit > 0 ? limit : scanLimitDefault, isReversed: try unsigned(ofField: 4, in: request) != 0)
+        let keyCountMax = limit > 0 ? limit : scanLimitDefault
+        let start = try bytes(ofField: 1, in: request).array
+        let end = try bytes(ofField: 2, in: request).array
+        guard try unsigned(ofField: 4, in: request) != 0 else {
+            return page(from: start, to: end, keysLeft: keyCountMax, isReversed: false)
+        }
+        // Atlas descends from start_key to end_key and includes both. A2.SCAN excludes its upper bound.
+        return page(from: end, to: start.isEmpty ? [] : start + [0], keysLeft: keyCountMax, isReversed: true)
     }
 
     private static func page(from start: [UInt8], to end: [UInt8], keysLeft: Int64, isReversed: Bool) -> CallPlan {

@@ -114,8 +114,12 @@ def check_atlas(node, other):
     assert len(results) == 250 and all(result.success and result.version for result in results)
     assert node.execute("HSET a100+ f v").integer == 1
     scan = lambda **range: [entry.key for entry in other.atlas.Scan(pb.Range(start_key="a", **range))]
-    assert scan() == keys[:100] and scan(limit=999) == keys and scan(limit=999, reverse=True) == keys[::-1]
-    assert scan(end_key="a205", limit=150, reverse=True) == keys[:205][::-1][:150]
+    assert scan() == keys[:100] and scan(limit=999) == keys
+    descend = lambda **range: [entry.key for entry in other.atlas.Scan(pb.Range(reverse=True, **range))]
+    assert descend(start_key="a004", end_key="a002") == ["a004", "a003", "a002"]
+    assert descend(start_key="a002", end_key="a004") == []
+    assert descend(end_key="a", limit=999) == descend(start_key="az", limit=999) == keys[::-1]
+    assert descend(start_key="a205", limit=150) == keys[205::-1][:150]
     steps = [pb.Step(type=pb.DELETE, key="a000"), pb.Step(key="a001"), pb.Step(type=pb.PUT, key="a002", expected_version=1)]
     assert [result.success for result in atlas.Batch(pb.Steps(operations=steps)).results] == [False] * 3 and scan(limit=1) == ["a000"]
     results = atlas.Batch(pb.Steps(operations=steps[:2])).results
