@@ -30,6 +30,7 @@ struct KeyspaceCreator {
     private var verdicts: [KeyspaceID: Verdict] = [:]
     /// For each declared keyspace by name: when to try next, and the pause after that.
     private var attempts: [String: (nextMilliseconds: Int64, pauseMilliseconds: Int64)] = [:]
+    private var reportedScopeMismatches: Set<KeyspaceID> = []
 
     private var timeoutMilliseconds: Int64 { max(10_000, node.cluster.keyspaces.timeoutMilliseconds) }
 
@@ -110,7 +111,13 @@ struct KeyspaceCreator {
 
     private mutating func declare(_ definition: KeyspaceDefinition, _ contents: KeyspaceDirectory.Contents, now: Int64)
     {
-        if contents.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(definition) }) {
+        if let open = contents.map.keyspaces.first(where: { $0.isOpen && $0.definition.covers(definition) }) {
+            if open.definition.scope != definition.scope, reportedScopeMismatches.insert(open.id).inserted {
+                node.process.log(
+                    3,
+                    "keyspace \(open.definition.name) keeps its \(open.definition.scope) commits, although "
+                        + "strong-commit is \(definition.scope): change the option, or create the keyspace again")
+            }
             return attempts[definition.name] = nil
         }
         // Nodes with the same configuration take turns, so that their wishes rarely collide.

@@ -21,10 +21,11 @@ public struct KeyspaceDefinition: Equatable, Sendable {
         (self.name, self.database, self.prefix) = (name, database, prefix)
     }
 
-    public init(_ declaration: StrongDeclaration) {
+    public init(_ declaration: StrongDeclaration, scope: CommitScope) {
         let suffix = declaration.prefix.prefix(48).map { Self.isNameByte($0) ? $0 : UInt8(ascii: "_") }
         let name = "db\(declaration.database)" + (suffix.isEmpty ? "" : "-" + suffix.text)
         self.init(name: name, database: declaration.database, prefix: declaration.prefix)
+        self.scope = scope
     }
 
     /// Names appear in INFO and in the labels of metrics.

@@ -37,7 +37,10 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     func adopt(_ settings: Settings) {
         timeout.store(Int64(settings.integer(.strongTimeout)), ordering: .relaxed)
         electionTimeout.store(Int64(settings.integer(.strongElectionTimeout)), ordering: .relaxed)
-        let declared = settings.list(.strong).compactMap { try? KeyspaceDefinition(StrongDeclaration($0)) }
+        let scope: CommitScope = settings.text(.strongCommit) == "local" ? .local : .global
+        let declared = settings.list(.strong).compactMap {
+            try? KeyspaceDefinition(StrongDeclaration($0), scope: scope)
+        }
         update { $0.declared = declared }
     }
 

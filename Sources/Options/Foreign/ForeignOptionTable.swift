@@ -254,9 +254,7 @@ public enum ForeignOptionTable {
             Row("--region-id ATLAS_REGION_ID node.region_id", is: .region),
             Row("ATLAS_DATA_DIR node.data_dir", is: .dataDir),
             Row("ATLAS_READ_STRATEGY region.read_strategy", is: .grpcRead),
-            Row(
-                "ATLAS_WRITE_STRATEGY region.write_strategy",
-                ignored: "writes commit globally; A2.KEYSPACE CREATE has COMMIT LOCAL"),
+            Row("ATLAS_WRITE_STRATEGY region.write_strategy", is: .strongCommit),
             Row("storage.sync_writes", ignored: "a strong write is always synced before its reply"),
             Row(
                 "storage.num_versions storage.gc_interval storage.value_log_gc_ratio storage.max_table_size "

@@ -23,7 +23,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
-    case quotaWait, quotaIsolation, strong, strongTimeout, strongElectionTimeout
+    case quotaWait, quotaIsolation, strong, strongCommit, strongTimeout, strongElectionTimeout
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
@@ -57,7 +57,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
-        "quota-wait", "quota-isolation", "strong", "strong-timeout", "strong-election-timeout",
+        "quota-wait", "quota-isolation", "strong", "strong-commit", "strong-timeout", "strong-election-timeout",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
         "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
@@ -435,6 +435,10 @@ public enum OptionTable {
             .strong, section: "server", .list, "",
             "A strong keyspace, as DB:PREFIX; with an empty prefix it is the whole database. May be repeated. The "
                 + "node creates it if it is missing, and its keys get TRYAGAIN until then."),
+        OptionRow(
+            .strongCommit, section: "server", .choice(["global", "local"]), "global",
+            "Commit scope of the keyspaces that the option strong creates. With local, a write waits only for the "
+                + "owner's region. A keyspace that exists keeps its scope."),
         OptionRow(
             .strongTimeout, section: "server", .integer(10...3_600_000), "5000", changeable: true,
             "Milliseconds that a command on strong keys, or with the consistency quorum, waits for its quorum "

@@ -85,7 +85,13 @@ def atlas():
     node = Started("start --node-id node1 --address localhost:8080 --region-id 1 --data-dir ./data", "A2_PORT=6379")
     node.has("name=node1 grpc=127.0.0.1:8080 region=1 data-dir=./data strong=0:").works()
     node = Started(f"start --config {sample('atlas.yaml')}", "ATLAS_REGION_ID=3")
-    node.has("name=atlas-node-1 grpc=127.0.0.1:8080 region=3 data-dir=./kept grpc-read=nearest port=6379 strong=0:").works()
+    node.has("name=atlas-node-1 grpc=127.0.0.1:8080 region=3 data-dir=./kept grpc-read=nearest port=6379 strong=0:")
+    until(lambda: node.call("A2.READY") == b"OK")
+    fields = node.call("A2.KEYSPACE INFO db0")
+    assert fields[fields.index(b"commit-scope") + 1] == b"local", fields
+    node.works()
+    node = Started("start --config atlas.yaml", "ATLAS_REGION_ID=3 ATLAS_WRITE_STRATEGY=global")
+    until(lambda: "keeps its local commits" in node.log)
 
 
 def fetch(path, token=None):
