@@ -53,6 +53,16 @@ import Testing
         #expect(try load("", ["A2_NAME": "own", "A2DB_REPLICA_ID": "old"]).settings.text(.name) == "own")
     }
 
+    @Test("a3.store's launcher names only gRPC ports, and its StatefulSet gives pod names and folded lists")
+    func a3storeEnvironments() throws {
+        let launcher = ["NODE_NUM": "2", "GRPC_PORT": "50052", "GOSSIP_PORT": "8002", "PEERS": "a:50051,a:50053"]
+        #expect(try load("", launcher).settings.list(.peer) == ["a:8001", "a:8003"])
+        let pod = try load("", ["NODE_NUM": "kv-0", "GOSSIP_PEERS": "kv-0:8001, kv-1:8001\n"]).settings
+        #expect(pod.text(.name) == "kv-0")
+        #expect(pod.text(.dataDir) == "data/nodekv-0")
+        #expect(pod.list(.peer) == ["kv-0:8001", "kv-1:8001"])
+    }
+
     @Test("What would leave a node alone or unencrypted is refused") func refusals() throws {
         #expect(throws: SettingsError.self) { try load("", ["NODE_NUM": "1", "PEERS": "a:1"]) }
         #expect(throws: SettingsError.self) { try load("", json: #"{"discovery_mode": "etcd"}"#) }

@@ -179,9 +179,28 @@ public enum ForeignOptionTable {
     // MARK: a3.store
 
     private static func a3Defaults(_ settings: Settings) -> [Row.Assignment] {
-        [(.port, "0"), (.dataDir, "data/node\(max(settings.integer(.nodeID), 1))")]
+        let isNamed = settings.source(of: .name) == .variable("NODE_NUM")
+        let node = isNamed ? settings.text(.name) : "\(max(settings.integer(.nodeID), 1))"
+        return [(.port, "0"), (.dataDir, "data/node\(node)")]
             + (settings.list(.peer).isEmpty ? [] : [(.peerPort, "8001")])
             + ((try? ForeignAddress(port: "50051", boundAs: settings)).map { [(.grpc, $0.text)] } ?? [])
+    }
+
+    /// a3.store's launcher lists only gRPC addresses, and counts the gRPC and gossip ports of its nodes up in step.
+    @Sendable private static func a3Peers(_ text: String, _ settings: Settings) throws(ValueError) -> [Row.Assignment] {
+        guard settings.list(.peer).isEmpty else { return [] }
+        let grpcPort = (try? ForeignAddress(settings.text(.grpc)))?.port ?? 50051
+        let links = try splitWords(text).map { (word) throws(ValueError) -> String in
+            let peer = try ForeignAddress(word)
+            let port = peer.port - grpcPort + a3GossipPort(settings)
+            guard 1...65535 ~= port else { throw ValueError("no gossip port follows from \(word): set GOSSIP_PEERS") }
+            return ForeignAddress(host: peer.host, port: port).text
+        }
+        return links.isEmpty ? [] : [(.peer, links.spaced)]
+    }
+
+    private static func a3GossipPort(_ settings: Settings) -> Int {
+        settings.source(of: .peerPort) == .standard ? 8001 : settings.integer(.peerPort)
     }
 
     private static let a3store = ForeignSystem(
@@ -189,29 +208,32 @@ public enum ForeignOptionTable {
         introduction: "Its variables are read only if NODE_NUM, OWN_ADDR, GOSSIP_PORT or GOSSIP_PEERS is set. The "
             + "defaults are then gRPC on port 50051, peers on port 8001, the directory data/nodeN, and a Redis port "
             + "that the system chooses. Set A2_BIND to serve other machines. With --http, the node also serves the "
-            + "gateway's /api/kv.",
+            + "gateway's /api/kv. The gossip port does not speak HTTP, so point the probe of its StatefulSet at "
+            + "/healthz on the port of A2_HTTP.",
         options: [
-            Row("NODE_NUM", is: .nodeID).implying(a3Defaults),
+            Row(
+                "NODE_NUM",
+                .maps(meaning: "A number sets node-id. Other text, such as the name of a pod, sets name.") {
+                    [(integer($0) == nil ? Option.name : Option.nodeID, $0)]
+                }
+            ).implying(a3Defaults),
             Row("GRPC_PORT", port(of: .grpc)),
             Row("GOSSIP_PORT", is: .peerPort).implying(a3Defaults),
             Row("GOSSIP_PEERS", peers).implying(a3Defaults),
             Row(
+                "PEERS",
+                .derives(
+                    meaning: "Without GOSSIP_PEERS or peer, sets peer. Each peer's gossip port is taken to be as far "
+                        + "from its gRPC port as on this node.", a3Peers)),
+            Row(
                 "OWN_ADDR",
                 .derives(meaning: "Sets advertise to its host and the gossip port, if there are peers.") {
                     text, settings throws(ValueError) in
-                    let port = settings.source(of: .peerPort) == .standard ? 8001 : settings.integer(.peerPort)
-                    let address = ForeignAddress(host: try ForeignAddress(text).host, port: port)
+                    let address = ForeignAddress(host: try ForeignAddress(text).host, port: a3GossipPort(settings))
                     return settings.list(.peer).isEmpty || address.isWildcard ? [] : [(.advertise, address.text)]
                 }
             ).implying(a3Defaults),
-            Row(
-                "PEERS",
-                .derives(meaning: "Refused without GOSSIP_PEERS or peer, because it names no ports for links.") {
-                    _, settings throws(ValueError) in
-                    guard settings.list(.peer).isEmpty else { return [] }
-                    throw ValueError(
-                        "nodes link on their gossip ports, and this one would run alone: set GOSSIP_PEERS too")
-                }),
+            Row("ANTI_ENTROPY_INTERVAL", is: .repairInterval),
             Row("DATA_DIR", is: .dataDir),
             Row(
                 "DEBUG_LOG",

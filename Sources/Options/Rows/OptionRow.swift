@@ -205,7 +205,7 @@ public struct OptionRow: Sendable {
 
 /// Splits at blanks and commas.
 func splitWords(_ text: String) -> [String] {
-    text.split { $0 == " " || $0 == "," || $0 == "\t" }.map(String.init)
+    text.split { $0 == " " || $0 == "," || $0 == "\t" || $0.isNewline }.map(String.init)
 }
 
 /// A decimal integer in canonical form.
