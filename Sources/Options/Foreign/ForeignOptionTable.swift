@@ -366,6 +366,16 @@ public enum ForeignOptionTable {
             Row("CRDT_SYNC_INTERVAL sync_interval sync_timeout", ignored: noBatches),
             Row("max_retries retry_interval", ignored: "a link is dialled until it succeeds"),
             Row("read_timeout write_timeout keepalive_timeout", ignored: "timeout and tcp-keepalive apply instead"),
+            Row("max_segment_size", is: .logSegmentBytes),
+            Row(
+                "compaction_threshold",
+                .derives(meaning: "Sets snapshot-after-bytes to this many segments of the log.") {
+                    text, settings throws(ValueError) in
+                    guard let count = integer(text), 1...1_000_000 ~= count else {
+                        throw ValueError("expected a number of segments from 1 to 1000000")
+                    }
+                    return [(.snapshotAfterBytes, "\(count * settings.integer(.logSegmentBytes))")]
+                }),
             Row("gc_interval", ignored: "metadata is dropped once all members have seen a write"),
         ])
 

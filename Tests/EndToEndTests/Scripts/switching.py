@@ -105,6 +105,7 @@ def fetch(path, token=None):
 def crkv():
     node = Started(f"serve --config {sample('crkv.json', 'node1-config.json')} --port 6379 --http-port 8080", password="secret")
     node.has("name=node1 port=6379 http=127.0.0.1:8080 cluster=shop maxclients=1000 maxmemory=1073741824 data-dir=./kept")
+    node.has("log-segment-bytes=2097152 snapshot-after-bytes=6291456")
     node.call("ACL SETUSER reader on >pass ~* +@all -@admin")
     assert [fetch(path, token) for path in ("/stats", "/config") for token in (None, "reader:pass")] == [401, 403] * 2
     settings = fetch("/config", "secret")
