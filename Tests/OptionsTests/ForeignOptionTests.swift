@@ -43,6 +43,13 @@ import Testing
         #expect(try load("-b 0.0.0.0:1").settings.flag(.ephemeral))
     }
 
+    @Test("A switch may be followed by its value") func switchValues() throws {
+        let settings = try load("--enable-ttl true --persistence false --metrics false").settings
+        #expect(settings.flag(.ephemeral))
+        #expect(settings.text(.http) == "")
+        #expect(try load("--enable-ttl --metrics true").settings.text(.http) == "127.0.0.1:9090")
+    }
+
     @Test("A flag wins over a file, also where the file's key is translated last") func precedence() throws {
         let file = #"{"http_port": 81, "peers": ["http://localhost:82"], "auth_token": "hunter2"}"#
         let loaded = try load("--http-port 83", json: file)

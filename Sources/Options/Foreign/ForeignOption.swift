@@ -20,7 +20,7 @@ public struct ForeignOption: Sendable {
     /// Flags with their dashes, environment variables in capitals, and keys of a file with their tables.
     public let spellings: [String]
     let treatment: Treatment
-    /// The flag takes no value.
+    /// The flag may omit its value, which then is yes.
     private(set) var isSwitch = false
     /// For a flag that a2 has too: whether a value has the earlier system's form.
     private(set) var claims: (@Sendable (String) -> Bool)?
@@ -38,7 +38,7 @@ public struct ForeignOption: Sendable {
 
     init(_ spellings: String, ignored reason: String) { self.init(spellings, .ignored(reason: reason)) }
 
-    func withoutValue() -> ForeignOption {
+    func asSwitch() -> ForeignOption {
         var row = self
         row.isSwitch = true
         return row

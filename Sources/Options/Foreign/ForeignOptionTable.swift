@@ -88,7 +88,7 @@ public enum ForeignOptionTable {
                 .maps(meaning: "The opposite of ephemeral.") { text throws(ValueError) in
                     [(.ephemeral, try isOn(text) ? "no" : "yes")]
                 }
-            ).withoutValue(),
+            ).asSwitch(),
             Row("A2DB_DATA_DIR persistence.data_dir", is: .dataDir),
             Row("A2DB_LOG_LEVEL logging.level", is: .logLevel),
             Row("A2DB_LOG_FORMAT logging.format", is: .logFormat),
@@ -110,7 +110,7 @@ public enum ForeignOptionTable {
                 "--discovery A2DB_DISCOVERY discovery.enabled",
                 ignored: "nodes always learn the cluster from its members"
             )
-            .withoutValue(),
+            .asSwitch(),
             Row(
                 "discovery.gossip_interval_ms discovery.gossip_fanout discovery.heartbeat_interval_ms "
                     + "discovery.suspect_threshold discovery.suspect_timeout_ms discovery.dead_timeout_ms",
@@ -151,11 +151,11 @@ public enum ForeignOptionTable {
             Row(
                 "--metrics",
                 .derives(meaning: "Sets http to port 9090, without commands, unless it is set.") {
-                    _, settings throws(ValueError) in
-                    settings.text(.http).isEmpty
-                        ? [(.http, try ForeignAddress(port: "9090", boundAs: settings).text)] : []
+                    text, settings throws(ValueError) in
+                    guard try isOn(text), settings.text(.http).isEmpty else { return [] }
+                    return [(.http, try ForeignAddress(port: "9090", boundAs: settings).text)]
                 }
-            ).withoutValue().implying { _ in [(.httpCommands, "no")] },
+            ).asSwitch().implying { _ in [(.httpCommands, "no")] },
             Row(
                 "--wal-sync-ms",
                 .maps(meaning: "Sets fsync: always below 1000, so that no more can be lost, and otherwise everysec.") {
@@ -169,7 +169,7 @@ public enum ForeignOptionTable {
             ),
             Row("--snapshot-interval-secs", ignored: noSnapshotTimer),
             Row("--shards -s", ignored: "there are always 256 partitions"),
-            Row("--enable-ttl", ignored: "keys can always expire").withoutValue(),
+            Row("--enable-ttl", ignored: "keys can always expire").asSwitch(),
             Row("--ttl-tick-ms", ignored: "hz sets the pace of background work"),
             Row("--batch-max-size --batch-max-delay-ms", ignored: noBatches),
             Row("--replication-channel-size --wal-channel-size", ignored: "window-bytes sizes the one buffer for both"),

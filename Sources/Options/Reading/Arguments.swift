@@ -202,7 +202,7 @@ public struct Arguments: Sendable {
     ) throws(UsageError) -> Bool {
         guard invoked.path == "serve", let row = ForeignOptionTable.row(spelled: spelling, value: value ?? rest.first)
         else { return false }
-        guard let text = value ?? (row.isSwitch ? "yes" : rest.popFirst()) else {
+        guard let text = value ?? (row.isSwitch ? Self.takeSwitchValue(&rest) : rest.popFirst()) else {
             throw usage("\(spelling) needs a value")
         }
         options.append(FlagValue(option: nil, value: text, spelling: spelling))
@@ -239,15 +239,14 @@ public struct Arguments: Sendable {
 
     /// The next argument; a yes-or-no option may omit its value.
     private func nextValue(of row: OptionRow, _ rest: inout ArraySlice<String>) throws(UsageError) -> String {
-        if row.kind == .flag {
-            if let next = rest.first, ["yes", "no", "true", "false"].contains(next.lowercased()) {
-                rest = rest.dropFirst()
-                return next
-            }
-            return "yes"
-        }
+        if row.kind == .flag { return Self.takeSwitchValue(&rest) }
         guard let next = rest.popFirst() else { throw usage("--\(row.name) needs a value: \(row.kind.placeholder)") }
         return next
+    }
+
+    private static func takeSwitchValue(_ rest: inout ArraySlice<String>) -> String {
+        guard let next = rest.first, ["yes", "no", "true", "false"].contains(next.lowercased()) else { return "yes" }
+        return rest.removeFirst()
     }
 
     private func unknownFlag(_ argument: String) -> UsageError {
