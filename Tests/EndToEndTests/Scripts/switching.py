@@ -71,6 +71,10 @@ def quotadb():
     nodes[0].has("node-id=1 bind=127.0.0.1 port=6380 peer-port=6381 ephemeral=yes")
     assert "--shards is ignored" in nodes[0].log
     replicate(nodes)
+    section = a2("man a2-switching.7").stdout.partition("Metrics of QuotaDB")[2]
+    named = set(re.findall(r"\b(?:redis|a2)_\w+", section))
+    served = set(Started("serve --bind 127.0.0.1:6386 --persistence --data-dir kept").call("A2.METRICS").decode().split())
+    assert named and named <= served, named - served
 
 
 def a3store():
