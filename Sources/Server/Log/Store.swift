@@ -66,7 +66,8 @@ final class Store: Sendable {
         do throws(StorageError) {
             try refuseNewerLevel(path)
             let directory = try DataDirectory(
-                path, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)))
+                path, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)),
+                logFileName: settings.text(.logFile).split(separator: "/").last.map(String.init))
             if directory.isNew {
                 let incarnation = Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
                 let fresh = Identity(

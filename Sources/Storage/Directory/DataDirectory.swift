@@ -33,17 +33,18 @@ public struct DataDirectory<D: Disk>: ~Copyable {
     var identityPath: String { FileNames.join(path, FileNames.identity) }
     var manifestPath: String { FileNames.join(path, FileNames.manifest) }
 
-    public init(_ path: String, on disk: D, for use: Use) throws(StorageError) {
+    /// A new directory may already contain `logFileName`, because the process opens its log first.
+    public init(_ path: String, on disk: D, for use: Use, logFileName: String? = nil) throws(StorageError) {
         var isNew = false
         var lock: DiskFile?
         switch use {
         case .serving(let processIdentifier):
             try Self.makeDirectory(path, on: disk)
             // Check before writing anything, and again under the lock.
-            _ = try Self.checkContents(path, on: disk, mayBeNew: true)
+            _ = try Self.checkContents(path, on: disk, mayBeNew: true, logFileName: logFileName)
             let held = try Self.hold(path, on: disk, processIdentifier)
             do throws(StorageError) {
-                isNew = try !Self.checkContents(path, on: disk, mayBeNew: true)
+                isNew = try !Self.checkContents(path, on: disk, mayBeNew: true, logFileName: logFileName)
                 try Self.completeLayout(path, on: disk, isNew: isNew)
             } catch {
                 disk.close(held)
@@ -88,13 +89,17 @@ public struct DataDirectory<D: Disk>: ~Copyable {
     }
 
     /// Whether the directory has an identity. Rejects one that holds another program's files.
-    private static func checkContents(_ path: String, on disk: D, mayBeNew: Bool) throws(StorageError) -> Bool {
+    private static func checkContents(
+        _ path: String, on disk: D, mayBeNew: Bool, logFileName: String? = nil
+    ) throws(StorageError) -> Bool {
         let names = try disk.list(path)
         if names.contains(FileNames.identity) { return true }
         let own: Set<String> = [FileNames.lock, FileNames.manifest, FileNames.log, FileNames.snapshot]
-        let foreign = names.filter {
+        let foreign = names.filter { name in
+            // A shell may have redirected the output of this process here.
+            if name == logFileName || [".log", ".out", ".err"].contains(where: { name.hasSuffix($0) }) { return false }
             // A file system's own directory does not count.
-            !own.contains($0) && !$0.hasSuffix(FileNames.besideSuffix) && $0 != "lost+found"
+            return !own.contains(name) && !name.hasSuffix(FileNames.besideSuffix) && name != "lost+found"
         }
         if let first = foreign.sorted().first {
             let others = foreign.count > 1 ? " and \(foreign.count - 1) more" : ""

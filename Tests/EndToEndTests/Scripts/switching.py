@@ -49,6 +49,16 @@ def replicate(nodes):
         until(lambda: node.call("SCARD n") == len(nodes))
 
 
+def log_in_new_directory():
+    os.mkdir("data1")
+    write("data1/node.log", "")
+    port = free_port()
+    process = cleanup.enter_context(subprocess.Popen([BINARY, *f"serve --port {port} --data-dir data1 --log-file data1/messages".split()]))
+    cleanup.callback(process.kill)
+    until(lambda: process.poll() is not None or Client(port)("PING") == b"PONG")
+    assert process.poll() is None
+
+
 def a2db():
     node = Started("serve --replica-id node1 --client-addr 127.0.0.1:9000 --replication-addr 127.0.0.1:9001 --redis-addr 127.0.0.1:6379 --persistence --data-dir ./data")
     node.has("name=node1 grpc=127.0.0.1:9000 peer-port=9001 port=6379 ephemeral=no data-dir=./data").works()
