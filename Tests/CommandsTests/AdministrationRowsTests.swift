@@ -11,7 +11,7 @@ import Testing
             ("CLUSTER COUNTKEYSINSLOT 12183", ":0"), ("CLUSTER COUNTKEYSINSLOT 16384", "-ERR Invalid slot"),
             ("CLUSTER LINKS", "-ERR"), ("CLUSTER MEET 127.0.0.1 7000", "-ERR"), ("CLUSTER RESET", "-ERR"),
             ("CLUSTER MYID", "$40"), ("CLUSTER MYSHARDID", "$40"), ("CLUSTER NODES", "connected 0-16383"),
-            ("CLUSTER INFO", "cluster_size:1"),
+            ("CLUSTER INFO", "cluster_size:1"), ("CLUSTER PEERS", "*0"),
             ("CLUSTER REPLICAS x", "*0"), ("CLUSTER SHARDS", "slots *2 :0 :16383"),
             ("CLUSTER SLOTS", "*1 *3 :0 :16383"),
             ("READONLY", "+OK"), ("READWRITE", "+OK"), ("A2.READY", "+OK"),

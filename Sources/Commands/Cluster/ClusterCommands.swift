@@ -37,6 +37,10 @@ let clusterCommands: [Command] = [
             row(
                 "NODES", [], 2, "",
                 "Describes each reachable node in this region on one line, with its address and slots.", nodes),
+            Command(
+                name: "PEERS", arity: 2, flags: [.admin, .loading, .stale],
+                summary: "Lists the other members as name|address|state, as a2db does. A2.PEERS shows more.",
+                since: "0.10.0", group: "cluster", complexity: "O(N) for N peers.", handler: listPeers),
             row("REPLICAS", .admin, 3, "node-id", "Always replies with an empty list, because every node is a master.")
             { $0.reply.array(0) },
             row(
@@ -111,6 +115,17 @@ private func nodes(_ call: inout Invocation) throws(CommandError) {
             + home.slots.map { " \($0.lowerBound)-\($0.upperBound)" }.joined() + "\n"
     }
     lines.joined().withBytes { call.reply.verbatim("txt", $0) }
+}
+
+@Sendable
+private func listPeers(_ call: inout Invocation) throws(CommandError) {
+    let members = call.node.cluster.withLock { $0.peers }.filter(\.isPresent)
+    call.reply.array(members.count)
+    for member in members {
+        let state = ["alive": "Alive", "dead": "Dead"][member.health] ?? "Suspect"
+        let line = "\(member.name)|\(member.address)|\(state)"
+        call.reply.bulk(line)
+    }
 }
 
 @Sendable

@@ -42,6 +42,7 @@ public enum SlotPlacement {
 
     private static let named: [String: Kind] = [
         "mget": .split(.values, step: 1), "mset": .split(.allSucceed, step: 2), "del": .split(.sum, step: 1),
+        "delete": .split(.sum, step: 1),
         "unlink": .split(.sum, step: 1), "exists": .split(.sum, step: 1), "touch": .split(.sum, step: 1),
         "keys": .everyHome(.concatenation), "dbsize": .everyHome(.sum), "randomkey": .everyHome(.anyKey),
         "flushdb": .everyHome(.allSucceed), "flushall": .everyHome(.allSucceed), "scan": .scan,

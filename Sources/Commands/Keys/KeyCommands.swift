@@ -17,6 +17,13 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
+        name: "DELETE", arity: -2, flags: [.write], keys: [KeySpec(1, -1, "RM DELETE")], arguments: "key [key ...]",
+        summary: "Works exactly like DEL, for the clients of a2db.", since: "0.10.0", group: "generic",
+        complexity:
+            "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
+        conflict: "removes only the writes that this node has received; a concurrent write survives",
+        tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
+    Command(
         name: "UNLINK", arity: -2, flags: [.write, .fast], keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary: "Works exactly like DEL, which already frees large collections in the background.", since: "4.0.0",

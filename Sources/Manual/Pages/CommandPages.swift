@@ -79,7 +79,7 @@ enum CommandPages {
         if !row.conflict.description.isEmpty {
             text += Mdoc.text("Concurrently: \(ended(row.conflict.description))") + "\n"
         }
-        let origin = ["a2", "quota"].contains(row.group.description) ? "a2" : "Redis"
+        let origin = row.since.description.hasPrefix("0.") ? "a2" : "Redis"
         text += Mdoc.text("Complexity: \(ended(row.complexity.description))") + "\n"
         return text + Mdoc.text("Since \(origin) \(row.since).") + "\n"
     }

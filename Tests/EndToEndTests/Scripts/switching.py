@@ -71,6 +71,8 @@ def a2db():
         Started("serve --replica-id lon1 --redis-addr 127.0.0.1:6380 --replication-addr 127.0.0.1:9002 --peer http://127.0.0.1:9001"),
     ]
     replicate([nodes[0].has("ephemeral=yes peer=127.0.0.1:9002"), nodes[1]])
+    until(lambda: nodes[0].call("CLUSTER PEERS") == [moved("lon1|127.0.0.1:9002|Alive").encode()])
+    assert nodes[0].call("DELETE n absent") == 1 and nodes[0].call("EXISTS n") == 0
     refused = a2("serve --replica-id far --peer http://peer1:9001")
     assert refused.returncode == 6 and "add --peer-secret-file" in refused.stderr, refused
 
@@ -93,6 +95,8 @@ def a3store():
     nodes[1].has("node-id=2 grpc=127.0.0.1:50052 peer-port=8002 data-dir=data/node2")
     nodes[1].has("copies=2 consistency=quorum")
     replicate(nodes)
+    # The data is spread, and these keys are in different slots.
+    until(lambda: nodes[0].call("MSET a 1 b 2") == b"OK" and nodes[0].call("DELETE a b") == 2)
 
 
 def atlas():
