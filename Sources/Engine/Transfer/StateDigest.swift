@@ -7,8 +7,10 @@ import CRDT
 
 public struct StateDigest: Equatable, Sendable {
     public var sum: UInt128 { totals.sum }
-    /// Keys that exist at the given time. A key that two regions have written as two types counts as both.
+    /// Clients' keys that exist at the given time. A key that two regions have written as two types counts as both.
     public var keys: Int { totals.keys.values.reduce(0, +) }
+    /// `keys` and the records of the system databases: the count that a snapshot's footer has as a check.
+    public var keysAndSystemRecords: Int { keys + totals.systemRecords }
     public var volatileKeys: Int { totals.volatileKeys }
     public func keys(of type: ValueType) -> Int { totals.keys[type] ?? 0 }
     /// Cells with a history: concurrent values, running counters, patches.
@@ -28,10 +30,12 @@ public struct StateDigest: Equatable, Sendable {
         var sum: UInt128 = 0
         var keys: [ValueType: Int] = [:]
         var volatileKeys = 0
+        var systemRecords = 0
 
         mutating func add(_ key: KeySum, at milliseconds: Int64) {
             guard key.isThere(at: milliseconds) else { return }
             sum &+= key.sum
+            guard key.database < Limits.databasesMax else { return systemRecords += 1 }
             keys[key.type, default: 0] += 1
             if key.deadline != nil { volatileKeys += 1 }
         }
@@ -74,7 +78,9 @@ public struct StateDigest: Equatable, Sendable {
     }
 
     public mutating func add(_ entry: StateEntry) {
-        if case .general(let place, _) = entry, place.part == .element { unsettledKeys += 1 }
+        if case .general(let place, _) = entry, place.part == .element, place.database < Limits.databasesMax {
+            unsettledKeys += 1
+        }
         guard let fingerprint = entry.fingerprint(at: beforeMilliseconds, key: (key0, key1)) else {
             if case .general(let place, _) = entry, place.part == .deadline { return }
             hiddenEntries += 1

@@ -67,7 +67,7 @@ struct ValueDiff {
         self.isShown = isShown
         var (unmatched, found, report) = ([WaitedKey: ComparedValue](), [WaitedKey: Values](), ImportReport())
         try left.forEachKey(&report, tool) { unmatched[$0.identity] = ComparedValue($0, at: now, isShown: isShown) }
-        comparedCount = unmatched.count
+        comparedCount = unmatched.keys.count { $0.database < Limits.databasesMax }
         try right.forEachKey(&report, tool) { key in
             let values: Values = (
                 unmatched.removeValue(forKey: key.identity), ComparedValue(key, at: now, isShown: isShown)

@@ -68,8 +68,8 @@ struct ImportedSnapshot {
             }
         }
         let footer = SnapshotFooter(
-            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum, end: 0,
-            versions: SnapshotOrigin(replica: replica, countsOthers: false).encoded)
+            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keysAndSystemRecords),
+            digest: digest.sum, end: 0, versions: SnapshotOrigin(replica: replica, countsOthers: false).encoded)
         try target.finish(footer)
         report.counters = digest.unsettledKeys
         return report

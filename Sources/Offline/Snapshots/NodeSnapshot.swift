@@ -109,7 +109,7 @@ final class NodeSnapshot: SnapshotSource {
             throw .refused("a strong keyspace was created or dropped during the export: run it again")
         }
         return SnapshotFooter(
-            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum, end: 0,
-            versions: origin.encoded)
+            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keysAndSystemRecords),
+            digest: digest.sum, end: 0, versions: origin.encoded)
     }
 }

@@ -64,7 +64,7 @@ final class NodeWriter {
         for (command, reply) in zip(waiting, replies) {
             let name = String(decoding: command[0], as: UTF8.self)
             if let error = reply.errorText, error.hasPrefix("BUSYKEY") || error.hasPrefix("ERR Library '") {
-                kept += 1
+                if name == "RESTORE" { kept += 1 }
             } else if let error = reply.errorText {
                 failed += 1
                 if firstError == nil { firstError = "\(name): \(error)" }

@@ -49,8 +49,8 @@ struct RenewedSnapshot: SnapshotSource {
             }
         }
         return SnapshotFooter(
-            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum, end: 0,
-            versions: SnapshotOrigin(replica: replica, countsOthers: false).encoded)
+            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keysAndSystemRecords),
+            digest: digest.sum, end: 0, versions: SnapshotOrigin(replica: replica, countsOthers: false).encoded)
     }
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {

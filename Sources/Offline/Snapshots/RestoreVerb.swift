@@ -68,7 +68,9 @@ enum RestoreVerb {
             removeUnfinished(path)
             throw error
         }
-        if tool.isJSON || tool.has("dry-run") || !tool.isQuiet { plan.report(path, tool) }
+        if tool.isJSON || tool.has("dry-run") || !tool.isQuiet {
+            plan.report(path, strongKeyCount: strong?.strongKeyCount ?? 0, tool)
+        }
         for name in strong?.keyspaces.map(\.definition.name) ?? [] {
             tool.warn(
                 "strong keyspace \(name): unless its old voters still run, start the node and send it A2.KEYSPACE RECOVER \(name) FORCE"
@@ -179,7 +181,7 @@ enum RestoreVerb {
         _ = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
             try VisibleKeys.forEach(in: state, partition: partition, at: now, &losses) { (key) throws(ToolFailure) in
                 guard glob.withView({ GlobPattern($0).matchesName(key.name) }) else { return }
-                keys += 1
+                if !key.isOfSystem { keys += 1 }
                 try writer?.write(key)
             }
             progress.show("\(keys) keys")
@@ -292,18 +294,19 @@ struct RestorePlan {
         try target.finish(footer)
         let facts = SnapshotFacts(
             number: number, start: 0, end: 0, createdUnixMilliseconds: SystemClock.wallMilliseconds,
-            bytes: UInt64(target.byteCount), keys: footer.keyCount)
+            bytes: UInt64(target.byteCount), keys: UInt64(survey.digest.keys))
         try directory.keep(facts, in: &manifest, keeping: 1, durablePosition: 0)
         try strong?.writeKeyspaces(into: path)
         _ = try IdentityFile(creating: identity, in: directory)
     }
 
-    func report(_ path: String, _ tool: Tool) {
+    func report(_ path: String, strongKeyCount: Int, _ tool: Tool) {
+        let keyCount = survey.digest.keys + strongKeyCount
         let isDry = tool.has("dry-run")
         if tool.isJSON {
             return tool.printJSON { json in
                 json.field("data-dir", path)
-                json.field("keys", survey.digest.keys)
+                json.field("keys", keyCount)
                 json.field("digest", survey.digest.text)
                 json.field("node", Int(owner.node))
                 json.field("generation", Int(owner.generation))
@@ -313,7 +316,7 @@ struct RestorePlan {
             }
         }
         tool.print(
-            "\(path): \(isDry ? "would hold" : "holds") \(survey.digest.keys) keys of \(survey.name), for node "
+            "\(path): \(isDry ? "would hold" : "holds") \(keyCount) keys of \(survey.name), for node "
                 + "\(owner.node), generation \(owner.generation), of cluster '\(survey.header.clusterName)'"
                 + (keepsIdentity ? ", under its old identity" : ""))
     }

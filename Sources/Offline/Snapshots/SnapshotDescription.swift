@@ -55,8 +55,8 @@ extension SnapshotSource {
             }
         }
         return SnapshotFooter(
-            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum, end: 0,
-            versions: origin.encoded)
+            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keysAndSystemRecords),
+            digest: digest.sum, end: 0, versions: origin.encoded)
     }
 
     func copy(to target: any SnapshotTarget) throws(ToolFailure) -> SnapshotFooter {

@@ -72,26 +72,51 @@ enum SaveVerb {
         if format == .resp { source = source.restricted(to: partitions) }
         let header = try source.description.header
         let target = try SnapshotOpening.target(path, format, header, SystemClock.wallMilliseconds)
-        let footer = try source.copy(to: target)
-        report(tool, path, header, footer)
+        let counter = KeyCounter(passingTo: target)
+        let footer = try source.copy(to: counter)
+        report(tool, path: path, header: header, footer: footer, keyCount: counter.keyCount)
         return ExitStatus.success
     }
 
     /// Uses standard error if the snapshot is on standard output.
-    static func report(_ tool: Tool, _ path: String, _ header: SnapshotHeader, _ footer: SnapshotFooter) {
+    static func report(_ tool: Tool, path: String, header: SnapshotHeader, footer: SnapshotFooter, keyCount: Int) {
         let digest = Fingerprint.hexadecimal(footer.digest)
-        if path == "-" { return tool.note("\(footer.keyCount) keys, digest \(digest)") }
+        if path == "-" { return tool.note("\(keyCount) keys, digest \(digest)") }
         if tool.isJSON {
             return tool.printJSON { json in
                 json.field("file", path)
-                json.field("keys", Int(clamping: footer.keyCount))
+                json.field("keys", keyCount)
                 json.field("digest", digest)
                 json.field("created-ms", header.createdUnixMilliseconds)
                 json.field("cluster", header.clusterName)
                 json.field("partitions-held", footer.holding.withData.count)
             }
         }
-        tool.print("\(path): \(footer.keyCount) keys, digest \(digest)")
+        tool.print("\(path): \(keyCount) keys, digest \(digest)")
+    }
+}
+
+/// Counts the clients' keys in a snapshot on its way to a target. It subtracts the system records from the footer's
+/// count, which saves a second fingerprint of every key.
+private final class KeyCounter: SnapshotTarget {
+    /// Known after `finish`.
+    private(set) var keyCount = 0
+    private let target: any SnapshotTarget
+    private var systemDigest = StateDigest(beforeMilliseconds: .min, key: (0, 0))
+
+    init(passingTo target: any SnapshotTarget) { self.target = target }
+
+    func section(_ partition: Int, pieces: [Int], _ state: ByteView) throws(ToolFailure) {
+        try target.section(partition, pieces: pieces, state)
+        if state.isEmpty { return }
+        _ = try CollectionHorizons.forEachEntry(in: state, partition: partition) { entry in
+            if let place = entry.place, place.database >= Limits.databasesMax { systemDigest.add(entry) }
+        }
+    }
+
+    func finish(_ footer: SnapshotFooter) throws(ToolFailure) {
+        keyCount = Int(clamping: footer.keyCount) - systemDigest.keysAndSystemRecords
+        try target.finish(footer)
     }
 }
 
@@ -104,11 +129,12 @@ enum ConvertVerb {
         if format == .resp { source = source.restricted(to: try source.partitions(tool)) }
         let header = try source.description.header
         let target = try SnapshotOpening.target(path, format, header, SystemClock.wallMilliseconds)
-        let footer = try copy(source, to: target, tool)
+        let counter = KeyCounter(passingTo: target)
+        let footer = try copy(source, to: counter, tool)
         if let target = target as? RESPTarget {
             for line in target.losses.lines { tool.note(line) }
         } else {
-            SaveVerb.report(tool, path, header, footer)
+            SaveVerb.report(tool, path: path, header: header, footer: footer, keyCount: counter.keyCount)
         }
         return ExitStatus.success
     }
@@ -127,15 +153,15 @@ extension ConvertVerb {
             }
             try target.section(partition, pieces: pieces, state)
         }
-        if footer.digest != digest.sum || footer.keyCount != UInt64(digest.keys) {
+        if footer.digest != digest.sum || footer.keyCount != UInt64(digest.keysAndSystemRecords) {
             guard tool.has("edited") else {
                 throw .corrupt(
-                    "\(source.name): the digest is \(digest.text) over \(digest.keys) keys, but the footer has "
+                    "\(source.name): the digest is \(digest.text) over \(digest.keysAndSystemRecords) records, but the footer has "
                         + "\(Fingerprint.hexadecimal(footer.digest)) over \(footer.keyCount); if the file was edited on purpose, add --edited"
                 )
             }
             footer.digest = digest.sum
-            footer.keyCount = UInt64(digest.keys)
+            footer.keyCount = UInt64(digest.keysAndSystemRecords)
         }
         try target.finish(footer)
         return footer

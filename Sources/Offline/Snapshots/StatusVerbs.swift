@@ -64,9 +64,10 @@ enum VerifyVerb {
         if stored.holding.withData != .all {
             tool.warn("\(path) is not a whole backup: its node held \(stored.holding)")
         }
-        guard survey.digest.sum == stored.digest, survey.digest.keys == Int(clamping: stored.keyCount) else {
+        let recordCount = survey.digest.keysAndSystemRecords
+        guard survey.digest.sum == stored.digest, recordCount == Int(clamping: stored.keyCount) else {
             throw ToolFailure.corrupt(
-                "\(path): the digest of its \(survey.digest.keys) keys is \(survey.digest.text), but the stored digest is "
+                "\(path): the digest of its \(recordCount) records is \(survey.digest.text), but the stored digest is "
                     + "\(Fingerprint.hexadecimal(stored.digest)) over \(stored.keyCount)")
         }
         if tool.isJSON {

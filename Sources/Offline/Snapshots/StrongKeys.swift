@@ -117,6 +117,8 @@ struct StrongKeys {
 /// A snapshot without its strong keys, which it keeps for the folders of their keyspaces.
 final class SeparatedSnapshot: SnapshotSource {
     let keyspaces: [OpenKeyspace]
+    /// Known after `forEachSection`.
+    private(set) var strongKeyCount = 0
     private let source: any SnapshotSource
     private var cells: [Cells] = []
     private var latestStamp = Stamp.zero
@@ -135,10 +137,12 @@ final class SeparatedSnapshot: SnapshotSource {
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {
         var digest = StateDigest(beforeMilliseconds: .min, key: try description.clusterKey)
+        var strongDigest = digest
         cells = keyspaces.map { _ in Cells() }
         var footer = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
             let rest = try separate(state, partition) { index, entry, context in
                 entry.encode(to: &cells[index].bytes)
+                strongDigest.add(entry)
                 latestStamp = max(latestStamp, context.versions.stamps.max() ?? .zero)
             }
             do throws(StateFailure) { try digest.add(state: rest.view) } catch {
@@ -146,7 +150,9 @@ final class SeparatedSnapshot: SnapshotSource {
             }
             try body(partition, [rest.count], rest.view)
         }
-        (footer.digest, footer.keyCount) = (digest.sum, UInt64(digest.keys))
+        strongKeyCount = strongDigest.keys
+        footer.digest = digest.sum
+        footer.keyCount = UInt64(digest.keysAndSystemRecords)
         return footer
     }
 
@@ -206,7 +212,7 @@ final class SeparatedSnapshot: SnapshotSource {
 }
 
 extension StateEntry {
-    fileprivate var place: CellPlace? {
+    var place: CellPlace? {
         switch self {
         case .plain(let entry): entry.place
         case .general(let place, _): place

@@ -151,8 +151,8 @@ final class SnapshotThread {
         guard let end = waitForDisk() else { return nil }
         let byteCount = try writer.finish(
             SnapshotFooter(
-                partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum,
-                end: end, versions: origin.encoded))
+                partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keysAndSystemRecords),
+                digest: digest.sum, end: end, versions: origin.encoded))
         let facts = SnapshotFacts(
             number: number, start: start, end: end, createdUnixMilliseconds: SystemClock.wallMilliseconds,
             bytes: UInt64(byteCount),

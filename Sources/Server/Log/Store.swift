@@ -81,13 +81,24 @@ final class Store: Sendable {
                 return try Store(directory, identity, settings, logger)
             }
             let identity = try IdentityFile(opening: directory)
-            let hasSnapshot = try Manifest.read(from: directory).snapshots.contains { $0.keys > 0 }
+            let hasSnapshot = try hasSnapshotWithData(directory)
             refusal = objection(to: identity.identity, path, settings, hasSnapshot: hasSnapshot)
             if refusal == nil { return try Store(directory, identity, settings, logger) }
         } catch {
             throw .storage(error)
         }
         throw .otherNode(refusal ?? "")
+    }
+
+    /// Users, functions and keyspaces are data too, and only a snapshot's footer counts them.
+    private static func hasSnapshotWithData(_ directory: borrowing DataDirectory<SystemDisk>) throws(StorageError)
+        -> Bool
+    {
+        for facts in try Manifest.read(from: directory).snapshots {
+            if facts.keys > 0 { return true }
+            if let snapshot = try? SnapshotReader(facts, in: directory), snapshot.footer.keyCount > 0 { return true }
+        }
+        return false
     }
 
     /// Before the lock is taken, so that a directory of a newer release stays exactly as it is.

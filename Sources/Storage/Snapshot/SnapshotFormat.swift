@@ -93,6 +93,7 @@ public struct SnapshotHeader: Equatable, Sendable {
 
 public struct SnapshotFooter: Equatable, Sendable {
     public var partitionCount: UInt32
+    /// Includes the records of the system databases, so it is a check and no figure for users.
     public var keyCount: UInt64
     /// The digest of the content, computed by the caller.
     public var digest: UInt128
