@@ -42,12 +42,15 @@ extension EndToEnd {
             for name in ["s", "t", "empty"] { #expect(try next.run("A2.KEYSPACE RECOVER \(name) FORCE") == .ok) }
             #expect(try next.run("A2.GET s:lock") == .array([.text("me"), .integer(version)]))
             #expect(try next.run("LRANGE t:list 0 -1").elements?.count == 3)
-            try tool("snapshot diff \(file) :\(restored.port) --key [pst]*")
+            try tool("snapshot diff \(file) :\(restored.port)")
             #expect(try #require(try next.run("A2.SET s:lock you").integerValue) > version)
             // No copy of a strong key is left among the CRDT keys.
             for name in ["s", "t"] { #expect(try next.run("A2.KEYSPACE DROP \(name)") == .ok) }
             #expect(try next.run("KEYS *") == .array([.text("plain")]))
         }
+
+        @Test("No tool counts or prints system records as keys")
+        func systemRecords() throws { try runSteps("system_records", of: "operation.py") }
 
         @Test("Undo restores strong keys after a flush and after one write, and lists their history")
         func undo() throws {

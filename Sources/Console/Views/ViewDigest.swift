@@ -1,5 +1,6 @@
 /// `:digest`: whether the nodes agree, and if not, which keys differ and why.
 import Base
+import NodeState
 
 struct ViewDigest: ClusterView {
     let reading: DigestReading
@@ -150,7 +151,7 @@ struct ViewDigest: ClusterView {
 
     private func keyTable(showsFingerprints: Bool) -> ViewTable {
         let keys = shownKeys
-        let isOneDatabase = keys.allSatisfy { $0.database == 0 }
+        let isOneDatabase = keys.allSatisfy { $0.database == 0 || $0.database >= Limits.databasesMax }
         var columns = [
             ViewColumn(title: "KEY"), ViewColumn(title: "STATE"), ViewColumn(title: "DIFFERS ON"),
             ViewColumn(title: "PARTITION", isRight: true, rank: 2),
@@ -160,11 +161,13 @@ struct ViewDigest: ClusterView {
         var table = ViewTable(columns)
         for key in keys {
             let outliers = key.outliers.map(reading.label).joined(separator: ", ")
+            let record = SystemRecord.label(database: key.database, key: key.key, quoting: ViewText.key)
+            let name = record.map { "(\($0))" } ?? ViewText.key(key.key)
             var cells = [
-                ViewCell(ViewText.key(key.key)), ViewCell(key.agreement.word, key.agreement.tone), ViewCell(outliers),
+                ViewCell(name), ViewCell(key.agreement.word, key.agreement.tone), ViewCell(outliers),
                 ViewCell("\(key.partition)"),
             ]
-            if !isOneDatabase { cells.insert(ViewCell("\(key.database)"), at: 1) }
+            if !isOneDatabase { cells.insert(ViewCell(record == nil ? "\(key.database)" : "-"), at: 1) }
             table.rows.append(cells + (showsFingerprints ? fingerprintCells(key) : []))
         }
         return table

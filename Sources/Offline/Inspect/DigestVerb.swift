@@ -1,5 +1,6 @@
 /// `a2 inspect digest`: one node's digests, or where those of several differ, by partition, slot and key.
 import Base
+import CRDT
 import Client
 import Options
 import RESP
@@ -61,10 +62,7 @@ enum DigestVerb {
                     json.object { json in
                         json.field("partition", line.partition)
                         if let bucket = line.bucket { json.field("bucket", bucket) }
-                        if let key = line.key {
-                            json.field("db", key.database)
-                            json.field("key", key.name)
-                        }
+                        if let key = line.key { json.reportedPlace(key) }
                         json.array("digests") { json in
                             for digest in line.digests {
                                 if let digest { json.value(digest) } else { json.value(.null) }
@@ -79,25 +77,15 @@ enum DigestVerb {
 
 /// Descends the digest tree where nodes differ.
 private struct DigestTree {
-    struct Key: Hashable, Comparable {
-        let database: Int
-        let name: [UInt8]
-
-        static func < (left: Key, right: Key) -> Bool {
-            left.database != right.database
-                ? left.database < right.database : left.name.lexicographicallyPrecedes(right.name)
-        }
-    }
-
     struct Line {
         var partition: Int
         var bucket: Int?
-        var key: Key?
+        var key: DatabaseKey?
         /// By node; nil where it does not have the key.
         var digests: [String?]
 
         var place: String {
-            if let key { return "        key \(key.database) \(DiffVerb.quoted(key.name))" }
+            if let key { return "        \(key.database < Limits.databasesMax ? "key" : "record") \(key.shownName)" }
             return bucket.map { "    bucket \($0) (slot \(partition * Slots.perPartition + $0))" }
                 ?? "partition \(partition)"
         }
@@ -169,7 +157,7 @@ private struct DigestTree {
     }
 
     private mutating func walkKeys(_ partition: Int, _ bucket: Int) throws {
-        var found: [Key: [String?]] = [:]
+        var found: [DatabaseKey: [String?]] = [:]
         var holders: [Int] = []
         for (index, node) in nodes.enumerated() {
             let reply = try node.ask("A2.DIGEST", "\(partition)", "\(bucket)", "KEYS")
@@ -178,7 +166,7 @@ private struct DigestTree {
                 guard let parts = row.elements, parts.count == 3, let database = parts[0].integer,
                     let name = parts[1].bytes
                 else { continue }
-                let key = Key(database: Int(database), name: name)
+                let key = DatabaseKey(database: Int(database), key: name)
                 found[key, default: Array(repeating: nil, count: nodes.count)][index] = parts[2].text
             }
         }

@@ -3,6 +3,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 
 /// Writes the objects of one state after the other; `line` is called with each.
 struct StateJSON {
@@ -98,6 +99,13 @@ extension JSONWriter {
                 }
             }
         }
+    }
+
+    /// For a report: `place`, but a system record has the field "record" instead of "db" and "key".
+    mutating func reportedPlace(_ key: DatabaseKey) {
+        guard let label = key.recordLabel else { return place(key) }
+        field("record", label)
+        if !key.element.isEmpty { field("element", key.element) }
     }
 
     /// The place of a string key or of a part of a collection.
@@ -227,9 +235,16 @@ extension ScoreMark {
 }
 
 extension DatabaseKey {
+    fileprivate var recordLabel: String? { SystemRecord.label(database: database, key: key, quoting: DiffVerb.quoted) }
+
+    /// The database and name of a client's key, or the label of a system record in parentheses.
+    var shownName: String {
+        recordLabel.map { "(\($0))" } ?? "\(database) \(DiffVerb.quoted(key))"
+    }
+
     /// As the tools print it.
     var shown: String {
-        let name = "\(database) \(DiffVerb.quoted(key))"
+        let name = shownName
         if type == .string { return name }
         switch part {
         case .whole: return "\(name) \(type.name)"

@@ -113,7 +113,8 @@ struct ValueDiff {
     }
 
     static func line(_ key: WaitedKey, _ values: Values) -> String {
-        "\(values.left == nil ? "+" : values.right == nil ? "-" : "~") \(key.database) \(DiffVerb.quoted(key.name))"
+        let name = DatabaseKey(database: key.database, key: key.name).shownName
+        return "\(values.left == nil ? "+" : values.right == nil ? "-" : "~") \(name)"
     }
 
     static func run(_ first: ComparedSide, _ second: ComparedSide, _ tool: Tool) throws -> Int32 {
@@ -157,7 +158,7 @@ struct ValueDiff {
             json.array("keys") { json in
                 for (key, values) in sorted.prefix(limit) {
                     json.object { json in
-                        json.place(.init(database: key.database, key: key.name))
+                        json.reportedPlace(.init(database: key.database, key: key.name))
                         json.field(
                             "difference",
                             values.left == nil ? "only-right" : values.right == nil ? "only-left" : "value")

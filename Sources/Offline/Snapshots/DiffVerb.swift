@@ -2,7 +2,9 @@
 /// memory at a time. `ValueDiff` takes over if one side is Redis.
 import Base
 import CRDT
+import Consensus
 import Engine
+import NodeState
 import OS
 import Options
 
@@ -38,7 +40,7 @@ enum DiffVerb {
 
     private static func printText(_ comparison: Comparison, _ tool: Tool) {
         for difference in comparison.differences {
-            let name = "\(difference.key.database) \(quoted(difference.key.key))" + part(difference.key)
+            let name = difference.key.shownName + part(difference.key)
             tool.print("\(difference.mark) \(name)" + (difference.isMetaOnly ? "  (same value, other stamps)" : ""))
             guard tool.has("values") else { continue }
             if let left = difference.left { tool.print("    < \(left.shown)") }
@@ -63,7 +65,7 @@ enum DiffVerb {
             json.array("keys") { json in
                 for difference in comparison.differences {
                     json.object { json in
-                        json.place(difference.key)
+                        json.reportedPlace(difference.key)
                         json.field("difference", difference.word)
                         for (side, keyed) in [("left", difference.left), ("right", difference.right)] {
                             guard tool.has("values") || tool.has("meta"), let keyed else { continue }
@@ -106,6 +108,13 @@ struct KeyedState {
     func write(to json: inout JSONWriter) { json.state(state) }
 }
 
+extension KeyedState {
+    /// A value that is derived from several cells, and has no metadata to compare.
+    fileprivate init(summary: [UInt8], deadline: Int64?) {
+        self.init(state: KeyState(settledValue: summary, dot: .zero, deadline: deadline), encoded: [])
+    }
+}
+
 struct Comparison {
     struct Difference {
         let key: DatabaseKey
@@ -133,7 +142,8 @@ struct Comparison {
 
     mutating func compare(_ left: ByteView, _ right: ByteView, partition: Int) throws(ToolFailure) {
         let (first, second) = (try keys(left, partition), try keys(right, partition))
-        compared += first.count
+        let clientCells = first.keys.filter { $0.database < Limits.databasesMax && $0.part == .element }
+        compared += Set(clientCells.map { DatabaseKey(database: $0.database, key: $0.key) }).count
         let rightLists = lists(in: second)
         let sameLists = comparesMeta ? [:] : lists(in: first).filter { rightLists[$0.key] == $0.value }
         for key in Set(first.keys).union(second.keys).sorted() {
@@ -191,7 +201,46 @@ struct Comparison {
                 }
             }
         } catch { throw .state(error, partition: partition) }
+        guard !comparesMeta else { return found }
+        summarizeCatalog(in: &found)
+        summarizeLedgers(in: &found)
         return found
+    }
+
+    /// Replaces the catalog by one cell for each open keyspace. Its ids and votes differ after a correct restore.
+    private func summarizeCatalog(in cells: inout [DatabaseKey: KeyedState]) {
+        var catalog = KeyspaceCatalog()
+        var place = DatabaseKey(database: StoredUsers.database, key: KeyspaceCatalog.key.array)
+        place.type = .hash
+        for key in cells.keys.filter({ $0.database == place.database && $0.key == place.key }) {
+            let value = cells.removeValue(forKey: key)?.state.visible(at: now) ?? []
+            key.element.withView { field in value.withView { catalog.add(field: field, value: $0) } }
+        }
+        for definition in catalog.entries.filter(\.isOpen).compactMap(\.definition) {
+            place.element = Array(definition.name.utf8)
+            let text = "database \(definition.database), commit \(definition.scope), prefix "
+            cells[place] = KeyedState(summary: Array(text.utf8) + definition.prefix, deadline: nil)
+        }
+    }
+
+    /// Replaces each ledger by the amount that its quota has left. The shares of the nodes differ between clusters.
+    private func summarizeLedgers(in cells: inout [DatabaseKey: KeyedState]) {
+        var ledgerCells: [[UInt8]: [(name: [UInt8], value: [UInt8])]] = [:]
+        for key in cells.keys.filter({ $0.database == QuotaLedger.database }) {
+            let value = cells.removeValue(forKey: key)?.state.visible(at: now) ?? []
+            if key.part == .element { ledgerCells[key.key, default: []].append((key.element, value)) }
+        }
+        for (key, cell) in cells.filter({ $0.key.type == .quota && $0.key.element == QuotaRule.cellName.array }) {
+            guard let text = cell.state.visible(at: now), let rule = text.withView({ QuotaRule(text: $0) }) else {
+                continue
+            }
+            var ledger = QuotaLedger()
+            for (name, value) in ledgerCells[key.key] ?? [] {
+                name.withView { name in value.withView { ledger.add(name: name, value: $0, database: key.database) } }
+            }
+            let left = Array(", \(ledger.left(of: rule, at: now)) left".utf8)
+            cells[key] = KeyedState(summary: text + left, deadline: cell.state.deadline(at: now))
+        }
     }
 
     private func take(_ entry: StateEntry, _ settledUpTo: Stamp) -> (DatabaseKey, KeyState)? {

@@ -123,6 +123,7 @@ extension Subcommand {
         description:
             "A and B are each a snapshot file, a data directory, or a node given as HOST:PORT or a URI. A "
             + "line starts with - for a key only in A, + for a key only in B, and ~ for a key that differs. "
+            + "Users, scripts, libraries and the definitions of keyspaces are compared too, and named in parentheses. "
             + "Either may also be a running Redis server, any node of a Redis Cluster, or an RDB file. Then values "
             + "and TTLs are compared, but not the idle times and delivery counts of streams, which Redis does not "
             + "replicate either. Keys that differ between two running servers are read again before they count.",

@@ -157,6 +157,30 @@ def cluster_client():
     until(lambda: ports(first.call) == [first.port])
 
 
+def system_records():
+    node = Node("--strong-timeout 30000")
+    for line in "A2.KEYSPACE CREATE s PREFIX s:", "ACL SETUSER ada on", "HMSET s:hash a 1 b 2", "QUOTASET stock 9 0":
+        assert node.call(line) == b"OK", line
+    node.call("SCRIPT LOAD", "return 1")
+    assert node.call("QUOTAINCR stock 9 0") == 8
+    for line in [
+        f"save -p {node.port} -o saved.a2s", "status saved.a2s", "verify saved.a2s", "convert saved.a2s -o saved.json",
+        "convert saved.json -o again.a2s", f"restore saved.a2s --into :{node.port} --as-new-writes --dry-run",
+        "restore saved.a2s --data-dir data9 --node-id 9",
+    ]:
+        ended = a2(f"snapshot {line} --json")
+        assert json.loads(ended.stdout)["keys"] == 2, ended
+    restored = Node("--strong-timeout 30000", 9)
+    until(lambda: restored.call("A2.KEYSPACE RECOVER s FORCE") == b"OK")
+    compare = lambda: a2(f"snapshot diff saved.a2s :{restored.port}")
+    assert "no difference in 2 keys" in compare().stderr, compare()
+    assert restored.call("A2.KEYSPACE CREATE t PREFIX t:") == b"OK"
+    until(lambda: restored.call("QUOTAINCR stock 9 0") == 7)
+    assert sorted(compare().stdout.splitlines()) == ['+ (keyspaces) "t"', '~ 0 "stock"'], compare()
+    assert restored.call("ACL DELUSER ada") == 1 and '- (users) "ada' in compare().stdout
+    assert "record (users)" in a2(f"inspect digest --node :{node.port} --node :{restored.port}").stdout
+
+
 def package():
     os.symlink(PAGES, "man")
     assert a2("generate debian --out tree").returncode == 0 and a2("generate debian --out tree").returncode == 1
