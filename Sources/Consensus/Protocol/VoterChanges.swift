@@ -116,8 +116,9 @@ final class VoterChanges {
             return nodes.isEmpty ? try? choice.automatic() : try? choice.named(nodes)
         }
         if let set = choose(choice) { return set }
-        guard !configuration.voters.allSatisfy(available.contains) else { return nil }
-        return choose(self.choice(scope: .global))
+        guard let fallback = choose(self.choice(scope: .global)) else { return nil }
+        let hasLostVoter = !configuration.voters.allSatisfy(available.contains)
+        return hasLostVoter || fallback.voters.count > configuration.voters.count ? fallback : nil
     }
 
     private func choice(scope: CommitScope) -> VoterChoice {

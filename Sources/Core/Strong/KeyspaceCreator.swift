@@ -69,10 +69,22 @@ struct KeyspaceCreator {
             verdict = .refused("node \(silent) has not voted; all members must be up and accept writes")
         }
         if verdict == nil {
+            func configuration(scope: CommitScope) throws(VoterChoiceError) -> Configuration {
+                try Configuration.first(
+                    applicants: applicants, scope: scope, namedNodes: definition.namedNodes, founder: entry.creator)
+            }
+            // A declared keyspace must open on any cluster. Its owner changes the layout once enough nodes have joined.
+            let isDeclared = creations.contains { $0.wish == entry.id && $0.ticket == nil }
+            let awaitsRegion = isDeclared && definition.scope == .local && (try? configuration(scope: .local)) == nil
             do {
-                let first = try Configuration.first(
-                    applicants: applicants, scope: definition.scope, namedNodes: definition.namedNodes,
-                    founder: entry.creator)
+                var first = try configuration(scope: awaitsRegion ? .global : definition.scope)
+                first.scope = definition.scope
+                if awaitsRegion, applicants.count > 1 {
+                    node.process.log(
+                        3,
+                        "writes to keyspace \(definition.name) may wait for other regions, although strong-commit is "
+                            + "local: add nodes until a region has three")
+                }
                 return [.setCatalogFields([(KeyspaceCatalog.Field.open.name(of: entry.id), first.encoded)])]
             } catch { verdict = .refused(error.message) }
         }

@@ -438,7 +438,7 @@ public enum OptionTable {
         OptionRow(
             .strongCommit, section: "server", .choice(["global", "local"]), "global",
             "Commit scope of the keyspaces that the option strong creates. With local, a write waits only for the "
-                + "owner's region. A keyspace that exists keeps its scope."),
+                + "owner's region, once a region has three nodes. A keyspace that exists keeps its scope."),
         OptionRow(
             .strongTimeout, section: "server", .integer(10...3_600_000), "5000", changeable: true,
             "Milliseconds that a command on strong keys, or with the consistency quorum, waits for its quorum "

@@ -110,6 +110,18 @@ def atlas():
     node.works()
     node = Started("start --config atlas.yaml", "ATLAS_REGION_ID=3 ATLAS_WRITE_STRATEGY=global")
     until(lambda: "keeps its local commits" in node.log)
+    # A keyspace that begins without three nodes in a region gains voters, and moves into the first such region.
+    first = Node("--strong 0: --strong-commit local --region eu", 11)
+    until(lambda: first.call("SET k v") == b"OK")
+
+    def voters():
+        fields = first.call("A2.KEYSPACE INFO db0")
+        return sorted(voter[voter.index(b"node") + 1] for voter in fields[fields.index(b"voters") + 1])
+
+    for joining, expected in ({12: "us", 13: "asia"}, [11, 12, 13]), ({14: "eu", 15: "eu"}, [11, 14, 15]):
+        for number, region in joining.items():
+            Node(f"--region {region} --peer 127.0.0.1:{first.peer_port}", number)
+        until(lambda: voters() == expected)
 
 
 def fetch(path, token=None):
