@@ -42,7 +42,7 @@ extension EndToEnd {
             for name in ["s", "t", "empty"] { #expect(try next.run("A2.KEYSPACE RECOVER \(name) FORCE") == .ok) }
             #expect(try next.run("A2.GET s:lock") == .array([.text("me"), .integer(version)]))
             #expect(try next.run("LRANGE t:list 0 -1").elements?.count == 3)
-            try tool("snapshot diff \(file) :\(restored.port) --key [pst]*")
+            try tool("snapshot diff \(file) :\(restored.port)")
             #expect(try #require(try next.run("A2.SET s:lock you").integerValue) > version)
             // No copy of a strong key is left among the CRDT keys.
             for name in ["s", "t"] { #expect(try next.run("A2.KEYSPACE DROP \(name)") == .ok) }
@@ -71,6 +71,9 @@ extension EndToEnd {
                 "snapshot restore \(scratch.file("kept.a2s")) --into \(mesh.address(0)) --as-new-writes --key s:order")
             #expect(try majority.run("GET s:order").string == "acknowledged")
         }
+
+        @Test("No tool counts or prints system records as keys")
+        func systemRecords() throws { try runSteps("system_records", of: "operation.py") }
 
         @Test("Undo restores strong keys after a flush and after one write, and lists their history")
         func undo() throws {

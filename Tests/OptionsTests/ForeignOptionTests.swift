@@ -43,6 +43,13 @@ import Testing
         #expect(try load("-b 0.0.0.0:1").settings.flag(.ephemeral))
     }
 
+    @Test("A switch may be followed by its value") func switchValues() throws {
+        let settings = try load("--enable-ttl true --persistence false --metrics false").settings
+        #expect(settings.flag(.ephemeral))
+        #expect(settings.text(.http) == "")
+        #expect(try load("--enable-ttl --metrics true").settings.text(.http) == "127.0.0.1:9090")
+    }
+
     @Test("A flag wins over a file, also where the file's key is translated last") func precedence() throws {
         let file = #"{"http_port": 81, "peers": ["http://localhost:82"], "auth_token": "hunter2"}"#
         let loaded = try load("--http-port 83", json: file)
@@ -51,6 +58,16 @@ import Testing
         #expect(try load("--http 127.0.0.1:5", json: file).settings.text(.http) == "127.0.0.1:5")
         #expect(try load("--peers a:1 --seed b:2", json: file).settings.list(.peer) == ["a:1", "b:2"])
         #expect(try load("", ["A2_NAME": "own", "A2DB_REPLICA_ID": "old"]).settings.text(.name) == "own")
+    }
+
+    @Test("a3.store's launcher names only gRPC ports, and its StatefulSet gives pod names and folded lists")
+    func a3storeEnvironments() throws {
+        let launcher = ["NODE_NUM": "2", "GRPC_PORT": "50052", "GOSSIP_PORT": "8002", "PEERS": "a:50051,a:50053"]
+        #expect(try load("", launcher).settings.list(.peer) == ["a:8001", "a:8003"])
+        let pod = try load("", ["NODE_NUM": "kv-0", "GOSSIP_PEERS": "kv-0:8001, kv-1:8001\n"]).settings
+        #expect(pod.text(.name) == "kv-0")
+        #expect(pod.text(.dataDir) == "data/nodekv-0")
+        #expect(pod.list(.peer) == ["kv-0:8001", "kv-1:8001"])
     }
 
     @Test("What would leave a node alone or unencrypted is refused") func refusals() throws {

@@ -121,9 +121,11 @@ final class VoterChanges {
             return try? choice.voters(named: nodes.isEmpty ? nil : nodes)
         }
         if let set = choose(choice) { return set }
-        let isDegraded = configuration.scope == .global && !configuration.current.commitsAcrossRegions
-        guard isDegraded || !configuration.voters.allSatisfy(available.contains) else { return nil }
-        return choose(self.choice(scope: .automatic))
+        guard let fallback = choose(self.choice(scope: .automatic)) else { return nil }
+        if !configuration.voters.allSatisfy(available.contains) { return fallback }
+        // More voters are better, unless they would end the commits in two regions that GLOBAL has promised.
+        if configuration.scope == .global, configuration.current.commitsAcrossRegions { return nil }
+        return fallback.voters.count > configuration.voters.count ? fallback : nil
     }
 
     private func choice(scope: CommitScope) -> VoterChoice {

@@ -30,6 +30,7 @@ struct KeyspaceCreator {
     private var verdicts: [KeyspaceID: Verdict] = [:]
     /// For each declared keyspace by name: when to try next, and the pause after that.
     private var attempts: [String: (nextMilliseconds: Int64, pauseMilliseconds: Int64)] = [:]
+    private var reportedScopeMismatches: Set<KeyspaceID> = []
 
     private var timeoutMilliseconds: Int64 { max(10_000, node.cluster.keyspaces.timeoutMilliseconds) }
 
@@ -68,10 +69,22 @@ struct KeyspaceCreator {
             verdict = .refused("node \(silent) has not voted; all members must be up and accept writes")
         }
         if verdict == nil {
+            func configuration(scope: CommitScope) throws(VoterChoiceError) -> Configuration {
+                try Configuration.first(
+                    applicants: applicants, scope: scope, namedNodes: definition.namedNodes, founder: entry.creator)
+            }
+            // A declared keyspace must open on any cluster. Its owner changes the layout once enough nodes have joined.
+            let isDeclared = creations.contains { $0.wish == entry.id && $0.ticket == nil }
+            let awaitsRegion = isDeclared && definition.scope == .local && (try? configuration(scope: .local)) == nil
             do {
-                let first = try Configuration.first(
-                    applicants: applicants, scope: definition.scope, namedNodes: definition.namedNodes,
-                    founder: entry.creator)
+                var first = try configuration(scope: awaitsRegion ? .automatic : definition.scope)
+                first.scope = definition.scope
+                if awaitsRegion, applicants.count > 1 {
+                    node.process.log(
+                        3,
+                        "writes to keyspace \(definition.name) may wait for other regions, although strong-commit is "
+                            + "local: add nodes until a region has three")
+                }
                 return [.setCatalogFields([(KeyspaceCatalog.Field.open.name(of: entry.id), first.encoded)])]
             } catch { verdict = .refused(error.message) }
         }
@@ -110,7 +123,14 @@ struct KeyspaceCreator {
 
     private mutating func declare(_ definition: KeyspaceDefinition, _ contents: KeyspaceDirectory.Contents, now: Int64)
     {
-        if contents.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(definition) }) {
+        if let open = contents.map.keyspaces.first(where: { $0.isOpen && $0.definition.covers(definition) }) {
+            let isMismatch = (open.definition.scope == .local) != (definition.scope == .local)
+            if isMismatch, reportedScopeMismatches.insert(open.id).inserted {
+                node.process.log(
+                    3,
+                    "keyspace \(open.definition.name) keeps its \(open.definition.scope) commits, although "
+                        + "strong-commit is \(definition.scope): change the option, or create the keyspace again")
+            }
             return attempts[definition.name] = nil
         }
         // Nodes with the same configuration take turns, so that their wishes rarely collide.

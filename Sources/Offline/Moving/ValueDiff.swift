@@ -67,7 +67,7 @@ struct ValueDiff {
         self.isShown = isShown
         var (unmatched, found, report) = ([WaitedKey: ComparedValue](), [WaitedKey: Values](), ImportReport())
         try left.forEachKey(&report, tool) { unmatched[$0.identity] = ComparedValue($0, at: now, isShown: isShown) }
-        comparedCount = unmatched.count
+        comparedCount = unmatched.keys.count { $0.database < Limits.databasesMax }
         try right.forEachKey(&report, tool) { key in
             let values: Values = (
                 unmatched.removeValue(forKey: key.identity), ComparedValue(key, at: now, isShown: isShown)
@@ -113,7 +113,8 @@ struct ValueDiff {
     }
 
     static func line(_ key: WaitedKey, _ values: Values) -> String {
-        "\(values.left == nil ? "+" : values.right == nil ? "-" : "~") \(key.database) \(DiffVerb.quoted(key.name))"
+        let name = DatabaseKey(database: key.database, key: key.name).shownName
+        return "\(values.left == nil ? "+" : values.right == nil ? "-" : "~") \(name)"
     }
 
     static func run(_ first: ComparedSide, _ second: ComparedSide, _ tool: Tool) throws -> Int32 {
@@ -157,7 +158,7 @@ struct ValueDiff {
             json.array("keys") { json in
                 for (key, values) in sorted.prefix(limit) {
                     json.object { json in
-                        json.place(.init(database: key.database, key: key.name))
+                        json.reportedPlace(.init(database: key.database, key: key.name))
                         json.field(
                             "difference",
                             values.left == nil ? "only-right" : values.right == nil ? "only-left" : "value")

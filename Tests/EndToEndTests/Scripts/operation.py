@@ -157,6 +157,30 @@ def cluster_client():
     until(lambda: ports(first.call) == [first.port])
 
 
+def system_records():
+    node = Node("--strong-timeout 30000")
+    for line in "A2.KEYSPACE CREATE s PREFIX s:", "ACL SETUSER ada on", "HMSET s:hash a 1 b 2", "QUOTASET stock 9 0":
+        assert node.call(line) == b"OK", line
+    node.call("SCRIPT LOAD", "return 1")
+    assert node.call("QUOTAINCR stock 9 0") == 8
+    for line in [
+        f"save -p {node.port} -o saved.a2s", "status saved.a2s", "verify saved.a2s", "convert saved.a2s -o saved.json",
+        "convert saved.json -o again.a2s", f"restore saved.a2s --into :{node.port} --as-new-writes --dry-run",
+        "restore saved.a2s --data-dir data9 --node-id 9",
+    ]:
+        ended = a2(f"snapshot {line} --json")
+        assert json.loads(ended.stdout)["keys"] == 2, ended
+    restored = Node("--strong-timeout 30000", 9)
+    until(lambda: restored.call("A2.KEYSPACE RECOVER s FORCE") == b"OK")
+    compare = lambda: a2(f"snapshot diff saved.a2s :{restored.port}")
+    assert "no difference in 2 keys" in compare().stderr, compare()
+    assert restored.call("A2.KEYSPACE CREATE t PREFIX t:") == b"OK"
+    until(lambda: restored.call("QUOTAINCR stock 9 0") == 7)
+    assert sorted(compare().stdout.splitlines()) == ['+ (keyspaces) "t"', '~ 0 "stock"'], compare()
+    assert restored.call("ACL DELUSER ada") == 1 and '- (users) "ada' in compare().stdout
+    assert "record (users)" in a2(f"inspect digest --node :{node.port} --node :{restored.port}").stdout
+
+
 def package():
     os.symlink(PAGES, "man")
     assert a2("generate debian --out tree").returncode == 0 and a2("generate debian --out tree").returncode == 1
@@ -172,6 +196,26 @@ def package():
             assert "--" + name.lower().replace("_", "-") in known, name
 
 
+def partial_flush():
+    first = Node("--strong-timeout 30000")
+    nodes = [first, Node(f"--strong-timeout 30000 --peer 127.0.0.1:{first.peer_port}", 2)]
+    for node in nodes:
+        until(lambda: node.call(f"A2.KEYSPACE CREATE s{node.number} PREFIX {node.number}: VOTERS {node.number}") == b"OK")
+    for node, other in zip(nodes, nodes[::-1]):
+        until(lambda: node.call(f"SET {other.number}:key v") == b"OK")
+    for node, other in zip(nodes, nodes[::-1]):
+        assert node.call(f"A2.LINK {other.number} DOWN") == node.call("CONFIG SET strong-timeout 300") == b"OK"
+    # Both nodes flush the keyspaces in the same order, so one of them begins with the keyspace that it can reach.
+    for command in "FLUSHALL", "FLUSHDB":
+        def stops_halfway(node):
+            until(lambda: node.call(f"SET {node.number}:key v") == b"OK")
+            error = node.call(command)
+            assert error.startswith("UNCERTAIN") or node.call(f"GET {node.number}:key") is not None, error
+            return "emptied some" in error
+
+        until(lambda: any(map(stops_halfway, nodes)))
+
+
 def careful_console():
     node = Node()
     console = [BINARY, "console", "-p", str(node.port)]
@@ -180,6 +224,15 @@ def careful_console():
     for editor in "truncate -s 0", "sed -i s/old/new/":
         subprocess.run([*console, "-c", ":edit h"], env={**os.environ, "EDITOR": editor, "VISUAL": editor}, check=True)
     assert node.call("HGET h f") == b"new" and node.call("HTTL h FIELDS 1 f")[0] > 0
+
+
+def second_address():
+    node = Node()
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "two.so", os.path.join(SHIMS, "two_addresses.c"), "-ldl"], check=True)
+    os.environ["LD_PRELOAD"] = os.path.abspath("two.so")
+    for keepalive in 1, 0:
+        ended = a2(f"bench -h two.test -p {node.port} -t get -n 10 -c 1 -q -k {keepalive}")
+        assert ended.returncode == 0, ended
 
 
 def large_copy():

@@ -49,6 +49,16 @@ def replicate(nodes):
         until(lambda: node.call("SCARD n") == len(nodes))
 
 
+def log_in_new_directory():
+    os.mkdir("data1")
+    write("data1/node.log", "")
+    port = free_port()
+    process = cleanup.enter_context(subprocess.Popen([BINARY, *f"serve --port {port} --data-dir data1 --log-file data1/messages".split()]))
+    cleanup.callback(process.kill)
+    until(lambda: process.poll() is not None or Client(port)("PING") == b"PONG")
+    assert process.poll() is None
+
+
 def a2db():
     node = Started("serve --replica-id node1 --client-addr 127.0.0.1:9000 --replication-addr 127.0.0.1:9001 --redis-addr 127.0.0.1:6379 --persistence --data-dir ./data")
     node.has("name=node1 grpc=127.0.0.1:9000 peer-port=9001 port=6379 ephemeral=no data-dir=./data").works()
@@ -61,6 +71,8 @@ def a2db():
         Started("serve --replica-id lon1 --redis-addr 127.0.0.1:6380 --replication-addr 127.0.0.1:9002 --peer http://127.0.0.1:9001"),
     ]
     replicate([nodes[0].has("ephemeral=yes peer=127.0.0.1:9002"), nodes[1]])
+    until(lambda: nodes[0].call("CLUSTER PEERS") == [moved("lon1|127.0.0.1:9002|Alive").encode()])
+    assert nodes[0].call("DELETE n absent") == 1 and nodes[0].call("EXISTS n") == 0
     refused = a2("serve --replica-id far --peer http://peer1:9001")
     assert refused.returncode == 6 and "add --peer-secret-file" in refused.stderr, refused
 
@@ -71,6 +83,10 @@ def quotadb():
     nodes[0].has("node-id=1 bind=127.0.0.1 port=6380 peer-port=6381 ephemeral=yes")
     assert "--shards is ignored" in nodes[0].log
     replicate(nodes)
+    section = a2("man a2-switching.7").stdout.partition("Metrics of QuotaDB")[2]
+    named = set(re.findall(r"\b(?:redis|a2)_\w+", section))
+    served = set(Started("serve --bind 127.0.0.1:6386 --persistence --data-dir kept").call("A2.METRICS").decode().split())
+    assert named and named <= served, named - served
 
 
 def a3store():
@@ -79,13 +95,33 @@ def a3store():
     nodes[1].has("node-id=2 grpc=127.0.0.1:50052 peer-port=8002 data-dir=data/node2")
     nodes[1].has("copies=2 consistency=quorum")
     replicate(nodes)
+    # The data is spread, and these keys are in different slots.
+    until(lambda: nodes[0].call("MSET a 1 b 2") == b"OK" and nodes[0].call("DELETE a b") == 2)
 
 
 def atlas():
     node = Started("start --node-id node1 --address localhost:8080 --region-id 1 --data-dir ./data", "A2_PORT=6379")
     node.has("name=node1 grpc=127.0.0.1:8080 region=1 data-dir=./data strong=0:").works()
     node = Started(f"start --config {sample('atlas.yaml')}", "ATLAS_REGION_ID=3")
-    node.has("name=atlas-node-1 grpc=127.0.0.1:8080 region=3 data-dir=./kept grpc-read=nearest port=6379 strong=0:").works()
+    node.has("name=atlas-node-1 grpc=127.0.0.1:8080 region=3 data-dir=./kept grpc-read=nearest port=6379 strong=0:")
+    until(lambda: node.call("A2.READY") == b"OK")
+    fields = node.call("A2.KEYSPACE INFO db0")
+    assert fields[fields.index(b"commit-requested") + 1] == b"local", fields
+    node.works()
+    node = Started("start --config atlas.yaml", "ATLAS_REGION_ID=3 ATLAS_WRITE_STRATEGY=global")
+    until(lambda: "keeps its local commits" in node.log)
+    # A keyspace that begins without three nodes in a region gains voters, and moves into the first such region.
+    first = Node("--strong 0: --strong-commit local --region eu", 11)
+    until(lambda: first.call("SET k v") == b"OK")
+
+    def voters():
+        fields = first.call("A2.KEYSPACE INFO db0")
+        return sorted(voter[voter.index(b"node") + 1] for voter in fields[fields.index(b"voters") + 1])
+
+    for joining, expected in ({12: "us", 13: "asia"}, [11, 12, 13]), ({14: "eu", 15: "eu"}, [11, 14, 15]):
+        for number, region in joining.items():
+            Node(f"--region {region} --peer 127.0.0.1:{first.peer_port}", number)
+        until(lambda: voters() == expected)
 
 
 def fetch(path, token=None):
@@ -99,6 +135,7 @@ def fetch(path, token=None):
 def crkv():
     node = Started(f"serve --config {sample('crkv.json', 'node1-config.json')} --port 6379 --http-port 8080", password="secret")
     node.has("name=node1 port=6379 http=127.0.0.1:8080 cluster=shop maxclients=1000 maxmemory=1073741824 data-dir=./kept")
+    node.has("log-segment-bytes=2097152 snapshot-after-bytes=6291456")
     node.call("ACL SETUSER reader on >pass ~* +@all -@admin")
     assert [fetch(path, token) for path in ("/stats", "/config") for token in (None, "reader:pass")] == [401, 403] * 2
     settings = fetch("/config", "secret")
