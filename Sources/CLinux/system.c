@@ -182,9 +182,11 @@ int a2_random(void *bytes, size_t count) {
     return 0;
 }
 
+size_t a2_page_bytes(void) { return (size_t)sysconf(_SC_PAGESIZE); }
+
 void *a2_map(size_t bytes, size_t alignment) {
     // Over-allocates, then unmaps the parts before and after the aligned range.
-    size_t whole = alignment > 4096 ? bytes + alignment : bytes;
+    size_t whole = alignment > a2_page_bytes() ? bytes + alignment : bytes;
     char *base = mmap(NULL, whole, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (base == MAP_FAILED) return NULL;
     if (whole == bytes) return base;
@@ -199,7 +201,10 @@ int a2_unmap(void *base, size_t bytes) { return RETRY(munmap(base, bytes)); }
 int a2_advise_huge(void *base, size_t bytes) { return RETRY(madvise(base, bytes, MADV_HUGEPAGE)); }
 
 // MADV_POPULATE_WRITE, which Debian 12's headers know and older kernels refuse.
-int a2_populate(void *base, size_t bytes) { return RETRY(madvise(base, bytes, 23)); }
+int a2_populate(void *base, size_t bytes) {
+    size_t before = (uintptr_t)base % a2_page_bytes();
+    return RETRY(madvise((char *)base - before, before + bytes, 23));
+}
 
 int a2_advise_unneeded(void *base, size_t bytes) { return RETRY(madvise(base, bytes, MADV_DONTNEED)); }
 

@@ -19,6 +19,7 @@ public final class HugePages: @unchecked Sendable {
         public internal(set) var freeBytes = 0
     }
 
+    /// The unit of spans. The system's pages may be larger: some arm64 kernels have 16 or 64 KB.
     public static let pageBytes = 4096
     /// Larger spans have mappings of their own.
     public static let spanBytesMax = 32 << 20
@@ -36,8 +37,16 @@ public final class HugePages: @unchecked Sendable {
     private var frontier = Frontier()
     /// Free resident memory is kept up to this plus an eighth of the memory in use.
     private let keptBytesMin: Int
+    private let systemPageBytes: Int
 
-    public init(keepingBytes: Int = 64 << 20) { keptBytesMin = keepingBytes }
+    public convenience init(keepingBytes: Int = 64 << 20) {
+        self.init(keepingBytes: keepingBytes, systemPageBytes: a2_page_bytes())
+    }
+
+    init(keepingBytes: Int, systemPageBytes: Int) {
+        keptBytesMin = keepingBytes
+        self.systemPageBytes = systemPageBytes
+    }
 
     deinit { chunks.unmapAll() }
 
@@ -83,22 +92,37 @@ public final class HugePages: @unchecked Sendable {
         lock.lock()
         defer { lock.unlock() }
         var spans: [Span] = []
-        while let span = chunks.remove(atLeast: 1, from: &cleanBins) { spans.append(span) }
-        for span in spans {
-            _ = a2_advise_unneeded(chunks.address(of: span), span.pages * Self.pageBytes)
-            chunks.insert(span, isClean: true, into: &cleanBins)
-        }
-        spans = []
         while let span = chunks.remove(atLeast: 1, from: &usedBins) { spans.append(span) }
         for span in spans { purge(span) }
+        spans = []
+        while let span = chunks.remove(atLeast: 1, from: &cleanBins) { spans.append(span) }
+        for span in spans {
+            _ = returnSystemPages(within: span)
+            chunks.insert(span, isClean: true, into: &cleanBins)
+        }
         frontier = Frontier()
     }
 
     private func keep(_ span: Span) { chunks.insert(span, isClean: false, into: &usedBins) }
 
+    /// Returns the byte offsets in `span` that now read as zero, or nil if the system refused. A system page that the
+    /// span covers only in part stays, because the kernel would erase the neighbouring span's part too.
+    private func returnSystemPages(within span: Span) -> Range<Int>? {
+        let base = chunks.address(of: span)
+        let address = Int(bitPattern: base)
+        let offset = Self.roundUp(address, to: systemPageBytes) - address
+        let bytes = (span.pages * Self.pageBytes - offset) / systemPageBytes * systemPageBytes
+        guard bytes > 0 else { return 0..<0 }
+        return a2_advise_unneeded(base + offset, bytes) == 0 ? offset..<offset + bytes : nil
+    }
+
     private func purge(_ span: Span) {
         let bytes = span.pages * Self.pageBytes
-        guard a2_advise_unneeded(chunks.address(of: span), bytes) == 0 else { return keep(span) }
+        guard let returned = returnSystemPages(within: span) else { return keep(span) }
+        // `allocateZeroed` relies on every byte of a clean span being zero.
+        let base = chunks.address(of: span)
+        base.initializeMemory(as: UInt8.self, repeating: 0, count: returned.lowerBound)
+        (base + returned.upperBound).initializeMemory(as: UInt8.self, repeating: 0, count: bytes - returned.upperBound)
         counts.freeBytes -= bytes
         let merged = chunks.merge(span, isClean: true, in: &cleanBins)
         chunks.insert(merged, isClean: true, into: &cleanBins)

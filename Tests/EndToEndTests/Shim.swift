@@ -6,6 +6,7 @@ import TestSupport
 enum Shim: String {
     case clock = "set_clock"
     case full = "full_disk"
+    case largePages = "large_pages"
     case lossy = "lossy_disk"
     case moved = "moved_environment"
     case still = "still_disk"

@@ -42,10 +42,12 @@ import Testing
         return (0..<(held.bytes / 4096)).allSatisfy { words[$0 * 512] == held.mark &+ UInt64($0) }
     }
 
-    @Test("Spans never overlap, zeroed ones are zero, all memory comes back", arguments: [3, 4, 5] as [UInt64])
-    func randomUse(seed: UInt64) {
+    @Test(
+        "Spans never overlap, zeroed ones are zero, all memory comes back",
+        arguments: zip([3, 4, 5] as [UInt64], [4 << 10, 16 << 10, 64 << 10]))
+    func randomUse(seed: UInt64, systemPageBytes: Int) {
         var random = SeededRandom(seed: seed)
-        let pages = HugePages(keepingBytes: 4 << 20)
+        let pages = HugePages(keepingBytes: 4 << 20, systemPageBytes: max(systemPageBytes, Int(getpagesize())))
         var held: [Held] = []
         for step in 0..<4000 {
             if held.count > 60 || (!held.isEmpty && random.below(2) == 0) {

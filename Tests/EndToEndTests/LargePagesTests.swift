@@ -1,0 +1,33 @@
+/// A node on a kernel whose pages are larger than 4 KB, as on some arm64 systems.
+import TestSupport
+import Testing
+
+extension EndToEnd {
+    @Suite struct LargePages {
+        private func spanBytes(_ client: RESPClient) throws -> Int {
+            let report = try client.call("MEMORY", "MALLOC-STATS").string ?? ""
+            return try #require(Int(report.dropFirst("spans:".count).prefix { $0.isNumber }))
+        }
+
+        @Test("A purge leaves the keys next to free memory intact", arguments: [16 << 10, 64 << 10])
+        func purge(pageBytes: Int) throws {
+            let directory = try TemporaryDirectory()
+            let environment = ["LD_PRELOAD": try Shim.largePages.build(in: directory), "PAGE_BYTES": "\(pageBytes)"]
+            let server = try DurableServer(in: directory, [], environment: environment)
+            let client = try server.connect()
+            let kept = (0..<6000).map { bytes("kept:\($0)") }
+            let deleted = kept.indices.map { bytes("deleted:\($0)") }
+            // Values of two sizes are in different spans, which alternate in memory.
+            let keptValue = [UInt8](repeating: 107, count: 480)
+            let deletedValue = [UInt8](repeating: 100, count: 800)
+            _ = try client.pipeline(zip(kept, deleted).map { [bytes("MSET"), $0, keptValue, $1, deletedValue] })
+            let fullBytes = try spanBytes(client)
+            _ = try client.call(bytes: [bytes("DEL")] + deleted)
+            try #require(try poll(forSeconds: 40) { try spanBytes(client) < fullBytes * 2 / 3 })
+            #expect(try client.call("MEMORY", "PURGE") == .ok)
+            let replies = try client.pipeline(kept.map { [bytes("GET"), $0] })
+            let intactCount = replies.count { $0.bytes == keptValue }
+            #expect(intactCount == 6000)
+        }
+    }
+}
