@@ -69,14 +69,36 @@ __attribute__((constructor)) static void look_for_instruction(void) {
     has_instruction = __builtin_cpu_supports("sse4.2");
 }
 
-uint32_t a2_crc32c(uint32_t crc, const void *bytes, size_t count) {
-    return has_instruction ? by_instruction(crc, bytes, count) : a2_crc32c_portable(crc, bytes, count);
+#elif defined(__aarch64__)
+
+#include <sys/auxv.h>
+
+__attribute__((target("crc"))) static uint32_t by_instruction(uint32_t crc, const void *bytes, size_t count) {
+    const uint8_t *at = bytes;
+    crc = ~crc;
+    while (count >= 8) {
+        uint64_t word;
+        memcpy(&word, at, 8);
+        crc = __builtin_arm_crc32cd(crc, word);
+        at += 8;
+        count -= 8;
+    }
+    while (count--) crc = __builtin_arm_crc32cb(crc, *at++);
+    return ~crc;
 }
 
-#else
+static int has_instruction;
 
-uint32_t a2_crc32c(uint32_t crc, const void *bytes, size_t count) {
-    return a2_crc32c_portable(crc, bytes, count);
+// The instruction is optional before ARMv8.1.
+__attribute__((constructor)) static void look_for_instruction(void) {
+    has_instruction = (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0;
 }
 
 #endif
+
+uint32_t a2_crc32c(uint32_t crc, const void *bytes, size_t count) {
+#if defined(__x86_64__) || defined(__aarch64__)
+    if (has_instruction) return by_instruction(crc, bytes, count);
+#endif
+    return a2_crc32c_portable(crc, bytes, count);
+}
