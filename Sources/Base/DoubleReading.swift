@@ -8,7 +8,7 @@ extension Double {
             return
         }
         guard let precise = LongDouble(text: text), let value = Double(text.string) else { return nil }
-        if value.isInfinite && !precise.isInfinite || value.isZero && !precise.isZero { return nil }
+        if value.isInfinite && precise.isFinite || value.isZero && !precise.isZero { return nil }
         self = value
     }
 

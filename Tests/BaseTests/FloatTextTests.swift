@@ -14,10 +14,23 @@ import Testing
         }
     #endif
 
+    @Test(
+        "Sums have more precision and range than a double, on every processor",
+        arguments: [("10.5", "0.1", "10.6"), ("9007199254740992", "1", "9007199254740993"), ("1e400", "-1e400", "0")])
+    func sums(left: String, right: String, sum: String) {
+        let terms = [left, right].compactMap { text in text.withBytes { LongDouble(text: $0) } }
+        #expect(terms.count == 2)
+        #expect(terms.reduce(0, +).humanText == Array(sum.utf8))
+    }
+
+    @Test("The largest number is printed in full") func largest() {
+        #expect(LongDouble.greatestFiniteMagnitude.humanText?.count == 4933)
+    }
+
     @Test("Infinities and NaN have no decimal text")
     func nonFinite() {
-        #expect(LongDouble.infinity.humanText == nil)
-        #expect(LongDouble.nan.humanText == nil)
+        #expect(LongDouble(.infinity).humanText == nil)
+        #expect(LongDouble(.nan).humanText == nil)
     }
 
     @Test(
@@ -33,12 +46,13 @@ import Testing
         "What Redis takes as a float is taken",
         arguments: [
             ("+1.5", 1.5), ("-.5", -0.5), ("5.", 5), ("1e3", 1000), ("1E-2", 0.01), ("0x10", 16), ("0x1p4", 16),
-            ("0e10", 0), ("000", 0), ("inf", LongDouble.infinity), ("-Infinity", -LongDouble.infinity),
-        ] as [(String, LongDouble)])
-    func accepted(text: String, value: LongDouble) throws {
+            ("0e10", 0), ("000", 0), ("inf", Double.infinity), ("-Infinity", -Double.infinity),
+        ] as [(String, Double)])
+    func accepted(text: String, value: Double) throws {
         let parsed = try #require(Array(text.utf8).withView { LongDouble(text: $0) })
         // 0.01 has more digits as a long double than as the literal's double.
-        #expect(abs(parsed - value) < 1e-15 || parsed == value)
+        let error = parsed - LongDouble(value)
+        #expect(max(error, -error) < LongDouble(1e-15) || parsed == LongDouble(value))
     }
 }
 

@@ -206,7 +206,7 @@ import Testing
     @Test("INCRBYFLOAT prints as Redis step by step, and concurrent ones add up", arguments: sizes)
     func floats(size: Int) {
         var cluster = cluster(size) { $0.write(0, "k", .set(bytes("10.50"), .none)) }
-        cluster.write(0, "k", .incrementFloat(0.1))
+        cluster.write(0, "k", .incrementFloat(LongDouble(text: ByteView("0.1")) ?? 0))
         cluster.write(1, "k", .incrementFloat(5))
         cluster.write(1, "k", .increment(1))
         expect(cluster, "k", "'16.6'")

@@ -169,7 +169,8 @@ struct Schedule {
         }
         if die < 80 {
             guard value.withView({ LongDouble(text: $0) }) != nil else { return nil }
-            return .incrementFloat([0.1, 1.5, -2.25, 3.0e2][random.below(4)])
+            return ["0.1", "1.5", "-2.25", "3.0e2"][random.below(4)].withBytes { LongDouble(text: $0) }
+                .map { .incrementFloat($0) }
         }
         return patch(kind: random.below(5))
     }

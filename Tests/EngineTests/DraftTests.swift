@@ -41,7 +41,7 @@
                 case 0: _ = key.append(view)
                 case 1: _ = key.overwrite(at: 5, view)
                 case 2: key.set(.block(.copying(view)), deadline: .keep)
-                default: _ = try? key.incrementFloat(by: 0.25)
+                default: _ = try? key.incrementFloat(by: LongDouble(0.25))
                 }
             }
         }

@@ -1,8 +1,9 @@
 // Primitives that the pure core needs and Swift lacks: prefetch, trigonometry, the CRC32C instruction, memory
-// comparison, fallible allocation. No system calls, no state.
+// comparison, fallible allocation, long double. No system calls, no state.
 #pragma once
 
 #include <math.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -51,6 +52,23 @@ static inline double a2_sine(double angle) { return sin(angle); }
 static inline double a2_cosine(double angle) { return cos(angle); }
 
 static inline double a2_arc_sine(double sine) { return asin(sine); }
+
+// The bytes of a long double. Some may be padding, so compare values only with the functions below.
+typedef struct {
+    uint64_t low, high;
+} a2_long_double;
+
+a2_long_double a2_long_double_from(double value);
+a2_long_double a2_long_double_max(void);
+a2_long_double a2_long_double_add(a2_long_double left, a2_long_double right);
+a2_long_double a2_long_double_negate(a2_long_double value);
+bool a2_long_double_is_equal(a2_long_double left, a2_long_double right);
+bool a2_long_double_is_less(a2_long_double left, a2_long_double right);
+bool a2_long_double_is_finite(a2_long_double value);
+// False for NaN, and unless all of `text` is a number.
+bool a2_long_double_parse(const char *_Nonnull text, a2_long_double *_Nonnull value);
+// Prints 17 decimals and returns their length, or 0 on failure. The text is complete if that is less than `capacity`.
+size_t a2_long_double_print(a2_long_double value, void *_Nonnull text, size_t capacity);
 
 // CRC32C of `count` bytes, continuing from `crc` (pass 0 to start). Uses the processor's
 // instruction where it exists, tables where it does not; both give the same result.

@@ -53,7 +53,7 @@ private struct IncrementRequest {
     }
 
     /// `failure` completes the error for an argument that `parse` rejects.
-    func numbers<Number: Numeric & Comparable>(
+    func numbers<Number: ExpressibleByIntegerLiteral & Comparable>(
         _ arguments: Arguments, within limits: ClosedRange<Number>, _ failure: StaticString,
         parse: (ByteView) -> Number?
     ) throws(CommandError) -> (amount: Number, bounds: ClosedRange<Number>) {
