@@ -111,6 +111,27 @@ import Testing
         #expect(candidate(crowd(), .allKeysRandom) != nil)
     }
 
+    @Test("Databases are sampled in proportion to their keys", arguments: [1, 5])
+    func databasesShareSamples(keysMax: Int) {
+        let bench = PartitionBench(databases: 4)
+        let keyCounts = [20, 0, 70, 10]
+        for (database, count) in keyCounts.enumerated() {
+            for number in 0..<count {
+                bench.with(Array("k\(number)".utf8), database: database) {
+                    $0.set(.bytes(ByteView("v")), deadline: .keep)
+                }
+                _ = bench.commit()
+            }
+        }
+        var picks = keyCounts.map { _ in 0 }
+        for _ in 0..<1000 {
+            var sampler = EvictionSampler(.allKeysRandom)
+            sampler.sample(&bench.partition.pointee, keysMax: keysMax, &bench.context.pointee)
+            if let best = sampler.best { picks[best.database] += 1 }
+        }
+        for (picked, count) in zip(picks, keyCounts) { #expect(abs(picked - count * 10) < 60, "\(picks)") }
+    }
+
     @Test("What is evicted is deleted by a frame of its own")
     func evict() {
         let bench = crowd()

@@ -39,23 +39,31 @@ public struct EvictionSampler {
 
     public init(_ policy: EvictionPolicy) { self.policy = policy }
 
-    /// Samples up to `keysMax` keys from a random position and keeps the best candidate in `best`.
+    /// Samples up to `keysMax` keys from a random position and keeps the best candidate in `best`. Each database
+    /// contributes in proportion to its eligible keys, so that every key is equally likely to be sampled.
     public mutating func sample(_ partition: inout Partition, keysMax: Int, _ context: inout ExecutionContext) {
+        let databases = 0..<min(partition.databaseCount, Limits.databasesMax)
+        var eligibleTotal = 0
+        for database in databases { eligibleTotal += eligibleCount(in: &partition, database: database) }
+        var eligibleSoFar = 0
+        var rounding = 0
         var sampled = 0
-        for database in 0..<min(partition.databaseCount, Limits.databasesMax) {
-            let eligible =
-                policy.considersVolatileOnly
-                ? partition.volatileCount(database: database) : partition.count(database: database)
+        for database in databases {
+            let eligible = eligibleCount(in: &partition, database: database)
             if eligible == 0 { continue }
+            // Shares are rounded at random, so that a database whose share is less than one key gets its turns.
+            if eligibleSoFar == 0, eligible < eligibleTotal { rounding = context.random.below(eligibleTotal) }
+            eligibleSoFar += eligible
+            let sampledMax = (eligibleSoFar * keysMax + rounding) / eligibleTotal
             var position: UInt64? = context.random.next()
             var buckets = 0
-            while let at = position, sampled < keysMax, buckets < 64 {
+            while let at = position, sampled < sampledMax, buckets < 64 {
                 buckets += 1
                 position =
                     partition.tables[database].visitBucket(with: at) { slot in
                         let entry = slot.entry
                         // Evicting a key that is already gone frees nothing.
-                        if sampled >= keysMax || entry.isGone { return }
+                        if sampled >= sampledMax || entry.isGone { return }
                         if entry.valueType.rules.limitsWrites { return }
                         if policy.considersVolatileOnly, !entry.hasDeadline { return }
                         sampled += 1
@@ -68,6 +76,10 @@ public struct EvictionSampler {
             }
         }
         sampledCount += sampled
+    }
+
+    private func eligibleCount(in partition: inout Partition, database: Int) -> Int {
+        policy.considersVolatileOnly ? partition.volatileCount(database: database) : partition.count(database: database)
     }
 
     private func score(
