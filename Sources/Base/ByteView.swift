@@ -46,6 +46,9 @@ public struct ByteView {
     public var raw: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: start, count: count) }
 
     /// An owned copy. Not for the hot path.
+    /// Never inlined: where the optimizer of Swift 6.3 sees that the array is unused, it releases the array first and
+    /// then copies the bytes into the freed memory.
+    @inline(never)
     public var array: [UInt8] { Array(raw) }
 
     /// The bytes as text, invalid UTF-8 replaced. Not for the hot path.

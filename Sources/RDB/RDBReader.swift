@@ -241,7 +241,10 @@ public final class RDBReader {
         return text.array
     }
 
-    private func skipString() throws(RDBFailure) { _ = try wholeString() }
+    private func skipString() throws(RDBFailure) {
+        var skipped = ByteBuffer()
+        try readString(into: &skipped)
+    }
 }
 
 extension ByteView {
