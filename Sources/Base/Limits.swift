@@ -24,6 +24,8 @@ public enum Limits {
     public static let fieldDeadlineMillisecondsMax: Int64 = (1 << 46) - 1
     /// Databases that clients select.
     public static let databasesMax = 16
+    /// The database of stored scripts and function libraries.
+    public static let codeDatabase = databasesMax
     /// Includes the system databases: 16 for scripts and libraries, 17 for users, 18 for quota ledgers. They replicate
     /// and persist like the others, but SELECT, FLUSHALL and eviction do not reach them.
     public static let storedDatabases = 19

@@ -5,6 +5,7 @@ import NodeState
 import RESP
 import Testing
 
+@testable import Engine
 @testable import Simulator
 
 @Suite struct PeerLibraryTests {
@@ -37,6 +38,40 @@ import Testing
         #expect(counts == ["2", "2"])
         scenario.run(1, "SCRIPT LOAD return(1)")
         #expect(!tick(atMilliseconds: 100_000))
+    }
+
+    @Test("A change of one library reads no other, on its node or on a peer") func costOfChanges() {
+        func visits(of action: () -> Void) -> Int {
+            let before = Table.visits
+            action()
+            return Table.visits - before
+        }
+        func text(_ name: String, result: Int) -> String {
+            "#!lua name=\(name)\nserver.register_function('\(name)', function() return \(result) end)"
+        }
+        let loop = SimulatedLoop(scenario, 0)
+        let libraryCount = 200
+        for number in 0..<libraryCount { _ = loop.call("FUNCTION", "LOAD", text("l\(number)", result: 1)) }
+        scenario.pass(200)
+        #expect(scenario.run(1, "FCALL l0 0") == .integer(1))
+        let changes = [
+            { _ = loop.call("FUNCTION", "LOAD", text("new", result: 3)) },
+            { _ = loop.call("FUNCTION", "LOAD", "REPLACE", text("l0", result: 2)) },
+            { _ = loop.call("FUNCTION", "DELETE", "l1") }, { _ = loop.call("SCRIPT", "LOAD", "return 1") },
+        ]
+        for change in changes {
+            #expect(visits(of: change) < libraryCount / 2)
+            scenario.pass(200)
+            #expect(visits { _ = tick(atMilliseconds: 0) } < libraryCount / 2)
+        }
+        for node in 0..<2 {
+            let replies = ["new", "l0", "l1"].flatMap { scenario.run(node, "FCALL \($0) 0").leaves }
+            #expect(replies == ["3", "2", "ERR Function not found"])
+        }
+        scenario.run(0, "FUNCTION FLUSH")
+        load("last")
+        #expect(scenario.run(1, "FCALL last 0") == .integer(1))
+        #expect(counts == ["1", "1"])
     }
 
     @Test("A library above this node's limit fails alone, is retried ever less often, and loads with a higher limit")

@@ -96,17 +96,18 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     }
     let replaced = policy == "flush" ? call.catalog.all.map(\.source) : libraries
     let examined = try call.examine(libraries, replacing: Set(replaced.map(\.field)))
-    if policy == "flush" { call.key(.libraries).delete() }
+    if policy == "flush" { call.removeLibraries() }
     try call.store(examined)
     call.reply.ok()
 }
 
 @Sendable
 private func delete(_ call: inout Invocation) throws(CommandError) {
+    let field = call.arguments[2].string.lowercased()
     guard case .found(let stored) = call.key(.libraries).changeCollection(.hash),
-        call.arguments[2].string.lowercased().withBytes({ stored.remove($0) })
+        field.withBytes({ stored.remove($0) })
     else { throw .fixed("ERR Library not found") }
-    call.noteChangeOfCode()
+    call.noteChangeOfCode(libraries: .fields([field]))
     call.reply.ok()
 }
 
@@ -116,8 +117,7 @@ private func flush(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count == 2 || call.arguments.isWord(2, "async") || call.arguments.isWord(2, "sync") else {
         throw .fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
     }
-    call.key(.libraries).delete()
-    call.noteChangeOfCode()
+    call.removeLibraries()
     call.reply.ok()
 }
 
@@ -150,7 +150,12 @@ extension Invocation {
             let stored = try collectionToFill(of: key(.libraries), .hash)
             library.field.withBytes { field in library.text.withView { stored.elementToChange(field).set(.bytes($0)) } }
         }
-        noteChangeOfCode(examined: libraries)
+        noteChangeOfCode(libraries: .fields(libraries.map(\.source.field)), examined: libraries)
+    }
+
+    fileprivate func removeLibraries() {
+        key(.libraries).delete()
+        noteChangeOfCode(libraries: .all)
     }
 }
 

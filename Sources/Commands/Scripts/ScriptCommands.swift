@@ -122,7 +122,7 @@ private func load(_ call: inout Invocation) throws(CommandError) {
     } else if call.loadedScript(script.hash) == nil {
         let stored = try call.collectionToFill(of: call.key(.scripts), .hash)
         script.hash.withDigits { stored.elementToChange($0).set(.bytes(text)) }
-        call.noteChangeOfCode()
+        call.noteChangeOfCode(libraries: .fields([]))
     }
     script.hash.withDigits { call.reply.bulk($0) }
 }
@@ -134,7 +134,7 @@ private func flush(_ call: inout Invocation) throws(CommandError) {
     if let gate = call.node.systemGate { throw .built(gate.text) }
     call.key(.scripts).delete()
     call.node.scripts.removeAll()
-    call.noteChangeOfCode()
+    call.noteChangeOfCode(libraries: .fields([]))
     call.reply.ok()
 }
 
@@ -191,8 +191,8 @@ extension Invocation {
     }
 
     /// Updates the catalog now, for later commands of the same transaction and for INFO.
-    func noteChangeOfCode(examined: [Library] = []) {
-        node.scripts.noteChange()
+    func noteChangeOfCode(libraries: LibraryCatalog.Selection, examined: [Library] = []) {
+        node.scripts.noteChange(of: libraries)
         updateCatalog(examined: examined, generation: node.scripts.generation)
     }
 

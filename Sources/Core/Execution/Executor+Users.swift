@@ -14,7 +14,7 @@ extension Executor {
 
     /// Call after a change that the engine does not announce. Their partition must be locked.
     func rereadSystemDatabases() {
-        node.scripts.noteChange()
+        node.scripts.noteChange(of: .all)
         readUsers()
         readSource()
     }

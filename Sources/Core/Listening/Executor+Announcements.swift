@@ -23,8 +23,9 @@ extension Executor {
             case .written(StoredUsers.database, let key):
                 if key.withView(StoredSource.hasKey) { readSource() } else { readUsers() }
             case .changed(let database, let key, let type, let element):
+                if database == StoredCode.database { node.scripts.noteChange(key: key, type: type, element: element) }
                 node.listeners.replicas.note(WaitedKey(database: database, name: key), type: type, element: element)
-            case .written(StoredCode.database, _): node.scripts.noteChange()
+            case .written(StoredCode.database, _): break
             case .written(QuotaLedger.database, let key):
                 if !node.quotas.isUsed.load(ordering: .relaxed) { node.quotas.isUsed.store(true, ordering: .relaxed) }
                 // Clients cache a budget's remainder under the same name.

@@ -9,8 +9,8 @@ import Synchronization
 public enum Announcement {
     /// A frame or a peer's state has written the key, or the key has expired.
     case written(database: Int, key: [UInt8])
-    /// The same in more detail, while Redis replicas are connected. `type` is set if only one cell of a collection
-    /// has changed: the element, or without one the collection's deadline.
+    /// The same in more detail, for stored code and while Redis replicas are connected. `type` is set if only one cell
+    /// of a collection has changed: the element, or without one the collection's deadline.
     case changed(database: Int, key: [UInt8], type: ValueType?, element: [UInt8]?)
     /// A FLUSHDB was applied to the partition.
     case flushed(partition: Int)
@@ -96,7 +96,7 @@ extension Partition {
     ) {
         sweep.lookedMilliseconds = context.nowMilliseconds
         if collectsWrites(database, &context) {
-            context.announceToReplicas(database, key)
+            context.announceDetail(database, key)
             context.announcements.append(.written(database: database, key: key.array))
         }
         context.notify(ofFields ? .hash : .expired, ofFields ? "hexpired" : "expired", database, key)
@@ -128,14 +128,14 @@ extension Partition {
         if case .written(database, let last) = context.announcements.last, last.withView({ $0 == key }) {
             written = context.announcements.popLast()
         }
-        context.announceToReplicas(database, key, cell)
+        context.announceDetail(database, key, cell)
         context.announcements.append(written ?? .written(database: database, key: key.array))
     }
 }
 
 extension ExecutionContext {
-    fileprivate mutating func announceToReplicas(_ database: Int, _ key: ByteView, _ cell: CellPlace? = nil) {
-        guard audience[.redisReplicas] else { return }
+    fileprivate mutating func announceDetail(_ database: Int, _ key: ByteView, _ cell: CellPlace? = nil) {
+        guard audience[.redisReplicas] || database == Limits.codeDatabase else { return }
         let cell = cell?.isInCollection == true ? cell : nil
         let element = cell?.part == .element ? cell?.element.array : nil
         announcements.append(.changed(database: database, key: key.array, type: cell?.type, element: element))

@@ -186,6 +186,16 @@ public struct CollectionHandle {
         while let at = position { position = visit(from: at, body) }
     }
 
+    /// Visits the element of this name, if there is one.
+    public func visit(named name: ByteView, _ body: (CollectionElement) -> Void) {
+        let element = element(name)
+        if let slot = element.slot {
+            if !slot.entry.isGone { body(shown(slot)) }
+        } else if let cell = element.packedCell() {
+            body(CollectionElement(cell))
+        }
+    }
+
     /// Visits some elements, beginning at position 0. Returns the next position, or nil after the last.
     ///
     /// In a hash, set or sorted set a position is a hash, and stays valid across writes. In a list or stream it does not.

@@ -17,6 +17,12 @@ public final class LibraryCatalog: Sendable {
         case missing(CommandError)
     }
 
+    public enum Selection: Sendable {
+        case all
+        /// By `LibraryText.field`.
+        case fields([String])
+    }
+
     public struct Census {
         public var libraries = 0
         public var functions = 0
@@ -76,26 +82,45 @@ public final class LibraryCatalog: Sendable {
         return rules
     }
 
-    /// Syncs with the stored texts without running them. The caller locks their partition; `examined` were just stored.
+    /// Has the next `update` read these libraries again.
+    func markStale(_ selection: Selection) {
+        contents.withLock { contents in
+            switch selection {
+            case .all: contents.staleFields = nil
+            case .fields(let fields): contents.staleFields?.formUnion(fields)
+            }
+        }
+    }
+
+    /// Reads the stale texts without running them. The caller locks their partition; `examined` were just stored.
     public func update(from stored: CollectionHandle?, examined: [Library], loadedScripts: Int, generation: UInt64) {
         let examined = Dictionary(examined.map { ($0.source.field, $0) }) { _, last in last }
-        var (present, changed) = (Set<String>(), [Library]())
-        stored?.forEach { element in
-            let (field, stamp) = (element.name.string, stored?.stamp(of: element) ?? .zero)
+        let staleFields = contents.withLock { exchange(&$0.staleFields, with: []) }
+        var removed = staleFields ?? contents.withLock { Set($0.libraries.keys) }
+        var changed: [Library] = []
+        func read(_ element: CollectionElement) {
+            countVisit()
+            let field = element.name.string
+            let stamp = stored?.stamp(of: element) ?? .zero
             element.withBytes { text in
                 let known = library(field).flatMap { known in known.source.text.withView { $0 == text } ? known : nil }
                 guard var library = examined[field] ?? known ?? (try? LibraryText(text)).map(makeLibrary),
                     library.source.field == field
                 else { return }
-                present.insert(field)
+                removed.remove(field)
                 if library.id == known?.id, library.stamp == stamp { return }
                 library.stamp = stamp
                 changed.append(library)
             }
         }
+        if let staleFields {
+            for field in staleFields { field.withBytes { stored?.visit(named: $0, read) } }
+        } else {
+            stored?.forEach(read)
+        }
         changed.sort { $0.precedes($1) }
-        contents.withLock { [present, changed] contents in
-            for field in contents.libraries.keys.filter({ !present.contains($0) }) { contents.remove(field) }
+        contents.withLock { [removed, changed] contents in
+            for field in removed { contents.remove(field) }
             for library in changed { contents.insert(library) }
             contents.loadedScripts = loadedScripts
             contents.generation = generation
@@ -168,6 +193,8 @@ private struct CatalogContents {
     private var unexamined: ArraySlice<String> = []
     var retried: ArraySlice<String> = []
     var retries = RetrySchedule()
+    /// The libraries whose stored text may differ from the one here; nil for all.
+    var staleFields: Set<String>?
     var generation: UInt64 = 0
     var loadedScripts = 0
     private var textBytes = 0

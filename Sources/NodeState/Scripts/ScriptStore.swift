@@ -1,5 +1,6 @@
 /// Script state shared by all threads of a node: the texts cached by EVAL, and the current long-running script.
 import Base
+import CRDT
 import Engine
 import Options
 import Synchronization
@@ -12,7 +13,7 @@ public enum StoredCode {
     /// Name in lower case → text.
     case libraries
 
-    public static let database = Limits.databasesMax
+    public static let database = Limits.codeDatabase
     public static let partition = Slots.partition(of: scripts.key)
 
     public var key: ByteView { self == .scripts ? ByteView("{a2}scripts") : ByteView("{a2}libraries") }
@@ -94,7 +95,17 @@ public final class ScriptStore: Sendable {
     public var generation: UInt64 { changes.load(ordering: .relaxed) }
 
     /// After a change of the stored texts, the caller must still hold `StoredCode.partition`.
-    public func noteChange() { changes.add(1, ordering: .relaxed) }
+    public func noteChange(of changed: LibraryCatalog.Selection) {
+        libraries.markStale(changed)
+        changes.add(1, ordering: .relaxed)
+    }
+
+    /// Takes an `Announcement.changed` of `StoredCode.database`.
+    public func noteChange(key: [UInt8], type: ValueType?, element: [UInt8]?) {
+        guard key.withView({ $0 == StoredCode.libraries.key }) else { return noteChange(of: .fields([])) }
+        guard type == .hash, let element else { return noteChange(of: .all) }
+        noteChange(of: .fields([String(decoding: element, as: UTF8.self)]))
+    }
 
     public func find(_ hash: ScriptHash) -> Script? { texts.withLock { $0.scripts[hash] } }
 
@@ -122,7 +133,7 @@ public final class ScriptStore: Sendable {
 
     public func removeAll() {
         texts.withLock { $0 = Texts() }
-        noteChange()
+        noteChange(of: .fields([]))
     }
 
     /// A user's script must not keep the operator from revoking that user.

@@ -117,7 +117,7 @@ public final class LibraryLoader {
         }
         for warning in catalog.record(examined, memoryBytesMax: memoryBytesMax) { node.process.log(3, warning) }
         // After a successful retry, the library may shadow functions that threads have cached.
-        if case .failed = library.state, case .loaded = examined.state { node.scripts.noteChange() }
+        if case .failed = library.state, case .loaded = examined.state { node.scripts.noteChange(of: .fields([])) }
     }
 
     private func discard(_ registration: Registration) -> [LibraryFunction] {
