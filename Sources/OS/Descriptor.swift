@@ -65,12 +65,15 @@ public enum Files {
     }
 
     /// Replaces a file atomically: writes a temporary file, syncs it and renames it. An existing file keeps its
-    /// permissions.
+    /// permissions, unless they would let every user read contents that are secret.
     public static func replace(
-        _ path: String, with contents: [UInt8], permissions: UInt32 = 0o644
+        _ path: String, with contents: [UInt8], permissions: UInt32 = 0o644, isSecret: Bool = false
     ) throws(SystemError) {
         let beside = path + ".new"
-        let permissions = Self.permissions(path) ?? permissions
+        var permissions = Self.permissions(path) ?? permissions
+        if isSecret, permissions & 0o007 != 0 { permissions &= 0o700 }
+        // A temporary file that a crash has left would keep its own permissions.
+        _ = RawFile.remove(beside)
         let file = try open(beside, for: .replace, permissions: permissions)
         try write(contents, to: file.number, named: beside)
         try check(a2_sync(file.number), "sync \(beside)")

@@ -67,6 +67,7 @@ import Testing
             "AUTH x", "auth u x", "HELLO 3 AUTH u x", "ACL SETUSER joe >x", "CONFIG SET requirepass x",
             "config set maxmemory 1 masterauth x", "MIGRATE h 1 k 0 1 AUTH x", "@nyc AUTH x", "3 AUTH x",
             ":watch 1s auth x", "auht x", "redis-cli -a x", "connect redis://:x@h", "@redis://:x@h:1 PING",
+            "CONFIG SET primaryauth x",
         ] { #expect(Caution.isSecret(words(line)), "\(line)") }
         for line in ["GET auth", "HELLO 3", "ACL WHOAMI", "CONFIG GET requirepass", "CONFIG SET maxmemory 1"] {
             #expect(!Caution.isSecret(words(line)), "\(line)")

@@ -10,7 +10,7 @@ extension EndToEnd {
             arguments: [
                 "versions", "records", "wrong_port", "client_certificates", "reload", "tools", "links", "middleman",
                 "revocation", "connected_clients", "user_file", "secrets_stay_hidden", "keys_outside",
-                "rights_as_in_redis", "mixed_schemes",
+                "rights_as_in_redis", "mixed_schemes", "rewritten_passwords",
             ])
         func steps(name: String) throws { try runSteps(name, of: "security.py") }
 

@@ -1,4 +1,5 @@
 /// Dangerous commands, and lines that must stay out of the history.
+import Options
 
 enum Caution {
     private static func upper(_ word: [UInt8]) -> String { String(decoding: word, as: UTF8.self).uppercased() }
@@ -82,7 +83,7 @@ enum Caution {
         case "ACL": return rest.first == "SETUSER" || rest.first == "GETUSER"
         case "CONFIG":
             return rest.first == "SET"
-                && rest.contains { ["REQUIREPASS", "MASTERAUTH", "MASTERUSER"].contains($0) || $0.contains("PASS") }
+                && rest.contains { RedisDirective.isSecret($0) || $0.hasSuffix("USER") || $0.contains("PASS") }
         case "MIGRATE": return rest.contains("AUTH") || rest.contains("AUTH2")
         case "CONNECT", ":CONNECT", ":NODE": return rest.contains { $0.contains("@") }
         default: return false

@@ -112,6 +112,8 @@ public enum ManualPages {
         text += "powers of 1000.\nLists are arrays of strings, or one string of space\\-separated items.\n.Pp\n"
         text +=
             "CONFIG REWRITE updates changed values and adds missing keys, and preserves comments and order.\n"
+            + "A new requirepass goes to password-file, if that is set.\nA file that every user can read becomes "
+            + "private to its owner when a password is written to it.\n"
         for section in OptionTable.sections {
             text += ".Ss [\(section)]\n.Bl -tag -width Ds\n"
             for row in OptionTable.rows where row.section == section && !row.isCommandLineOnly {

@@ -89,7 +89,7 @@ extension CommandSpec {
         case "HELLO":
             return (1...2).contains { index > $0 && arguments.isWord(index - $0, "auth") }
         case "SET" where parent?.description == "CONFIG":
-            return index > 2 && OptionTable.row(named: arguments[index - 1].string)?.isSecret == true
+            return index > 2 && RedisDirective.isSecret(arguments[index - 1].string)
         case "SETUSER", "GETUSER", "DELUSER": return index > 1
         case "MIGRATE":
             return index > 6

@@ -82,6 +82,12 @@ public struct Settings: Sendable {
         redis.changed = running.redis.changed
     }
 
+    /// Whether CONFIG SET has set a password, which CONFIG REWRITE then writes.
+    public var hasChangedSecret: Bool {
+        redis.changed.contains(where: RedisDirective.isSecret)
+            || Option.allCases.contains { $0.row.isSecret && source(of: $0) == .configSet && !text($0).isEmpty }
+    }
+
     /// The name option, or one made from the node's number.
     public var nodeName: String {
         let name = text(.name)

@@ -26,6 +26,12 @@ public enum RedisDirective: Sendable, Equatable {
         }
     }
 
+    /// Whether the value of a directive may hold a password, under any of its names and even if a2 does not use it.
+    public static func isSecret(_ name: String) -> Bool {
+        if case .option(let option) = RedisDirective(named: name) { return option.row.isSecret }
+        return ["tls-client-key-file-pass", "user"].contains(name.lowercased())
+    }
+
     private static let otherNames = ["primaryauth": "masterauth", "primaryuser": "masteruser"]
 
     private static let noQuorum = "a2 accepts writes without its peers; use WAIT where a write must reach them"

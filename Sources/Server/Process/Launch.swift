@@ -68,13 +68,37 @@ public struct Launch: Sendable {
         return String(password)
     }
 
-    /// CONFIG REWRITE: writes `settings` back to the file that was read.
+    /// CONFIG REWRITE: writes `settings` back to the file that was read. A new password goes to password-file if there
+    /// is one, because the tools on this machine read it there.
     public func rewriteConfiguration(with settings: Settings) throws(SettingsError) {
         guard let path = configurationPath, let file = try Self.read(path, mustExist: true) else {
             throw SettingsError(place: "CONFIG REWRITE", message: "The server is running without a config file")
         }
-        let text = try file.rewritten(with: settings)
-        do { try Files.replace(path, with: Array(text.utf8)) } catch {
+        let passwordPath = settings.text(.passwordFile)
+        let changesPasswordFile = !passwordPath.isEmpty && settings.source(of: .requirepass) == .configSet
+        var written = settings
+        // A requirepass that is configured already overrides password-file, so it has to change too.
+        if changesPasswordFile, self.settings.text(.requirepass).isEmpty {
+            written.set(.requirepass, .text(""), from: .standard)
+        }
+        let text = try file.rewritten(with: written)
+        if changesPasswordFile { try Self.write(password: settings.text(.requirepass), to: passwordPath) }
+        try Self.write(text, to: path, isSecret: written.hasChangedSecret)
+    }
+
+    private static func write(password: String, to path: String) throws(SettingsError) {
+        guard !password.isEmpty, !password.utf8.contains(where: "\r\n".utf8.contains) else {
+            throw SettingsError(
+                place: path,
+                message: "cannot hold an empty password or a line break: set another password, or remove password-file")
+        }
+        // The file may be a read-only mount that has the new password already.
+        if (try? Files.firstLine(of: path)) == password { return }
+        try write(password + "\n", to: path, isSecret: true)
+    }
+
+    private static func write(_ text: String, to path: String, isSecret: Bool) throws(SettingsError) {
+        do { try Files.replace(path, with: Array(text.utf8), isSecret: isSecret) } catch {
             throw SettingsError(place: path, message: "cannot be written: \(error.reason)")
         }
     }

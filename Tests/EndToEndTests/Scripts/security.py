@@ -228,11 +228,31 @@ def secrets_stay_hidden():
     node = Node("--slowlog-log-slower-than 0")
     monitor = Client(node.port)
     monitor("MONITOR")
+    for name in "masterauth", "PrimaryAuth", "sentinel-password", "tls-client-key-file-pass":
+        node.call(f"CONFIG SET {name} hidden")
     for line in "ACL SETUSER u >hidden", "CONFIG SET requirepass hidden", "AUTH hidden", "HELLO 2 AUTH default hidden", "ECHO end":
         node.call(line)
     while b"end" not in (line := monitor.read()):
         assert b"hidden" not in line, line
     assert "hidden" not in str(node.call("SLOWLOG GET 99")) + open("log1").read()
+
+
+def rewritten_passwords():
+    mode = lambda name: os.stat(name).st_mode & 0o777
+    for number, name in enumerate(["a2.toml", "redis.conf"], 1):
+        node = Node(f"--config {write(name, '')} --password-file {write('password', 'old')}", number)
+        for line in "AUTH old", "CONFIG SET requirepass hidden", "CONFIG REWRITE":
+            assert node.call(line) == b"OK"
+        assert "hidden" not in open(name).read() and mode(name) == 0o644
+        assert open("password").read() == "hidden\n" and mode("password") == 0o600
+        write(name + ".new", "left by a crash")
+        for line in "CONFIG SET primaryauth other", "CONFIG REWRITE":
+            assert node.call(line) == b"OK"
+        assert "other" in open(name).read() and mode(name) == 0o600
+        for password in "two\nlines", "":
+            assert node.call("CONFIG SET requirepass", password) == b"OK"
+            assert "cannot hold" in node.call("CONFIG REWRITE")
+        assert open("password").read() == "hidden\n"
 
 
 def keys_outside():
