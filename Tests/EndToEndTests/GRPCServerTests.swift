@@ -4,24 +4,24 @@ import Testing
 
 extension EndToEnd {
     @Suite struct GRPCServer {
-        /// Debian's packages for gRPC belong to Debian's own Python.
-        private func run(_ name: String, of file: String) throws {
-            let result = try ChildProcess.run(
-                "/usr/bin/python3", ["-B", helper("Scripts/\(file)"), TestEnvironment.a2Binary(), name])
-            #expect(result.exit == .exited(0), "\(result.output)\n'.ci/setup test' installs what the script imports")
-        }
-
         @Test(
             "The clients of the earlier systems work unchanged",
             arguments: [
                 "methods", "methods_with_tls", "reflection", "users", "certificates", "slow_calls", "three_voters",
                 "durable_responses",
             ])
-        func calls(name: String) throws { try run(name, of: "calls.py") }
+        func calls(name: String) throws { try runGRPCSteps(name, of: "calls.py") }
 
         @Test(
             "A hostile client harms only its own connection",
             arguments: ["malformed", "floods", "never_reads", "unauthenticated"])
-        func frames(name: String) throws { try run(name, of: "frames.py") }
+        func frames(name: String) throws { try runGRPCSteps(name, of: "frames.py") }
     }
+}
+
+/// Debian's packages for gRPC belong to Debian's own Python.
+func runGRPCSteps(_ name: String, of file: String) throws {
+    let result = try ChildProcess.run(
+        "/usr/bin/python3", ["-B", helper("Scripts/\(file)"), TestEnvironment.a2Binary(), name])
+    #expect(result.exit == .exited(0), "\(result.output)\n'.ci/setup test' installs what the script imports")
 }

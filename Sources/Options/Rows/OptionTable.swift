@@ -13,6 +13,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case sentinelPort, sentinelName, sentinelPassword, sentinelTLS
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
     case copies, zone, weight, replaceAfter, redirect, consistency
+    case loginTimeout
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
@@ -46,7 +47,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
         "stability-timeout", "repair-interval",
         "copies", "zone", "weight", "replace-after", "redirect", "consistency",
-        "protected-mode", "requirepass", "password-file", "enable-debug-command",
+        "login-timeout", "protected-mode", "requirepass", "password-file", "enable-debug-command",
         "aclfile", "acllog-max-len", "acl-pubsub-default",
         "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
         "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
@@ -250,6 +251,12 @@ public enum OptionTable {
     ]
 
     private static let securityRows = [
+        OptionRow(
+            .loginTimeout, section: "security", .integer(1...86_400), "10", changeable: true,
+            "Seconds in which a client must finish its TLS handshake and log in. Health checks, metrics and other "
+                + "services that need no password restart the time. Clients that have not logged in share half of "
+                + "maxclients and 8 MB for large buffers, outside maxmemory. Beyond that, the host with the most of "
+                + "them loses its oldest."),
         OptionRow(
             .protectedMode, section: "security", .flag, "yes", changeable: true,
             "Accept only local clients while the default user has no password."),

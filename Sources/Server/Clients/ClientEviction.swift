@@ -52,7 +52,7 @@ struct ClientEviction {
 
     private mutating func charge(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>?) {
         if slot >= charges.count { charges += repeatElement(0, count: slot + 1 - charges.count) }
-        let bytes = connection?.pointee.chargedBytes ?? 0
+        let bytes = connection.map { $0.pointee.isInLoginPool ? 0 : $0.pointee.chargedBytes } ?? 0
         totalBytes += bytes - exchange(&charges[slot], with: bytes)
     }
 
@@ -61,7 +61,7 @@ struct ClientEviction {
         var largest: Int?
         for (slot, connection) in connections.slots.enumerated() {
             charge(slot, connection)
-            guard let connection, !connection.session.pointee.isNoEvict else { continue }
+            guard let connection, charges[slot] > 0, !connection.session.pointee.isNoEvict else { continue }
             if largest.map({ charges[slot] > charges[$0] }) ?? true { largest = slot }
         }
         return largest

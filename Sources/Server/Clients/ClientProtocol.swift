@@ -16,6 +16,7 @@ protocol ProtocolDriver: AnyObject {
     /// Once this much input is buffered, `serve` makes progress without more.
     var inputBytesMax: Int { get }
     var memoryBytes: Int { get }
+    var loginState: LoginState { get }
 
     /// The counterpart of `Batch.execute`.
     func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop)

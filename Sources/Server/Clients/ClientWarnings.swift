@@ -9,6 +9,7 @@ import Synchronization
 struct ClientWarnings {
     private let logger: Logger
     private var closed = LogLimiter(intervalMilliseconds: 10_000)
+    private var logins = LogLimiter(intervalMilliseconds: 60_000)
     private var handshakes = LogLimiter(intervalMilliseconds: 1000)
     private var plainPasswords = LogLimiter(intervalMilliseconds: 86_400_000)
     private var fullMemory = LogLimiter(intervalMilliseconds: 60_000)
@@ -33,6 +34,16 @@ struct ClientWarnings {
         noteClosed(
             connection, "it does not read its replies", bytes: connection.pointee.unsentBytes,
             limit: connection.session.pointee.hasNeverAuthenticated ? nil : .clientOutputBufferLimit)
+    }
+
+    mutating func noteClosedBeforeLogin(_ connection: UnsafeMutablePointer<Connection>, reason: String) {
+        guard let withheld = logins.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        logger.warning(
+            "client closed before it logged in: check its password, or block its address if it is unknown",
+            [
+                "reason": .text(reason), "address": .text(connection.pointee.address),
+                "closed-before": .number(withheld),
+            ])
     }
 
     mutating func noteFailedHandshake(_ reason: String, address: String) {

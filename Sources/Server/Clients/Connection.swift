@@ -49,6 +49,8 @@ struct Connection: ~Copyable {
     var refusal: CommandError?
     /// The part of `memoryBytes` that is included in the node's total.
     var countedBytes = 0
+    /// The client has not logged in, so `LoginPool` counts its memory instead of the node.
+    var isInLoginPool = false
 
     var lastActiveMilliseconds: Int64
     var lastCommand: Command.Reference?
@@ -272,11 +274,17 @@ struct Connection: ~Copyable {
         return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
     }
 
+    /// `memoryBytes` if that is more than is normal for any client, otherwise 0.
+    @inline(__always)
+    var largeBufferBytes: Int {
+        let bytes = memoryBytes
+        return bytes > Self.uncountedBytes ? bytes : 0
+    }
+
     /// Updates what the node counts for this client toward maxmemory.
     @inline(__always)
     mutating func countMemory(on node: Node) {
-        let bytes = memoryBytes
-        let counted = bytes > Self.uncountedBytes ? bytes : 0
+        let counted = isInLoginPool ? 0 : largeBufferBytes
         if counted == countedBytes { return }
         node.memory.clientBytes.add(counted - countedBytes, ordering: .relaxed)
         countedBytes = counted

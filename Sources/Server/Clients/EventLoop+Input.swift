@@ -37,7 +37,9 @@ extension EventLoop {
             total += got
             // Edge-triggered: a short read means drained, unless the end of the stream is still to come.
             if got < wanted, !connection.pointee.peerHasClosed { break }
-            if total >= Self.turnBytesMax || connection.pointee.query.count >= connection.pointee.queryBytesMax {
+            // The login pool is limited after each turn, so its members must not grow much within one.
+            let hasUsedShare = total >= Self.turnBytesMax || connection.pointee.isInLoginPool
+            if hasUsedShare || connection.pointee.query.count >= connection.pointee.queryBytesMax {
                 connection.pointee.mayHaveInput = true
                 unread.append(slot)
                 break

@@ -26,12 +26,12 @@ extension EventLoop {
         if limits.sentinelPort != 0 { SentinelWatch.tick(self) }
         if index == 0 { shared.migrations.closeIdle(nowMilliseconds: now) }
         endProbation()
-        closeSlowHandshakes()
         for client in timedClients { connections[client]?.pointee.clientProtocol?.tick(at: now) }
         for client in timedClients where connections[client]?.pointee.clientProtocol?.hasTimedOut(at: now) == true {
             // A response that waits for fsync is not the client's delay.
             if connections[client]?.pointee.isWithheld == false { close(client.slot) }
         }
+        closeOverdueLogins()
         timedClients.removeAll { connections[$0] == nil }
         counters.tickMilliseconds.store(now, ordering: .relaxed)
         census.step(connections, counters)

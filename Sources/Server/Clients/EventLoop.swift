@@ -72,7 +72,9 @@ final class EventLoop {
     var eviction = ClientEviction()
     var sentinels = SentinelWatch()
     var warnings: ClientWarnings
-    var handshakes = Handshakes()
+    /// Clients in a TLS handshake whose sockets have new events.
+    var dueHandshakes: [ClientAddress] = []
+    var logins: LoginPool
     /// Clients whose protocol has timeouts of its own. Closed ones are removed at the next tick.
     var timedClients: [ClientAddress] = []
     /// The generation of the users when the loop last updated its sessions' permissions.
@@ -96,6 +98,7 @@ final class EventLoop {
         spread = SpreadClients(shared, loopIndex: index)
         subscribers = Subscribers(shared.node.listeners.channels, loopIndex: index)
         upkeep = Upkeep(loopIndex: index, loopCount: shared.mailboxes.count)
+        logins = LoginPool(loopCount: shared.mailboxes.count)
         warnings = ClientWarnings(shared.logger)
         node = shared.node
         counters = shared.counters[index]
@@ -147,7 +150,8 @@ final class EventLoop {
             shared.peers.bell.ringIfAsleep(node.backlog)
             if withheld.isEmpty { shared.log?.ringIfAsleep(node.backlog) } else { seeToWithheld() }
             if !doomed.isEmpty { closeDoomed() }
-            if !handshakes.due.isEmpty { shakeHands() }
+            if !dueHandshakes.isEmpty { shakeHands() }
+            if !logins.isEmpty { closeExcessLogins() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
             if upkeep.isBehind { upkeep.runSlice(&executor) }
             ringForListeners()
@@ -189,7 +193,7 @@ final class EventLoop {
     private var waitMilliseconds: Int {
         let hasWork =
             !ready.isEmpty || !rested.isEmpty || !unread.isEmpty || !unsent.isEmpty || !walking.isEmpty && !walksWait
-            || upkeep.isBehind || !pushed.isEmpty || !handshakes.due.isEmpty || node.clientEvents.hasEvents(for: index)
+            || upkeep.isBehind || !pushed.isEmpty || !dueHandshakes.isEmpty || node.clientEvents.hasEvents(for: index)
         if hasWork { return 0 }
         let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds, blocked.nextDeadlineMilliseconds)
         let remote = min(strong.nextDeadlineMilliseconds, spread.nextDeadlineMilliseconds(now: steadyMilliseconds))
@@ -215,7 +219,7 @@ final class EventLoop {
             connection.pointee.peerHasClosed = true
             abandonWait(slot, connection)
         }
-        if connection.pointee.handshake != nil { return handshakes.due.append(connection.session.pointee.place) }
+        if connection.pointee.handshake != nil { return dueHandshakes.append(connection.session.pointee.place) }
         if event.isReadable { receive(slot, connection) }
         if event.isWritable, connection.output.pointee.hasOutput { schedule(slot, connection) }
     }
@@ -275,6 +279,7 @@ final class EventLoop {
         {
             schedule(slot, connection)
         }
+        if connection.pointee.isInLoginPool { logins.update(connection) }
         connection.pointee.countMemory(on: node)
     }
 
@@ -318,8 +323,8 @@ final class EventLoop {
             || isSentinel && limits.encryptsSentinel || isOn(limits.tlsPort)
         {
             connections[slot]?.pointee.handshake = .awaitsFirstBytes
-            handshakes.begun.append(place)
         }
+        if let connection = connections[slot] { logins.add(connection) }
         node.listeners.tracking.addresses.withLock { $0[client] = place }
         counters.clients.store(connections.socketCount, ordering: .relaxed)
         do {
@@ -333,6 +338,7 @@ final class EventLoop {
     func close(_ slot: Int) {
         guard let connection = connections[slot] else { return }
         connection.pointee.clientProtocol?.close()
+        if connection.pointee.isInLoginPool { logins.remove(connection) }
         stopListening(slot, connection)
         if case .blocked(let waiter) = connection.pointee.hold { withdraw(waiter) }
         strong.forget(connection, self)

@@ -115,6 +115,7 @@ final class CallRunner: ClientProtocol {
 
     var inputBytesMax: Int { 0 }
     var memoryBytes: Int { collector.memoryBytes }
+    var loginState: LoginState { owner?.loginState ?? .awaited }
 
     func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
         loop.executeDecoded(self, slot, connection)

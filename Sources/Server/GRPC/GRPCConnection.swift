@@ -20,6 +20,8 @@ final class GRPCConnection: ProtocolDriver {
     private let session = HTTP2Session(isServer: true)
     private var logins = CallLogins()
     private var hasAuthenticated = false
+    /// The state until a call or a certificate has authenticated.
+    private var anonymousState: LoginState
     private var runners: [CallRunner] = []
     private var idleRunners: [CallRunner] = []
     /// Calls that may be able to go on.
@@ -45,6 +47,7 @@ final class GRPCConnection: ProtocolDriver {
         let settings = loop.node.settings
         staleReadMode = ["local": .local, "nearest": .nearest][settings.text(.grpcRead)] ?? .consistent
         context = CallContext(nodeName: settings.nodeName) { Gateway.isSelfContained($0) }
+        anonymousState = connection.session.pointee.isAuthenticated ? .complete : .awaited
         output.initialize(to: ReplyWriter(capacity: 256))
         // From here on only a client certificate authenticates the connection itself.
         connection.session.pointee.logIn(as: loop.node.users.observer, on: loop.node)
@@ -62,6 +65,10 @@ final class GRPCConnection: ProtocolDriver {
 
     var memoryBytes: Int {
         HTTP2Session.memoryBytes + memory.requestBytes + memory.responseBytes + output.pointee.buffer.capacity
+    }
+
+    var loginState: LoginState {
+        hasAuthenticated || connection.session.pointee.user !== loop.node.users.observer ? .complete : anonymousState
     }
 
     func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
@@ -91,6 +98,10 @@ final class GRPCConnection: ProtocolDriver {
     /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner and spare streams.
     func tick(at nowMilliseconds: Int64) {
         for case let call as GRPCCall in session.streams {
+            // A watch of the health is in use between its steps too.
+            if case .awaitsStart(let method, let start) = call.stage, method.isPublic, start > nowMilliseconds {
+                anonymousState.notePublicService(atMilliseconds: nowMilliseconds)
+            }
             if call.deadlineMilliseconds <= nowMilliseconds {
                 expire(call)
                 loop.makeReady(slot, connection)
@@ -100,7 +111,11 @@ final class GRPCConnection: ProtocolDriver {
                 wake(call)
             }
         }
-        if idleRunners.count < runners.count { connection.pointee.lastActiveMilliseconds = nowMilliseconds }
+        if idleRunners.count < runners.count {
+            connection.pointee.lastActiveMilliseconds = nowMilliseconds
+            // The server holds a health check or the check of a password, which is not the client's delay.
+            anonymousState.notePublicService(atMilliseconds: nowMilliseconds)
+        }
         if idleRunners.count > 1 { idleRunners.removeFirst().retire(on: loop) }
         session.releaseSpareStreams()
     }
@@ -226,6 +241,7 @@ final class GRPCConnection: ProtocolDriver {
             let plan = call.plan
         else { return false }
         guard memory.responseBytes < backlogBytesMax, let runner = idleRunner() else { return wait(call) }
+        if method.isPublic { anonymousState.notePublicService(atMilliseconds: loop.steadyMilliseconds) }
         call.stage = .runs(method)
         runner.start(plan.commands, as: user, readMode: plan.allowsStaleReads ? staleReadMode : .consistent, on: loop)
         if runner.hasReplies { return try respond(to: call, method, plan, from: runner) }

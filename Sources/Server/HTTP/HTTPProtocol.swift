@@ -25,6 +25,7 @@ final class HTTPProtocol: ClientProtocol {
     private let shared: ProcessState
     private let servesCommands: Bool
     private var state = State.awaitsHead
+    private(set) var loginState: LoginState
     /// The commands of the current state that have not started.
     private var commands = CommandQueue()
     private var collector = ReplyCollector()
@@ -45,6 +46,7 @@ final class HTTPProtocol: ClientProtocol {
 
     init(_ session: UnsafeMutablePointer<Session>, _ shared: ProcessState, servesCommands: Bool) {
         (self.session, self.shared, self.servesCommands) = (session, shared, servesCommands)
+        loginState = session.pointee.isAuthenticated && session.pointee.isLocal ? .complete : .awaited
         output.initialize(to: ReplyWriter(capacity: 256))
     }
 
@@ -104,6 +106,7 @@ final class HTTPProtocol: ClientProtocol {
         if servesCommands || Gateway.isForMonitoring(head),
             let route = try? Gateway.route(head, isHealthy: shared.allLoopsTurn), route.isPublic
         {
+            loginState.notePublicService(atMilliseconds: SystemClock.monotonicMilliseconds)
             return awaitInput(.skipsBody(remainingBytes: head.bodyBytes, route))
         }
         guard servesCommands else { return refuse(head, with: Gateway.commandsAreOff) }
@@ -120,6 +123,7 @@ final class HTTPProtocol: ClientProtocol {
     }
 
     private func awaitInput(_ next: State) {
+        if case .awaitsBody = next { loginState = .complete }
         state = next
         deadlineMilliseconds = min(
             deadlineMilliseconds, SystemClock.monotonicMilliseconds + Self.requestMillisecondsMax)

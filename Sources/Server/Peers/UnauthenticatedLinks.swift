@@ -2,10 +2,10 @@
 /// out.
 ///
 /// At the limit, the oldest one of the host that has the most is evicted. A flood thus evicts itself, and a member
-/// needs its slot only for as long as authentication takes.
+/// needs its slot only for as long as authentication takes. `LoginPool` applies the same rule to clients.
 
 struct UnauthenticatedLinks {
-    /// Ascending, so oldest first.
+    /// In the order of `add`, so oldest first.
     private var linksByHost: [String: [Int]] = [:]
     private(set) var count = 0
 

@@ -16,6 +16,7 @@ struct ConnectionLimits: Sendable {
     var consistency = Consistency.local
     var quorumTimeoutMilliseconds: Int64 = 5000
     var idleSecondsMax = 0
+    var loginMillisecondsMax: Int64 = 10_000
     var keepAliveSeconds = 300
     var bulkBytesMax = Limits.bulkBytesMax
     var queryBufferBytesMax = Limits.queryBufferBytesMax

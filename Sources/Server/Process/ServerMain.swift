@@ -107,6 +107,7 @@ extension ConnectionLimits {
         self.init()
         clientsMax = settings.integer(.maxclients)
         idleSecondsMax = settings.integer(.timeout)
+        loginMillisecondsMax = Int64(settings.integer(.loginTimeout)) * 1000
         busyMilliseconds = settings.integer(.busyReplyThreshold)
         consistency = Consistency(settings)
         quorumTimeoutMilliseconds = Int64(settings.integer(.strongTimeout))

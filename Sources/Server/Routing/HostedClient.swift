@@ -122,6 +122,7 @@ final class HostedClient: ProtocolDriver {
 
     var inputBytesMax: Int { 0 }
     var memoryBytes: Int { session.memoryBytes }
+    var loginState: LoginState { .complete }
 
     func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
         guard session.hasRequest, isOpen else { return }

@@ -9,13 +9,6 @@ import OS
 import Synchronization
 import TLS
 
-struct Handshakes {
-    /// Clients whose sockets have new events.
-    var due: [ClientAddress] = []
-    /// Oldest first. Finished ones are removed at the next tick.
-    var begun: [ClientAddress] = []
-}
-
 /// The progress of a connection on the TLS port.
 enum HandshakeStage {
     case awaitsFirstBytes, underWay
@@ -23,11 +16,10 @@ enum HandshakeStage {
 
 extension EventLoop {
     private static var handshakeMicrosecondsPerTurn: Int64 { 500 }
-    private static var handshakeMillisecondsMax: Int64 { 10_000 }
 
     func shakeHands() {
         let end = monotonicMicroseconds + Self.handshakeMicrosecondsPerTurn
-        while monotonicMicroseconds < end, let client = handshakes.due.popLast() {
+        while monotonicMicroseconds < end, let client = dueHandshakes.popLast() {
             guard let connection = connections[client], connection.pointee.handshake != nil else { continue }
             do throws(TLSFailure) { try advance(client.slot, connection) } catch {
                 reportHandshake(error.description, connection)
@@ -64,19 +56,8 @@ extension EventLoop {
         if let certificate = tls.verifiedCertificate, connection.pointee.sentinel == nil {
             logIn(connection, by: certificate)
         }
+        logins.update(connection)
         receive(slot, connection)
-    }
-
-    func closeSlowHandshakes() {
-        for client in exchange(&handshakes.begun, with: []) {
-            guard let connection = connections[client], connection.pointee.handshake != nil else { continue }
-            if steadyMilliseconds - connection.pointee.createdMilliseconds < Self.handshakeMillisecondsMax {
-                handshakes.begun.append(client)
-            } else {
-                reportHandshake("timed out after 10 seconds: check the client and the network", connection)
-                close(client.slot)
-            }
-        }
     }
 
     /// A client that waits for a handshake on the plain port would wait for ever.
@@ -89,7 +70,7 @@ extension EventLoop {
         connection.pointee.closesAfterReply = true
     }
 
-    private func reportHandshake(_ reason: String, _ connection: UnsafeMutablePointer<Connection>) {
+    func reportHandshake(_ reason: String, _ connection: UnsafeMutablePointer<Connection>) {
         LoopCounters.bump(counters.handshakesFailed, 1)
         warnings.noteFailedHandshake(reason, address: connection.pointee.address)
     }

@@ -1,4 +1,4 @@
-/// Applies edits of users to their connected clients, and logs clients in by certificate.
+/// Applies edits of users to their connected clients, logs clients in by certificate, and limits pending logins.
 import Base
 import Commands
 import Core
@@ -64,6 +64,26 @@ extension EventLoop {
         abandonWait(slot, connection)
         connection.pointee.closesAfterReply = true
         schedule(slot, connection)
+    }
+
+    func closeExcessLogins() {
+        while let connection = logins.nextInExcess(clientsMax: limits.clientsMax) {
+            warnings.noteClosedBeforeLogin(connection, reason: "too many connections or bytes await a login")
+            close(connection.session.pointee.place.slot)
+        }
+    }
+
+    func closeOverdueLogins() {
+        let oldestMilliseconds = steadyMilliseconds - limits.loginMillisecondsMax
+        for connection in logins.findOverdue(startedBeforeMilliseconds: oldestMilliseconds) {
+            if connection.pointee.handshake != nil {
+                reportHandshake("login-timeout has passed: check the client and the network", connection)
+            } else if case .awaited = connection.pointee.loginState {
+                warnings.noteClosedBeforeLogin(connection, reason: "login-timeout has passed")
+            }
+            doom(connection.session.pointee.place.slot)
+        }
+        closeDoomed()
     }
 
     /// If the certificate names no enabled user, the client remains the default user.

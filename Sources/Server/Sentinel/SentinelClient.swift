@@ -5,6 +5,7 @@
 import Base
 import Commands
 import NodeState
+import OS
 import Options
 import RESP
 import Replication
@@ -34,6 +35,14 @@ final class SentinelClient {
         if name == "post" || name == "host:" { return false }
         do { try run(name, arguments, nowMilliseconds) } catch { error.text.withView { reply.pointee.error($0) } }
         return name != "quit"
+    }
+
+    /// Without sentinel-password the port is public, and its clients may wait for a switch for any time.
+    var loginState: LoginState {
+        if hasGivenPassword { return .complete }
+        guard isAdmitted else { return .awaited }
+        if node.users.standard.admitsAll { return .complete }
+        return .usedPublicService(atMilliseconds: SystemClock.monotonicMilliseconds)
     }
 
     private var isAdmitted: Bool { hasGivenPassword || node.settings.text(.sentinelPassword).isEmpty }

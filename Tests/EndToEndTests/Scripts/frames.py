@@ -153,4 +153,5 @@ def unauthenticated():
     assert refused.read()[0] == SETTINGS and b"maxclients" in refused.read()[2]
 
 
-run(globals())
+if __name__ == "__main__":
+    run(globals())

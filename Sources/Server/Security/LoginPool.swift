@@ -1,0 +1,108 @@
+/// One loop's clients that have not logged in, on any client port.
+///
+/// Anyone who reaches a port can open such connections, so they must not use up what other clients need. They have a
+/// deadline and limits of their own, and count toward neither maxmemory nor maxmemory-clients.
+import Base
+import NodeState
+
+enum LoginState {
+    case awaited
+    /// The client last used a service that needs no password at this time, on the monotonic clock.
+    case usedPublicService(atMilliseconds: Int64)
+    /// The client has logged in, or needs no password for anything.
+    case complete
+
+    mutating func notePublicService(atMilliseconds: Int64) {
+        if case .complete = self { return }
+        self = .usedPublicService(atMilliseconds: atMilliseconds)
+    }
+}
+
+struct LoginPool {
+    private struct Member {
+        let connection: UnsafeMutablePointer<Connection>
+        var largeBufferBytes = 0
+    }
+
+    /// By client id. The loop removes a connection before it frees it.
+    private var members: [Int: Member] = [:]
+    private var all = UnauthenticatedLinks()
+    private var withLargeBuffers = UnauthenticatedLinks()
+    private var largeBufferBytes = 0
+    private let loopCount: Int
+
+    private static let nodeBytesMax = 8 << 20
+    /// However many loops share the limits, each has room for a few logins and a page of metrics.
+    private static let loopBytesMin = 1 << 20
+    private static let loopClientsMin = 4
+
+    init(loopCount: Int) { self.loopCount = loopCount }
+
+    var isEmpty: Bool { all.count == 0 }
+
+    /// Adds a new connection, unless it needs no login.
+    mutating func add(_ connection: UnsafeMutablePointer<Connection>) {
+        if case .complete = connection.pointee.loginState { return }
+        let id = Int(connection.session.pointee.id)
+        connection.pointee.isInLoginPool = true
+        members[id] = Member(connection: connection)
+        all.add(id, from: connection.pointee.address)
+    }
+
+    mutating func remove(_ connection: UnsafeMutablePointer<Connection>) {
+        let id = Int(connection.session.pointee.id)
+        charge(connection, bytes: 0)
+        connection.pointee.isInLoginPool = false
+        members[id] = nil
+        all.remove(id, from: connection.pointee.address)
+    }
+
+    /// Removes a member that has logged in, and counts the memory of any other.
+    @inline(never)
+    mutating func update(_ connection: UnsafeMutablePointer<Connection>) {
+        if case .complete = connection.pointee.loginState { return remove(connection) }
+        charge(connection, bytes: connection.pointee.largeBufferBytes)
+    }
+
+    private mutating func charge(_ connection: UnsafeMutablePointer<Connection>, bytes: Int) {
+        let id = Int(connection.session.pointee.id)
+        guard let formerBytes = members[id]?.largeBufferBytes, formerBytes != bytes else { return }
+        members[id]?.largeBufferBytes = bytes
+        largeBufferBytes += bytes - formerBytes
+        if formerBytes == 0 { withLargeBuffers.add(id, from: connection.pointee.address) }
+        if bytes == 0 { withLargeBuffers.remove(id, from: connection.pointee.address) }
+    }
+
+    /// The next member to close; nil while the pool is within its limits.
+    func nextInExcess(clientsMax: Int) -> UnsafeMutablePointer<Connection>? {
+        if largeBufferBytes > max(Self.nodeBytesMax / loopCount, Self.loopBytesMin) {
+            return withLargeBuffers.oldestOfMost.flatMap { members[$0]?.connection }
+        }
+        guard all.count > max(clientsMax / 2 / loopCount, Self.loopClientsMin) else { return nil }
+        return all.oldestOfMost.flatMap { members[$0]?.connection }
+    }
+
+    /// Updates all members, and returns those whose time to log in began before the given one.
+    mutating func findOverdue(startedBeforeMilliseconds: Int64) -> [UnsafeMutablePointer<Connection>] {
+        let connections = members.values.map(\.connection)
+        for connection in connections { update(connection) }
+        return connections.filter { connection in
+            // A pause or a slow disk is not the client's delay.
+            if connection.pointee.isHeld || connection.pointee.isWithheld { return false }
+            return switch connection.pointee.loginState {
+            case .awaited: connection.pointee.createdMilliseconds < startedBeforeMilliseconds
+            case .usedPublicService(let atMilliseconds): atMilliseconds < startedBeforeMilliseconds
+            case .complete: false
+            }
+        }
+    }
+}
+
+extension Connection {
+    var loginState: LoginState {
+        if handshake != nil { return .awaited }
+        if let sentinel { return sentinel.loginState }
+        if let clientProtocol { return clientProtocol.loginState }
+        return session.pointee.hasNeverAuthenticated ? .awaited : .complete
+    }
+}

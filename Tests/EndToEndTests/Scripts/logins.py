@@ -1,0 +1,99 @@
+"""The steps of LoginPoolTests: logins.py BINARY NAME."""
+import contextlib, os, socket
+import frames
+from nodes import *
+
+UNFINISHED_REQUEST = b"*10\r\n" + (b"$16000\r\n" + b"x" * 16000 + b"\r\n") * 9
+CLIENT_PORTS = "plain", "tls", "unix", "sentinel", "http", "grpc"
+
+
+def serve(flags=""):
+    ports = {"http": free_port(), "sentinel": free_port()}
+    node = frames.serve(f"""--requirepass pass --login-timeout 3600 --unixsocket socket --http 127.0.0.1:{ports["http"]}
+        --sentinel-port {ports["sentinel"]} --sentinel-password pass --peer-secret-file {write("secret", os.urandom(32).hex())} {flags}""")
+    node.ports = dict(ports, plain=node.port, tls=node.tls_port, handshake=node.tls_port, peer=node.peer_port)
+    assert node.call("AUTH pass") == b"OK"
+    return node
+
+
+def connect(node, kind):
+    if kind == "grpc":
+        return frames.Wire(node).socket
+    wire = socket.socket(socket.AF_UNIX if kind == "unix" else socket.AF_INET)
+    wire.settimeout(40)
+    wire.connect("socket" if kind == "unix" else ("127.0.0.1", node.ports[kind]))
+    return cleanup.enter_context(trusting().wrap_socket(wire, server_hostname="localhost") if kind == "tls" else wire)
+
+
+def await_close(wire):
+    with contextlib.suppress(ConnectionError):
+        while wire.recv(1 << 16):
+            pass
+
+
+def fill_buffers(node, kind):
+    if kind != "grpc":
+        return connect(node, kind).sendall(UNFINISHED_REQUEST)
+    wire = frames.Wire(node, window=0)
+    for _ in range(25):
+        head = wire.head("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
+        wire.socket.sendall(head + frames.frame(frames.DATA, 0, wire.stream, frames.message(b"x" * 4000)[:-1]))
+
+
+def memory():
+    node = serve("--maxmemory 4mb --maxmemory-clients 2mb")
+    slow_client = connect(node, "plain")
+    for kind in "plain", "tls", "unix", "sentinel", "grpc":
+        for _ in range(80):
+            with contextlib.suppress(ConnectionError):
+                fill_buffers(node, kind)
+            assert node.call("SET key 1") == b"OK", kind
+        until(lambda: len(node.call("CLIENT LIST").splitlines()) < 75)
+    assert b"evicted_clients:0\r" in node.call("INFO stats")
+    slow_client.sendall(b"AUTH pass\r\n")
+    assert slow_client.recv(99) == b"+OK\r\n"
+
+
+def slots():
+    node = serve("--maxclients 40")
+    other_host = socket.create_connection(("127.0.0.1", node.port), 40, source_address=("127.0.0.2", 0))
+    for kind in *CLIENT_PORTS, "handshake":
+        for _ in range(45):
+            connect(node, kind)
+            until(lambda: len(node.call("CLIENT LIST").splitlines()) < 30)
+        client = Client(node.port)
+        assert client("AUTH pass") == client("QUIT") == b"OK", kind
+    other_host.sendall(b"AUTH pass\r\n")
+    assert other_host.recv(99) == b"+OK\r\n"
+
+
+def deadline():
+    node = serve()
+    members = {kind: connect(node, kind) for kind in CLIENT_PORTS if kind != "grpc"}
+    calls = frames.Wire(node)
+
+    def log_in():
+        for kind, wire in members.items():
+            wire.sendall(b"GET /ping HTTP/1.1\r\nHost: a2\r\nAuthorization: Bearer pass\r\n\r\n" if kind == "http" else b"AUTH pass\r\n")
+            assert b"OK" in wire.recv(4096), kind
+        assert calls.status(frames.command("PING"), authorization="Bearer pass") == 0
+
+    log_in()
+    strangers = {kind: connect(node, kind) for kind in (*CLIENT_PORTS, "handshake", "peer")}
+    strangers["http"].sendall(b"GET /ping HTTP/1.1\r\nHost: a2\r\n\r\n")
+    assert node.call("CONFIG SET login-timeout 1") == b"OK"
+    talker = connect(node, "plain")
+    with contextlib.suppress(ConnectionError):
+        until(lambda: talker.send(b"PING\r\n") and talker.recv(99) == b"")
+    assert node.call("PING") == b"PONG"
+    await_close(strangers.pop("sentinel"))
+    assert node.call("CONFIG SET sentinel-password", "") == b"OK"
+    public = Client(node.ports["sentinel"])
+    assert public("PING") == b"PONG"
+    for wire in connect(node, "plain"), *strangers.values():
+        await_close(wire)
+    assert public("PING") == b"PONG"
+    log_in()
+
+
+run(globals())
