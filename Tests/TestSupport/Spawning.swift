@@ -34,6 +34,7 @@ func spawn(
     var merged = ProcessInfo.processInfo.environment.merging(environment) { _, new in new }
     // The server would warn of an unknown variable.
     merged["A2_TEST_TIMES"] = nil
+    merged["A2_BINARY"] = nil
     let environmentStrings = merged.map { "\($0.key)=\($0.value)" }.sorted()
     var argumentPointers: [UnsafeMutablePointer<CChar>?] = ([program] + arguments).map { strdup($0) } + [nil]
     var environmentPointers: [UnsafeMutablePointer<CChar>?] = environmentStrings.map { strdup($0) } + [nil]
