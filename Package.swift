@@ -1,211 +1,204 @@
 // swift-tools-version: 6.2
-import Foundation
 import PackageDescription
 
-/// The layers, bottom up. An arrow means "may import"; Tests/TidyTests enforces it, because SwiftPM does not.
-///
-///     a2 → Server Bench Console Offline Manual
-///     Server → Migration Storage        Offline → Migration Storage       Storage → Replication OS Consensus
-///     Migration → Core Client
-///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
-///     Server Bench → GRPC → RESP CHTTP2   Server → CYAML   A2Client → Client
-///     OS → Base CLinux                  TLS → OS COpenSSL
-///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
-///     Core Manual → Commands → NodeState CLua CXXHash   NodeState → Engine RDB RESP Replication Options Consensus
-///     Engine RDB Replication → CRDT   Consensus CRDT RESP Options → Base → CIntrinsics CCrypto   CLua → CCrypto
-let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
+/// The modules of Sources, bottom up. A module may import those that it uses and the Swift modules below these, and
+/// may use only earlier rows. Tests/TidyTests reads this table and enforces that, because SwiftPM does not.
+let modules: [Module] = [
+    .c("Support/C/CIntrinsics", .pure),
+    .c("Support/C/CCrypto", .pure, links: ["crypto"]),
+    .c("Support/C/CLua", .pure, uses: ["CCrypto"], links: ["luajit-5.1", "m"]),
+    .c("Support/C/CXXHash", .pure, links: ["xxhash"]),
+    .c("Support/C/CLinux", .system),
+    .c("Support/C/COpenSSL", .system, links: ["ssl", "crypto"]),
+    .c("Support/C/CHTTP2", .system, links: ["nghttp2"]),
+    .c("Support/C/CYAML", .system, links: ["yaml"]),
+    .c("Support/C/CEdit", .system, links: ["edit"]),
 
-/// `A2_DEBUGGER=1 swift build` optimizes nothing and describes every variable. Other builds have line tables only,
-/// which is enough for backtraces and profiles, and compiles and links faster.
-let isForDebugger = ProcessInfo.processInfo.environment["A2_DEBUGGER"] != nil
+    .swift("Support/Base", .pure, .hot, uses: ["CIntrinsics", "CCrypto"]),
+    .swift("Support/Options", .pure, .cold, uses: ["Base"]),
+    .swift("Support/OS", .system, .hot, uses: ["Base", "CLinux"]),
+    .swift("Support/TLS", .system, .hot, uses: ["OS", "COpenSSL"]),
 
-/// `A2_UNOPTIMIZED=1` shortens the rebuild after a change in a low module, and slows the tests that search seeds.
-let isUnoptimized = isForDebugger || ProcessInfo.processInfo.environment["A2_UNOPTIMIZED"] != nil
+    .swift("Data/CRDT", .pure, .hot, uses: ["Base"]),
+    .swift("Protocols/RESP", .pure, .hot, uses: ["Base"]),
+    .swift("Protocols/RDB", .pure, .warm, uses: ["CRDT", "CIntrinsics"]),
+    .swift("Protocols/PeerWire", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
+    .swift("Protocols/GRPC", .system, .hot, uses: ["RESP", "CHTTP2"]),
+    .swift("Protocols/RESPClient", .system, .warm, uses: ["RESP", "Options", "TLS"]),
 
-/// `A2_WHOLE_MODULE=1` compiles each module in one piece. That shortens a debug build from scratch, as in .ci/run, and
-/// lengthens the rebuild after an edit.
-let isWholeModule = ProcessInfo.processInfo.environment["A2_WHOLE_MODULE"] != nil
+    .swift("Cluster/Membership", .pure, .warm, uses: ["PeerWire"]),
+    .swift("Cluster/Consensus", .pure, .hot, uses: ["Base"]),
+    .swift("Data/Keyspace", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
+    .swift("Data/Backlog", .pure, .hot, uses: ["PeerWire", "CIntrinsics"]),
+    .swift("Data/Storage", .system, .hot, uses: ["Backlog", "Consensus", "OS", "CIntrinsics"]),
 
-let settings: [SwiftSetting] =
-    [
-        .swiftLanguageMode(.v6),
-        .enableUpcomingFeature("ExistentialAny"),
-        .enableUpcomingFeature("MemberImportVisibility"),
-        .treatAllWarnings(as: .error),
-        // One request crosses five modules: without this the calls between them do not inline.
-        .unsafeFlags(["-cross-module-optimization", "-enforce-exclusivity=unchecked"], .when(configuration: .release)),
-        // ThreadSanitizer does not see the futex inside Synchronization.Mutex: OS/Lock becomes a pthread mutex.
-    ] + (threadSanitizer ? [.define("A2_THREAD_SANITIZER")] : [])
-    // For the frontend, because SwiftPM's later -g overrides an option of the driver.
-    + (isForDebugger ? [] : [.unsafeFlags(["-Xfrontend", "-gline-tables-only"])])
-    // Without threads the compiler writes one object file, and SwiftPM expects one for each source file.
-    + (isWholeModule
-        ? [.unsafeFlags(["-whole-module-optimization", "-num-threads", "2"], .when(configuration: .debug))] : [])
+    .swift(
+        "Node/NodeState", .pure, .hot,
+        uses: ["Keyspace", "Backlog", "Membership", "Consensus", "RESP", "RDB", "Options", "CIntrinsics"]),
+    .swift("Node/Commands", .pure, .hot, uses: ["NodeState", "CIntrinsics", "CLua", "CXXHash"]),
+    .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 
-/// The simulator and the differential tests spend their time in these modules, so a debug build optimizes them too.
-/// Assertions stay on, and files still compile one by one, so a rebuild after an edit stays short.
-/// Storage is not listed: compiled this way by Swift 6.3, a `DataDirectory` does not release its lock when it ends.
-let optimizedForTests: Set = [
-    "Base", "CRDT", "RESP", "Replication", "Engine", "NodeState", "Commands", "Core", "Simulator", "TestSupport",
-    "CRDTTests",
-    "Consensus",
+    .swift("Cluster/Replication", .pure, .hot, uses: ["Execution"]),
+    .swift("Cluster/Strong", .pure, .hot, uses: ["Execution"]),
+    .swift("Cluster/Remote", .pure, .hot, uses: ["Strong"]),
+
+    .swift("Server/Migration", .system, .warm, uses: ["Execution", "RESPClient"]),
+    .swift("Server/Server", .system, .hot, uses: ["Replication", "Remote", "Storage", "Migration", "GRPC", "CYAML"]),
+
+    .swift("Tools/Client", .system, .warm, uses: ["RESPClient"]),
+    .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
+    .swift("Tools/DataTools", .system, .warm, uses: ["ToolSupport", "Migration", "Strong"]),
+    .swift("Tools/Admin", .system, .cold, uses: ["DataTools"]),
+    .swift("Tools/LoadGenerator", .system, .hot, uses: ["RESPClient", "GRPC"]),
+    .swift("Tools/Linearizability", .pure, .warm, uses: ["Base"]),
+    .swift("Tools/Bench", .system, .cold, uses: ["LoadGenerator", "Linearizability"]),
+    .swift("Tools/Console", .system, .cold, uses: ["Commands", "RESPClient", "CEdit"]),
+    .swift("Tools/Manual", .pure, .cold, uses: ["Commands"]),
+    .executable("a2", uses: ["Server", "Admin", "Bench", "Console", "Manual"]),
+
+    .testLibrary("TestSupport"),
+    .testLibrary("Simulator", uses: ["Replication", "Remote", "Storage"]),
+    .tests("Support/BaseTests", uses: ["Base", "CIntrinsics"]),
+    .tests("Support/OptionsTests", uses: ["Options", "TestSupport"]),
+    .tests("Support/OSTests", uses: ["OS", "TestSupport"]),
+    .tests("Protocols/RESPTests", uses: ["RESP", "TestSupport"]),
+    .tests("Protocols/RDBTests", uses: ["RDB", "TestSupport"]),
+    .tests("Protocols/GRPCTests", uses: ["GRPC", "TestSupport"]),
+    .tests("Protocols/RESPClientTests", uses: ["RESPClient", "TestSupport"]),
+    .tests("Data/CRDTTests", uses: ["CRDT", "TestSupport"], isOptimized: true),
+    .tests("Data/KeyspaceTests", uses: ["Keyspace", "TestSupport"]),
+    .tests("Data/StorageTests", uses: ["Simulator", "TestSupport", "CIntrinsics"]),
+    .tests("Node/CommandsTests", uses: ["Replication", "Remote", "TestSupport"]),
+    .tests("Cluster/ConsensusTests", uses: ["Simulator", "TestSupport"]),
+    .tests("Cluster/ReplicationTests", uses: ["Simulator", "TestSupport"]),
+    .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"]),
+    .tests("Server/ServerTests", uses: ["Server", "TestSupport"]),
+    .tests("Tools/ClientTests", uses: ["Client", "TestSupport"]),
+    .tests("Tools/DataToolsTests", uses: ["Admin", "TestSupport"]),
+    .tests("Tools/BenchTests", uses: ["Bench", "TestSupport"]),
+    .tests("Tools/ConsoleTests", uses: ["Console", "TestSupport"]),
+    .tests("Tools/ManualTests", uses: ["Manual", "TestSupport"]),
+    .tests(
+        "EndToEndTests", uses: ["Simulator", "TestSupport"], excludes: ["IntendedDifferences.md", "Scripts", "Shims"]),
+    .tests("TidyTests", uses: ["Commands"]),
 ]
 
-func settings(of name: String) -> [SwiftSetting] {
-    // Their speed does not matter, and optimizing the console would add a tenth to the release build.
-    if name == "Console" || name == "Manual" {
-        return settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
-    }
-    // In Swift 6.3 this pass crashes on some closures that capture the view of an empty array.
-    if name == "Offline" {
-        let flags = ["-Xllvm", "-sil-disable-pass=constant-capture-propagation"]
-        return settings + [.unsafeFlags(flags, .when(configuration: .release))]
-    }
-    guard !isUnoptimized, optimizedForTests.contains(name) else { return settings }
-    return settings + [.unsafeFlags(["-Osize", "-assert-config", "Debug"], .when(configuration: .debug))]
-}
-
-func module(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings(of: name))
-}
-
-func tests(_ name: String, _ dependencies: [Target.Dependency], path: String? = nil) -> Target {
-    .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: settings(of: name))
-}
+/// `A2_TESTS=KeyspaceTests,CRDTTests swift test` builds these test targets alone: `--filter` builds all of them.
+let selectedTests = Context.environment["A2_TESTS"]?.split(separator: ",").map(String.init)
 
 let package = Package(
     name: "a2",
     products: [.executable(name: "a2", targets: ["a2"]), .library(name: "A2Client", targets: ["A2Client"])],
-    targets: [
-        .target(name: "CIntrinsics"),
-        .target(name: "CLinux"),
-        .target(name: "CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
-        // LuaJIT with its compiler off. Linked dynamically, so that Debian's security updates reach it.
-        .target(
-            name: "CLua", dependencies: ["CCrypto"],
-            linkerSettings: [.linkedLibrary("luajit-5.1"), .linkedLibrary("m")]),
-        .target(name: "CXXHash", linkerSettings: [.linkedLibrary("xxhash")]),
-        module("Base", ["CIntrinsics", "CCrypto"]),
-        module("CRDT", ["Base"]),
-        module("RESP", ["Base"]),
-        module("Replication", ["Base", "CIntrinsics", "CRDT"]),
-        module("Options", ["Base"]),
-        module("Consensus", ["Base"]),
-        module("Engine", ["Base", "CIntrinsics", "CRDT"]),
-        module("RDB", ["Base", "CRDT", "CIntrinsics"]),
-        module(
-            "NodeState",
-            ["Base", "CIntrinsics", "CRDT", "Replication", "Engine", "RDB", "RESP", "Options", "Consensus"]),
-        module(
-            "Commands",
-            [
-                "Base", "Consensus", "CIntrinsics", "CLua", "CXXHash", "CRDT", "Replication", "Engine", "RESP",
-                "Options",
-                "NodeState", "RDB",
-            ]),
-        module(
-            "Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Consensus"]),
-        module("Manual", ["NodeState", "Commands", "Options"]),
-        module("OS", ["Base", "CLinux"]),
-        module("Storage", ["Base", "CIntrinsics", "Replication", "OS", "Consensus"]),
-        // Linked dynamically, so that Debian's security updates reach it.
-        .target(name: "COpenSSL", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
-        module("TLS", ["Base", "OS", "COpenSSL"]),
-        module("Client", ["Base", "RESP", "OS", "Options", "TLS"]),
-        module("A2Client", ["Base", "RESP", "OS", "TLS", "Client"]),
-        .target(name: "CHTTP2", linkerSettings: [.linkedLibrary("nghttp2")]),
-        .target(name: "CYAML", linkerSettings: [.linkedLibrary("yaml")]),
-        module("GRPC", ["Base", "RESP", "CHTTP2"]),
-        module("Bench", ["Base", "RESP", "OS", "Options", "TLS", "Client", "GRPC"]),
-        .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
-        module("Console", ["Base", "RESP", "OS", "Options", "NodeState", "Commands", "Client", "CEdit"]),
-        module(
-            "Migration",
-            [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "OS",
-                "Options", "TLS", "Client",
-            ]),
-        module(
-            "Offline",
-            [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "OS",
-                "Options", "Storage", "TLS", "Client", "Consensus", "Migration",
-            ]),
-        module(
-            "Server",
-            [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
-                "Storage", "TLS", "CLinux", "Consensus", "CYAML", "GRPC", "Migration", "Client",
-            ]),
-        .executableTarget(
-            name: "a2",
-            dependencies: [
-                "Base", "Manual", "OS", "Options", "Client", "Server", "Bench", "Console", "Offline", "GRPC",
-            ],
-            swiftSettings: settings),
-
-        // Drives real processes; shared by every test target that does.
-        .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: settings(of: "TestSupport")),
-        .testTarget(
-            name: "EndToEndTests",
-            dependencies: [
-                "Base", "Options", "Replication", "NodeState", "Commands", "Simulator", "TestSupport", "RDB",
-            ],
-            exclude: ["IntendedDifferences.md", "Scripts", "Shims"], swiftSettings: settings),
-        .target(
-            name: "Simulator",
-            dependencies: [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "Storage",
-                "Consensus",
-            ],
-            path: "Tests/Simulator", swiftSettings: settings(of: "Simulator")),
-
-        tests("BaseTests", ["Base", "CIntrinsics"]),
-        tests("OSTests", ["Base", "OS"]),
-        tests("StorageTests", ["Base", "CIntrinsics", "Replication", "OS", "Storage", "Simulator", "TestSupport"]),
-        tests("ClientTests", ["Base", "RESP", "OS", "Options", "Client", "TestSupport"]),
-        tests("BenchTests", ["Base", "RESP", "OS", "Options", "Client", "Bench", "TestSupport"]),
-        tests("ConsoleTests", ["Base", "RESP", "OS", "Options", "Commands", "Client", "Console", "TestSupport"]),
-        tests(
-            "OfflineTests",
-            [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
-                "Storage", "Client", "Offline", "TestSupport", "RDB",
-            ]),
-        tests("ConsensusTests", ["Base", "Consensus", "Storage", "Simulator", "TestSupport"]),
-        tests("GRPCTests", ["Base", "RESP", "GRPC", "TestSupport"]),
-        tests("A2ClientTests", ["A2Client", "TestSupport"]),
-        tests("RDBTests", ["Base", "RDB"]),
-        tests("RESPTests", ["Base", "RESP"]),
-        tests("EngineTests", ["Base", "CRDT", "Engine", "TestSupport"]),
-        tests("CRDTTests", ["Base", "CRDT", "TestSupport"]),
-        tests(
-            "CommandsTests",
-            [
-                "Base", "CRDT", "RESP", "Replication", "Engine", "Options", "NodeState", "RDB", "Commands", "Core",
-                "Consensus",
-                "TestSupport",
-            ]),
-        tests("ManualTests", ["NodeState", "Commands", "Manual", "Options", "TestSupport"]),
-        tests("OptionsTests", ["Base", "Options", "TestSupport"]),
-        tests(
-            "ServerTests",
-            [
-                "Base", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options", "Server",
-                "TestSupport",
-            ]),
-        tests("TidyTests", ["Base", "NodeState", "Commands"]),
-        tests("ReplicationTests", ["Base", "CRDT", "Replication", "Simulator"]),
-        tests(
-            "SimulatorTests",
-            [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "Storage",
-                "Simulator", "TestSupport",
-            ]),
-    ]
+    targets: modules.map { $0.target(among: modules) }.filter { !$0.isTest || selectedTests?.contains($0.name) ?? true }
 )
 
-// `A2_TESTS=EngineTests,CRDTTests swift test` builds these test targets alone: `--filter` builds all of them.
-if let wanted = ProcessInfo.processInfo.environment["A2_TESTS"]?.split(separator: ",") {
-    package.targets.removeAll { $0.isTest && !wanted.contains($0.name[...]) }
+// MARK: From rows to targets
+
+struct Module {
+    enum Layer {
+        /// No system call, clock, entropy, async or existential, so the simulator can replay it from a seed.
+        case pure
+        case system
+    }
+
+    /// How much the speed of a module matters, and so how much time the optimizer gets for it.
+    enum Heat {
+        /// Runs for every request, frame or message.
+        case hot
+        /// Loops over keys or members, outside the path of a request.
+        case warm
+        /// Text, options and other code that waits for a person or the network.
+        case cold
+    }
+
+    enum Kind {
+        case c(libraries: [String])
+        case library(Heat)
+        case executable
+        case tests(excluded: [String])
+    }
+
+    let path: String
+    let kind: Kind
+    let uses: [String]
+    /// The simulator and the differential tests spend their time here, so a debug build optimizes it too.
+    var isOptimizedInTests = false
+
+    static func c(_ path: String, _: Layer, uses: [String] = [], links: [String] = []) -> Module {
+        Module(path: "Sources/" + path, kind: .c(libraries: links), uses: uses)
+    }
+
+    static func swift(_ path: String, _ layer: Layer, _ heat: Heat, uses: [String]) -> Module {
+        Module(
+            path: "Sources/" + path, kind: .library(heat), uses: uses,
+            isOptimizedInTests: layer == .pure && heat != .cold)
+    }
+
+    static func executable(_ path: String, uses: [String]) -> Module {
+        Module(path: "Sources/" + path, kind: .executable, uses: uses)
+    }
+
+    static func testLibrary(_ path: String, uses: [String] = []) -> Module {
+        Module(path: "Tests/" + path, kind: .library(.cold), uses: uses, isOptimizedInTests: true)
+    }
+
+    static func tests(_ path: String, uses: [String], excludes: [String] = [], isOptimized: Bool = false) -> Module {
+        Module(path: "Tests/" + path, kind: .tests(excluded: excludes), uses: uses, isOptimizedInTests: isOptimized)
+    }
+
+    var name: String { String(path.split(separator: "/").last ?? "") }
+
+    /// Libraries get the prefix A2, because their names must differ from all targets of a package that uses A2Client.
+    func target(among modules: [Module]) -> Target {
+        var reached = Set(uses)
+        for module in modules.reversed() where reached.contains(module.name) { reached.formUnion(module.uses) }
+        let dependencies = reached.sorted().map { Target.Dependency.target(name: "A2" + $0) }
+        return switch kind {
+        case .c(let libraries):
+            .target(
+                name: "A2" + name, dependencies: dependencies, path: path,
+                linkerSettings: libraries.map { .linkedLibrary($0) })
+        case .library(let heat):
+            .target(name: "A2" + name, dependencies: dependencies, path: path, swiftSettings: settings(heat))
+        case .executable:
+            .executableTarget(name: name, dependencies: dependencies, path: path, swiftSettings: settings(.cold))
+        case .tests(let excluded):
+            .testTarget(
+                name: name, dependencies: dependencies, path: path, exclude: excluded, swiftSettings: settings(.cold))
+        }
+    }
+
+    private func settings(_ heat: Heat) -> [SwiftSetting] {
+        [
+            .enableUpcomingFeature("ExistentialAny"),
+            .enableUpcomingFeature("MemberImportVisibility"),
+            .treatAllWarnings(as: .error),
+            .unsafeFlags(releaseFlags(heat), .when(configuration: .release)),
+            .unsafeFlags(debugFlags, .when(configuration: .debug)),
+        ]
+    }
+
+    /// Enough for backtraces and profiles. It goes to the frontend, because SwiftPM's later -g overrides the driver's.
+    private static let lineTablesOnly = ["-Xfrontend", "-gline-tables-only"]
+
+    private func releaseFlags(_ heat: Heat) -> [String] {
+        let common = Self.lineTablesOnly + ["-enforce-exclusivity=unchecked"]
+        return switch heat {
+        // One request crosses five modules, and without this flag the calls between them do not inline.
+        case .hot: common + ["-cross-module-optimization"]
+        case .warm: common + ["-cross-module-optimization", "-Osize"]
+        case .cold: common + ["-Onone"]
+        }
+    }
+
+    /// By default each module compiles in one piece, which is fastest from scratch. `A2_INCREMENTAL=1` is for editing
+    /// and for the debugger: it compiles only changed files, optimizes nothing and describes every variable.
+    private var debugFlags: [String] {
+        guard Context.environment["A2_INCREMENTAL"] == nil else { return [] }
+        // Without threads the compiler writes one object file, and SwiftPM expects one for each source file.
+        let wholeModule = [
+            "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-num-threads", "2",
+        ]
+        return Self.lineTablesOnly + wholeModule + (isOptimizedInTests ? ["-Osize", "-assert-config", "Debug"] : [])
+    }
 }

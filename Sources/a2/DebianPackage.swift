@@ -1,10 +1,10 @@
 /// The file tree of `a2 generate debian`. It needs no maintainer scripts, because systemd creates the user and the
 /// directories.
-import Base
+import A2Base
+import A2Manual
+import A2OS
+import A2Options
 import Glibc
-import Manual
-import OS
-import Options
 
 enum DebianPackage {
     private static var maintainer: String {

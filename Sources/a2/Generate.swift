@@ -1,8 +1,8 @@
 /// `a2 generate`: prints the templates of the Manual module, or writes them into a directory.
-import GRPC
-import Manual
-import OS
-import Options
+import A2GRPC
+import A2Manual
+import A2OS
+import A2Options
 
 typealias GeneratedFile = (path: String, text: String)
 

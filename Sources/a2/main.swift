@@ -1,12 +1,12 @@
+import A2Admin
 /// Dispatch: the arguments are read by Options, the work is done elsewhere.
-import Bench
-import Client
-import Console
-import Manual
-import OS
-import Offline
-import Options
-import Server
+import A2Bench
+import A2Console
+import A2Manual
+import A2OS
+import A2Options
+import A2RESPClient
+import A2Server
 
 #if canImport(Glibc)
     import Glibc

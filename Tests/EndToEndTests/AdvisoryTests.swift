@@ -1,6 +1,6 @@
 /// Mistakes that Redis, Valkey or KeyDB have published, tried here. Memory before AUTH stands in ClientLimitsTests, the peer port in
 /// PeerFuzzTests, Lua in ScriptAndStreamTests.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

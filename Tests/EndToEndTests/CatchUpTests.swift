@@ -1,8 +1,8 @@
+import A2TestSupport
 /// Peers that fell out of the backlog, over real processes with data directories: they get what they lack from the log,
 /// and only what that cannot give them as states.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

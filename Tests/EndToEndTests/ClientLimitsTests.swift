@@ -1,6 +1,6 @@
+import A2TestSupport
 /// What one client may cost: replies it does not read, memory, descriptors.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The clients people use: redis-cli, redis-benchmark, redis-py.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

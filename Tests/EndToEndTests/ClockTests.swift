@@ -1,6 +1,6 @@
+import A2TestSupport
 /// Clocks that are ahead, and clocks that are set while nodes run.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct ClockTests {

@@ -1,5 +1,5 @@
 /// `a2 snapshot` on collections that two regions have written.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,7 +1,7 @@
 /// Several clients at once: what SCAN and WATCH promise while others write.
-import Base
+import A2Base
+import A2TestSupport
 import Synchronization
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
 /// The conflict table over real processes, whose links are cut while they write and healed afterwards.
-import Base
-import TestSupport
+import A2Base
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// What a server does with its connections: how many, how long, how much, and who watches.
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

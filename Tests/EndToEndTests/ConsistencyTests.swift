@@ -1,5 +1,5 @@
 /// The consistency `quorum` as clients see it: every kind of command is held and answered in order.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,7 +1,7 @@
+import A2TestSupport
 /// Copies of a data directory: two processes that take themselves for the same node.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,7 +1,7 @@
+import A2TestSupport
 /// Crashes on a disk that loses, tears and keeps as it likes what was not synced: A2_CRASH_SEEDS for more of them, from
 /// A2_CRASH_SEED on. Ten or more crashes of each policy take a seed or two; crashes.py says how many there were.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct CrashTests {

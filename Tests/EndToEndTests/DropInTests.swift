@@ -1,6 +1,6 @@
 /// A node in the place of a Redis server: its files, flags, sockets and Sentinel. The steps are in dropin.py,
 /// which has its own `isTimely`.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

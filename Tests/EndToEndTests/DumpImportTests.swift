@@ -1,9 +1,9 @@
 /// Dumps that the program itself imports, so that .ci/nightly checks the optimized reader too.
 ///
 /// `A2_FUZZ_SECONDS` extends the search for damage, and `A2_FUZZ_SEED` sets where it begins.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,8 +1,8 @@
+import A2TestSupport
 /// What a node keeps over its end: ordered, or by SIGKILL; from the log alone, and from snapshots with the log behind
 /// them. What only a disk that loses unsynced writes shows is tested elsewhere: SIGKILL keeps what the system holds.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 /// An a2 with a data directory that outlives it.

@@ -1,7 +1,7 @@
+import A2TestSupport
 /// Nodes over real processes with data directories.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 /// Nodes whose directories outlive them, with backlogs as small as they may be.

@@ -1,8 +1,8 @@
+import A2TestSupport
 /// A disk that is full for a while: writes are refused with the reason, reads go on, and writes are taken again by
 /// themselves once there is room.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct FullDiskTests {

@@ -1,8 +1,8 @@
 /// Broken streams against a living server: it may refuse anything, but it must live, answer others and not swell.
 ///
 /// `A2_FUZZ_SECONDS` sets how long (default 5), `A2_FUZZ_SEED` where to begin.
-import Base
-import TestSupport
+import A2Base
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

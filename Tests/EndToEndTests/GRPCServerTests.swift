@@ -1,5 +1,5 @@
 /// gRPC on real processes: calls.py has generated clients, and frames.py writes HTTP/2 by hand.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

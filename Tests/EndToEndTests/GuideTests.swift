@@ -1,5 +1,5 @@
 /// The guides of `a2 help`, the README's example, `a2 cluster` and `a2 demo`, as an operator uses them.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,7 +1,7 @@
+import A2TestSupport
 /// Requests that wait before they run (CLIENT PAUSE, a log that is behind), or behind a command that waits, run as they
 /// were sent. Their values are requests themselves, so that a value read as a request would show.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct HeldRequestTests {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// What the disk has not been told makes clients' writes wait, and their replies, and nothing else does.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct HeldWritesTests {

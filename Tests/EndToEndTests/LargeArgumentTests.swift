@@ -1,5 +1,5 @@
 /// Arguments for which there is no memory cost the client its command, not the server its life.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

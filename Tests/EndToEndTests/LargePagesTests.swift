@@ -1,5 +1,5 @@
 /// A node on a kernel whose pages are larger than 4 KB, as on some arm64 systems.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// Keys so large that the script thread copies them in parts and a peer joins them in slices.
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// Values at the limit. They take gigabytes of memory: `A2_SLOW_TESTS=1` runs them.
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

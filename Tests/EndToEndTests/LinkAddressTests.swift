@@ -1,6 +1,6 @@
+import A2TestSupport
 /// Which node is behind an address: translated addresses, a stranger who passes links on, and nodes that move.
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// Two nodes as two processes: what crosses the link between them, also when one stands still or goes.
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,7 +1,7 @@
 /// Clients that wait and listen, on real processes.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
 extension RESPClient {

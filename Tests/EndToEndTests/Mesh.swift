@@ -1,8 +1,8 @@
 /// Several nodes of one cluster as real processes on the loopback.
-import Base
+import A2Base
+import A2PeerWire
+import A2TestSupport
 import Foundation
-import Replication
-import TestSupport
 
 final class Mesh {
     private(set) var nodes: [ServerProcess?] = []

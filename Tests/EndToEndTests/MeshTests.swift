@@ -1,7 +1,7 @@
 /// Active-active over real processes: what the simulator shows for the core holds for the program.
-import Base
+import A2Base
+import A2TestSupport
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

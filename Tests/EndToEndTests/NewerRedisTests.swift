@@ -1,5 +1,5 @@
 /// Where Redis 7.4 differs from the 7.0 that the other tests compare with.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

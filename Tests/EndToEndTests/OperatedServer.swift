@@ -1,8 +1,8 @@
+import A2TestSupport
 /// An a2 run as an operator runs it: with a configuration file, an environment, a log to read, and a service manager
 /// that listens.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 final class OperatedServer {

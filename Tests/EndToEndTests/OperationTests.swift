@@ -1,7 +1,7 @@
+import A2TestSupport
 /// How a server starts, ends, logs, and speaks to its service manager.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,5 +1,5 @@
 /// Summaries, complexity notes and HELP texts describe a2, so none may be copied from redis-server.
-import TestSupport
+import A2TestSupport
 import Testing
 
 /// The prose that a server returns about its commands.

@@ -1,11 +1,11 @@
 /// Strangers and a member gone mad at the peer port: two other nodes keep their link, their data and their size.
 ///
 /// `A2_FUZZ_SECONDS` sets how long, `A2_FUZZ_SEED` where to begin.
-import Base
+import A2Base
+import A2PeerWire
+import A2Simulator
+import A2TestSupport
 import Glibc
-import Replication
-import Simulator
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The peer port of a running node: refusals at the start, who is let in, and how it ends.
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

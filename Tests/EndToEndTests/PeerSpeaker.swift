@@ -1,9 +1,9 @@
 /// A node made of messages alone: it dials a node's peer port or lets itself be dialled, proves the secret of the cluster
 /// where it has one, and then says what a test wants.
-import Base
+import A2Base
+import A2PeerWire
+import A2TestSupport
 import Glibc
-import Replication
-import TestSupport
 
 final class PeerSpeaker {
     private let connection: RESPClient

@@ -2,9 +2,9 @@
 ///
 /// A comparison that finds nothing between two equal servers proves little until it is seen to find what is
 /// there; and what it finds must come back as a few commands.
-import Base
+import A2Base
+import A2TestSupport
 import Synchronization
-import TestSupport
 import Testing
 
 /// A difference, made by changing what the subject is asked or what it is heard to say.

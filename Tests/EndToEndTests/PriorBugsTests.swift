@@ -1,3 +1,4 @@
+import A2TestSupport
 /// What systems before this one got wrong, and the test that keeps each of it from coming back. Those that had none are
 /// below; the others:
 ///
@@ -52,7 +53,6 @@
 /// Quotas, lists, sets and hashes are not here yet, and neither are their bugs.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct PriorBugsTests {

@@ -1,5 +1,5 @@
 /// Commands as lines of words.
-import TestSupport
+import A2TestSupport
 
 extension RESPClient {
     /// A command whose words are separated by spaces.

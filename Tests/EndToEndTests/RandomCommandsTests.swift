@@ -3,9 +3,9 @@
 /// The bounded run is part of every test run. `A2_DIFF_SEED=n` plays one seed, `A2_DIFF_COMMANDS=n` sets how
 /// many commands, `A2_DIFF_MINUTES=n` goes on with new seeds for that long, `A2_DIFF_ONLY=SET,GET` leaves the
 /// other commands out.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The configuration of a running server: read again on SIGHUP, written back by CONFIG REWRITE.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

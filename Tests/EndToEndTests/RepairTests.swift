@@ -1,7 +1,7 @@
+import A2TestSupport
 /// A node with corrupt files starts with --repair-from-peers, and fetches what it has lost.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct RepairTests {

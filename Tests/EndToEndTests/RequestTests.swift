@@ -1,6 +1,6 @@
 /// Requests in every form a socket can deliver them, compared with redis-server where the answer is its to say.
-import Base
-import TestSupport
+import A2Base
+import A2TestSupport
 import Testing
 
 /// Raw bytes and whether they end the connection.

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// A node made of a snapshot, back among those who went on without it.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,8 +1,8 @@
 /// Scripts that misbehave, libraries and streams that travel, on real processes.
-import Base
+import A2Base
+import A2RDB
+import A2TestSupport
 import Foundation
-import RDB
-import TestSupport
 import Testing
 
 extension EndToEnd {

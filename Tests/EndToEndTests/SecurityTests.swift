@@ -1,6 +1,6 @@
+import A2TestSupport
 /// TLS, encrypted links and users on real processes. Python has the TLS client, so the steps stand in security.py.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

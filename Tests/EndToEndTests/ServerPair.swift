@@ -1,5 +1,5 @@
 /// The subject and a redis-server with the same options, and ways of asking both the same.
-import TestSupport
+import A2TestSupport
 import Testing
 
 struct ServerPair {

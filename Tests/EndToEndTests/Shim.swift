@@ -1,7 +1,7 @@
+import A2TestSupport
 /// Disks and clocks that behave badly: the C files in Shims, compiled into libraries for LD_PRELOAD.
 import Foundation
 import Synchronization
-import TestSupport
 
 enum Shim: String {
     case clock = "set_clock"

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// How a server ends, and how it does not.
 import Glibc
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,5 +1,5 @@
 /// The tools on a spread cluster. `.ci/spread-operation` also has undo, removal and restores into other sizes.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// When a write was stamped, and up to when the disk knows that stamps are given.
 import Foundation
-import TestSupport
 import Testing
 
 func nowMilliseconds() -> Int64 { Int64(Date().timeIntervalSince1970 * 1000) }

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// `a2 snapshot` and `a2 inspect` with strong keys.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// Strong keyspaces over real processes: creation, routing, versions, and operation.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

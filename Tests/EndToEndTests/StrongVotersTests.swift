@@ -1,7 +1,7 @@
+import A2TestSupport
 /// The voters of a strong keyspace as real processes: failover, growth, lost folders and departures, all under load.
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
 /// Nodes that all increment one strong counter. Every acknowledged value must be new and higher than all earlier ones.

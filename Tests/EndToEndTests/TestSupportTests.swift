@@ -1,5 +1,5 @@
 /// The tools of the other tests: a parser that lets nothing slip, and comparisons that excuse only what they say.
-import TestSupport
+import A2TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,7 +1,7 @@
 /// `a2 snapshot restore --until` and `a2 inspect history` beside running nodes.
 
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
 /// However full the disk of this machine is.

@@ -1,7 +1,7 @@
 /// Upgrades between releases: real nodes that change their binary under load, and the samples of each format level.
-import Base
+import A2Base
+import A2PeerWire
 import Foundation
-import Replication
 import Testing
 
 extension EndToEnd {

@@ -1,8 +1,8 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
 /// What must hold in every run, at every moment it is looked at.
-import Base
-import CRDT
-import Engine
-import Replication
+import A2PeerWire
 
 extension Simulation {
     func views(_ node: Int, at time: Int64) -> [KeyView] {

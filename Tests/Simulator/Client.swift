@@ -1,10 +1,10 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
 /// The clients of a run: every command's reply and effect must be those of one Redis holding what the node
 /// showed just before.
-import Base
-import CRDT
-import Engine
-import RESP
-import Replication
+import A2PeerWire
+import A2RESP
 
 extension Simulation {
     mutating func write(_ node: Int) {

@@ -1,11 +1,14 @@
 /// What must hold in every run of a cluster, at every moment it is looked at, and when it has come to rest.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2Replication
 
 /// The frames of each replica, in the order of their writing, by partition.
 struct Chains {

@@ -1,12 +1,13 @@
 /// The clients of a cluster: every command's reply and effect must be those of one Redis holding what its node showed
 /// just before. Some commands are counted, so that none can be lost or come twice anywhere.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2RESP
 
 /// What clients have been told is done: increments of counters that nobody resets, elements that nobody removes, and
 /// words at the end of texts that nobody writes otherwise.

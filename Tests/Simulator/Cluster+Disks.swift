@@ -1,12 +1,15 @@
 /// Nodes that keep a log: what their shells do for them, what a crash leaves of it, and that they come back as what
 /// it says.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2Replication
 import Synchronization
 
 /// A snapshot being written.

@@ -1,9 +1,9 @@
+import A2Base
+import A2Commands
 /// What goes wrong in a cluster, and how all of it ends.
-import Base
-import Commands
-import Core
-import NodeState
-import Replication
+import A2Membership
+import A2NodeState
+import A2Replication
 
 extension Cluster {
     func disturb() {

@@ -1,9 +1,9 @@
+import A2Backlog
 /// Peers behind the backlog, as the shells of nodes with a disk serve them: out of the batches that are there.
-import Base
-import Commands
-import Core
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2NodeState
+import A2Replication
 
 extension Cluster {
     /// A position of the log is the number of a batch, far enough apart that each is a place.

@@ -1,7 +1,7 @@
+import A2Base
+import A2PeerWire
 /// Connections of a cluster from dial to loss, and the bytes on them.
-import Base
-import Core
-import Replication
+import A2Replication
 
 extension Cluster {
     func dial(_ index: Int, _ target: Int, _ address: PeerAddress) {

@@ -1,10 +1,9 @@
+import A2Base
+import A2Commands
 /// What must hold of a node that has come back from its disk, before anybody has told it anything.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Execution
+import A2Keyspace
+import A2NodeState
 
 extension Cluster {
     func checkRecovered(_ index: Int, _ node: ClusterNode, _ disk: ClusterDisk, _ lease: Int64) {

@@ -1,11 +1,14 @@
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 /// Clusters whose nodes hold only some partitions: their further faults, and what must hold while partitions move.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Replication
 
 struct Spreading {
     /// By place, the options that the operator has changed.

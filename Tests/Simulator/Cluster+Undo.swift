@@ -1,13 +1,14 @@
 /// After a run: disks are replayed to random moments, and must give what their nodes showed then. Each command of the run
 /// has held what a node shows against the model. The ledger is the model for writes that reached a node late.
 
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
 
 /// How often the hard cases came up.
 struct UndoCounts {

@@ -1,11 +1,12 @@
 /// An operator who replaces binaries and raises the format level at any moment, also while nodes are away.
 ///
 /// A node with the older binary rejects frames of the newer level as a protocol error, which fails the run.
-import Base
-import Commands
-import Core
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2NodeState
+import A2PeerWire
+import A2Replication
 
 extension Cluster {
     var formatLevels: [FormatLevel] { members.compactMap { slots[$0].node?.core.node.backlog.formatLevel } }

@@ -2,12 +2,15 @@
 ///
 /// What a process would do for its node is done here: dialling, moving bytes, calling `turn` when it is wanted. What
 /// goes wrong stands in `Cluster+Faults`, the clients in `Cluster+Clients`, what must hold in `Cluster+Checks`.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2Replication
 
 public final class Cluster {
     public internal(set) var failures: [String] = []

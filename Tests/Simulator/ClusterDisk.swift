@@ -1,12 +1,12 @@
 /// The disk of a place in a cluster: it outlives the process. What was synced is there after a crash; of what was
 /// only written, entries up to some point.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
 
 /// Rules of whoever keeps a node's log to leave out, so that the tests can show that each is needed.
 public struct DiskFaults: OptionSet, Sendable {

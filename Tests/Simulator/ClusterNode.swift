@@ -1,12 +1,14 @@
 /// One process of a cluster: a node with its data, a client's executor and its replication, from start to end.
 /// Whoever comes back after a crash is another one of these: nothing is left of the former but its address.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2Replication
 
 /// A node's clocks, as far as they are from the time of the simulation.
 struct SimClock {

@@ -1,10 +1,10 @@
 /// What a run of a cluster is made of: how many nodes, how long, and what may go wrong. Percentages are of a die
 /// that is thrown whenever something is disturbed.
-import Base
-import CRDT
-import Core
-import Engine
-import Replication
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2Membership
+import A2Replication
 
 public struct ClusterPlan: Sendable {
     public enum Profile: String, CaseIterable, Sendable {

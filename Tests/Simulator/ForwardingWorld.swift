@@ -2,14 +2,16 @@
 ///
 /// Admission, `Forwarder`, `HostedSession` and the handovers are the shipping code. Moves are a model: every node gets
 /// every frame, far later than a request takes, and each node learns at its own time which nodes take clients.
-import Base
-import Commands
-import Consensus
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
+import A2RESP
+import A2Remote
+import A2Replication
 
 public final class ForwardingWorld {
     public struct Counts: Sendable {

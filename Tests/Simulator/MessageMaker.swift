@@ -1,7 +1,7 @@
 /// Messages between nodes with anything in them, for tests of what reads them.
-import Base
-import CRDT
-import Replication
+import A2Base
+import A2CRDT
+import A2PeerWire
 
 public struct MessageMaker {
     public var random: SeededRandom

@@ -1,8 +1,8 @@
 /// A Redis of a few keys: what one server alone would reply and hold, written without regard for anything
 /// below it. Each command a node runs is run here too, on what the node showed just before.
-import Base
-import CRDT
-import RESP
+import A2Base
+import A2CRDT
+import A2RESP
 
 public struct RedisModel: Equatable {
     public var keys: [[UInt8]: KeyView] = [:]

@@ -2,7 +2,7 @@
 ///
 /// A pipe takes as many bytes as its buffer has room for and gives them up in pieces of any size, no earlier than
 /// their time. What is cut off waits, as if it were sent again and again, until the way is open or an end gives up.
-import Base
+import A2Base
 
 final class SimConnection {
     struct Chunk {

@@ -3,8 +3,8 @@
 /// Each file has what is on the platter and what was only written; names likewise. A sync carries one over to the
 /// other. A crash decides, write by write, name by name and sector by sector, what else got there. Nothing here is
 /// random but for the generator that is given.
-import Base
-import Storage
+import A2Base
+import A2Storage
 
 public final class SimDisk: Disk {
     public enum Operation: Hashable, Sendable {

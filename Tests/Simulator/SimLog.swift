@@ -1,6 +1,5 @@
 /// What a node has entered into its log, in one piece.
-import Base
-import Replication
+import A2Base
 
 public struct SimLog {
     public private(set) var entries: [SimEntry] = []

@@ -1,13 +1,15 @@
+import A2Backlog
 /// One whole node of the shipping core: 256 partitions in plain memory, an executor that is lent them without
 /// locks, one client, and a backlog that peers read. Time is what the simulation says it is.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
+import A2RESP
+import A2Replication
 
 /// Lends what nobody else can reach.
 public struct PlainLending: PartitionLocking {

@@ -1,6 +1,6 @@
 /// Commands at random, on few keys, so that they meet.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 /// What the keys for collections hold, beside what two regions make of them at the same time.
 public enum CollectionTypes: Sendable, CaseIterable {

@@ -4,6 +4,9 @@
 import Foundation
 
 public enum TestEnvironment {
+    /// The folder of Package.swift.
+    public static let packageRoot = #filePath.split(separator: "/").dropLast(3).reduce("") { $0 + "/" + $1 }
+
     public static func variable(_ name: String) -> String? {
         ProcessInfo.processInfo.environment[name].flatMap { $0.isEmpty ? nil : $0 }
     }

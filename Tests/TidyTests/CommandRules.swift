@@ -1,6 +1,6 @@
 /// Rules about the rows of the command table: complete, consistent in themselves, and met by some test.
-import Commands
-import NodeState
+import A2Commands
+import A2NodeState
 
 struct CommandRow: Sendable {
     /// In capitals, a subcommand's with its parent's: "CLIENT KILL".
@@ -148,7 +148,7 @@ enum CommandRules {
     /// subcommand's after its parent's.
     static func location(of name: String, in files: [SourceFile]) -> String {
         let words = name.split(separator: " ").map { String($0) }
-        for file in files where file.path.hasPrefix("Sources/Commands/") {
+        for file in files where file.path.hasPrefix("Sources/Node/Commands/") {
             var wanted = words[...]
             for (index, token) in file.tokens.enumerated() where token.kind == .literal && token.text == wanted.first {
                 guard index > 1, file.tokens[index - 2].kind == .word else { continue }
@@ -158,7 +158,7 @@ enum CommandRules {
                 if wanted.isEmpty { return "\(file.path):\(token.line)" }
             }
         }
-        return words.count > 1 ? location(of: words[0], in: files) : "Sources/Commands:1"
+        return words.count > 1 ? location(of: words[0], in: files) : "Sources/Node/Commands:1"
     }
 
     /// The words of every string literal of the tests, titles left out, and each pair of words that follow each

@@ -27,24 +27,24 @@ import Testing
     @Test("Handlers follow no pointer to a partition or an execution context")
     func pointers() {
         let exemptions = Exemptions([
-            "Sources/Commands/Dispatch/Invocation.swift": "implements the methods that handlers use instead",
-            "Sources/Commands/Dispatch/PartitionVisit.swift": "the same for commands that walk partitions",
+            "Sources/Node/Commands/Dispatch/Invocation.swift": "implements the methods that handlers use instead",
+            "Sources/Node/Commands/Dispatch/PartitionVisit.swift": "the same for commands that walk partitions",
         ])
-        check(Self.pointers, below: "Sources/Commands/", except: exemptions)
+        check(Self.pointers, below: "Sources/Node/Commands/", except: exemptions)
     }
 
     @Test("Handlers open no drafts, and do not announce how many elements they write")
-    func drafts() { check(Self.draftsByHand, below: "Sources/Commands/", except: Exemptions([:])) }
+    func drafts() { check(Self.draftsByHand, below: "Sources/Node/Commands/", except: Exemptions([:])) }
 
     @Test("Only CollectionStorage touches a collection's table")
     func tables() {
         let exemptions = Exemptions([
-            "Sources/Engine/Collections/CollectionStorage.swift": "owns the table",
-            "Sources/Engine/Keys/KeyHandle.swift": "a handle treats an element's entry as it treats a key's",
-            "Sources/Engine/Draft/DraftFlush.swift": "a draft sets the table aside as it does a database's",
-            "Sources/Engine/Table/WaitingCounters.swift": "an unsettled counter always has an entry of its own",
+            "Sources/Data/Keyspace/Collections/CollectionStorage.swift": "owns the table",
+            "Sources/Data/Keyspace/Keys/KeyHandle.swift": "a handle treats an element's entry as it treats a key's",
+            "Sources/Data/Keyspace/Draft/DraftFlush.swift": "a draft sets the table aside as it does a database's",
+            "Sources/Data/Keyspace/Table/WaitingCounters.swift": "an unsettled counter always has an entry of its own",
         ])
-        check(Self.collectionTables, below: "Sources/Engine/", except: exemptions)
+        check(Self.collectionTables, below: "Sources/Data/Keyspace/", except: exemptions)
         let storage = SourceTree.swift.first { $0.path.hasSuffix("/CollectionStorage.swift") }
         #expect(storage?.text.contains("    fileprivate var table: Table\n") == true)
     }
@@ -52,7 +52,7 @@ import Testing
     @Test("The rules find planted uses, but not in comments or texts")
     func planted() {
         let file = SourceFile(
-            path: "Sources/Commands/Planted.swift",
+            path: "Sources/Node/Commands/Planted.swift",
             text: """
                 call.context.pointee.drafts = true
                 // key.partition.pointee

@@ -1,66 +1,34 @@
-/// Which module may import which, and what deterministic modules may not know.
+/// The imports that Package.swift allows, and the language features that pure modules must not use.
 
 struct LayerRules {
     let layout: PackageLayout
 
-    /// Libraries of the system and the toolchain; which of them a module may import depends on where it stands.
-    private static let anywhere: Set<String> = ["Synchronization"]
-    private static let aboveTheLine: Set<String> = ["Glibc"]
-    private static let inTests: Set<String> = ["Glibc", "Foundation", "Testing", "PackageDescription"]
-
-    /// Package.swift itself: every target follows the arrows, no arrow turns back or leaves the lower part.
+    /// Checks that each row uses only earlier ones, and a pure module only pure ones.
     func checkPackage() -> [Violation] {
-        var found: [Violation] = []
-        let file = layout.file
-        if layout.arrows.isEmpty || layout.deterministic.isEmpty {
-            found.append(Violation(file, 1, "no arrows in the opening comment, or no line between the layers"))
-        }
-        for name in layout.arrows.keys.sorted() {
-            let reachable = layout.reachable(from: name)
-            if reachable.contains(name) { found.append(Violation(file, 1, "the arrows lead from \(name) to itself")) }
-            if layout.deterministic.contains(name), !reachable.isSubset(of: layout.deterministic) {
-                let outside = reachable.subtracting(layout.deterministic).sorted().joined(separator: " ")
-                found.append(Violation(file, 1, "\(name) is below the line but reaches \(outside)"))
+        layout.modules.enumerated().flatMap { index, module in
+            module.uses.compactMap { name in
+                guard let used = layout.modules[..<index].first(where: { $0.name == name }) else {
+                    return Violation(layout.file, module.line, "\(module.name) uses \(name), which is no earlier row")
+                }
+                guard module.isPure, !used.isPure else { return nil }
+                return Violation(layout.file, module.line, "\(module.name) is pure, but uses \(name)")
             }
         }
-        for target in layout.targets where !isTest(target.name) {
-            if layout.arrows[target.name] == nil, !layout.arrows.values.contains(where: { $0.contains(target.name) }) {
-                found.append(Violation(file, target.line, "\(target.name) has no place among the arrows"))
-            }
-            for dependency in target.dependencies
-            where !layout.reachable(from: target.name).contains(dependency) {
-                found.append(
-                    Violation(file, target.line, "no arrow leads from \(target.name) to \(dependency), its dependency"))
-            }
-        }
-        return found
-    }
-
-    private func isTest(_ target: String) -> Bool {
-        target.hasSuffix("Tests") || ["TestSupport", "Simulator"].contains(target)
     }
 
     func check(_ file: SourceFile) -> [Violation] {
-        guard file.isSwift, let name = file.target else { return [] }
-        guard let target = layout.target(name) else {
-            // Entry points that a script builds are no targets of the package.
-            if file.isTest, !isTest(name) { return [] }
-            return [Violation(file, 1, "\(name) is not a target of Package.swift")]
+        guard let module = layout.module(of: file) else {
+            return [Violation(file, 1, "the file belongs to no module of Package.swift")]
         }
-        var found = checkImports(file, target)
-        if layout.deterministic.contains(name) { found += checkDeterminism(file) }
-        return found
+        return checkImports(file, module) + (module.isPure ? checkDeterminism(file) : [])
     }
 
-    private func checkImports(_ file: SourceFile, _ target: PackageLayout.Target) -> [Violation] {
-        var allowed = Self.anywhere.union(target.dependencies)
-        if file.isTest {
-            allowed.formUnion(Self.inTests)
-        } else if !layout.deterministic.contains(target.name) {
-            allowed.formUnion(Self.aboveTheLine)
-        }
+    private func checkImports(_ file: SourceFile, _ module: PackageLayout.Module) -> [Violation] {
+        var allowed = layout.importable(by: module).map { "A2" + $0 } + ["Synchronization"]
+        if file.isTest { allowed += ["Glibc", "Foundation", "Testing"] }
+        if module.name == "OS" { allowed.append("Glibc") }
         return Self.imports(of: file).filter { !allowed.contains($0.module) }.map {
-            Violation(file, $0.line, "\(target.name) may not import \($0.module)")
+            Violation(file, $0.line, "\(module.name) may not import \($0.module)")
         }
     }
 
@@ -78,15 +46,15 @@ struct LayerRules {
     private func checkDeterminism(_ file: SourceFile) -> [Violation] {
         var found: [Violation] = []
         for (index, token) in file.tokens.enumerated() where token.kind == .word {
-            // A member or a label of that name is somebody's own.
+            // A member or a label may have such a name.
             let isMember = index > 0 && file.tokens[index - 1].isSign(".") && !token.followsSpace
             let next = index + 1 < file.tokens.count ? file.tokens[index + 1] : nil
             if isMember || next?.isSign(":") == true { continue }
             switch token.text {
-            case "async", "await": found.append(Violation(file, token.line, "'\(token.text)' below the line"))
+            case "async", "await": found.append(Violation(file, token.line, "'\(token.text)' in a pure module"))
             case "any" where next?.kind == .word || next?.isSign("(") == true || next?.isSign("~") == true:
-                found.append(Violation(file, token.line, "an existential below the line"))
-            case "package": found.append(Violation(file, token.line, "package access below the line"))
+                found.append(Violation(file, token.line, "an existential in a pure module"))
+            case "package": found.append(Violation(file, token.line, "package access in a pure module"))
             default: break
             }
         }

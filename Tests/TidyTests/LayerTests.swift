@@ -2,22 +2,19 @@
 import Testing
 
 @Suite struct LayerTests {
-    private let rules = LayerRules(layout: PackageLayout(SourceTree.package))
+    private let rules = LayerRules(layout: SourceTree.layout)
 
-    @Test("The dependencies in Package.swift follow the arrows of its comment")
+    @Test("Modules use only earlier rows of Package.swift, and pure ones only pure ones")
     func package() { report(rules.checkPackage().map(\.description)) }
 
-    @Test("Every import follows an arrow; below the line no system, no async, no existential, no package access")
+    @Test("Every import follows the table, and pure modules have no async, existential or package access")
     func sources() { report(SourceTree.swift.flatMap { rules.check($0) }.map(\.description)) }
 
-    @Test("The tree is there to be looked at")
+    @Test("The files and the table are found")
     func tree() {
         #expect(SourceTree.swift.count > 50)
-        #expect(rules.layout.names.isSuperset(of: ["Base", "Core", "OS", "Server", "a2"]))
-        #expect(
-            rules.layout.deterministic.isSuperset(of: [
-                "Base", "CRDT", "RESP", "Replication", "Engine", "RDB", "NodeState", "Commands", "Core",
-            ]))
-        #expect(rules.layout.deterministic.isDisjoint(with: ["OS", "Server", "CLinux", "a2"]))
+        let pure = Set(SourceTree.layout.modules.filter(\.isPure).map(\.name))
+        #expect(pure.isSuperset(of: ["Base", "Keyspace", "Commands", "Execution", "Replication", "Strong", "Remote"]))
+        #expect(pure.isDisjoint(with: ["OS", "Server", "CLinux", "a2"]))
     }
 }

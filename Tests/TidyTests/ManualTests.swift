@@ -16,7 +16,7 @@ import Testing
 
     @Test("Every log line that a2-replication(7) explains is one that a2 writes")
     func logLines() throws {
-        let writers = ["Sources/Core/", "Sources/Replication/", "Sources/Server/"]
+        let writers = ["Sources/Node/Execution/", "Sources/Protocols/PeerWire/", "Sources/Cluster/", "Sources/Server/"]
         let texts = SourceTree.swift.filter { file in writers.contains { file.path.hasPrefix($0) } }
             .map { Self.joined($0.text) }
         #expect(texts.count > 10)

@@ -1,104 +1,46 @@
-/// What Package.swift says of layers: the arrows of its opening comment and each target's dependencies.
+/// The table of modules in Package.swift.
 
 struct PackageLayout {
-    struct Target {
+    struct Module {
+        /// The name of its folder. Libraries are imported with the prefix A2.
         let name: String
-        let dependencies: [String]
+        /// From the project's root.
+        let path: String
+        let isC: Bool
+        let isPure: Bool
+        let uses: [String]
         let line: Int
     }
 
-    /// Who may import whom directly. What stands at the end of a chain of arrows may be imported as well.
-    private(set) var arrows: [String: Set<String>] = [:]
-    /// Modules that must be deterministic: those under the line in the comment.
-    private(set) var deterministic: Set<String> = []
-    private(set) var targets: [Target] = []
+    private(set) var modules: [Module] = []
     let file: SourceFile
 
     init(_ file: SourceFile) {
         self.file = file
-        readArrows()
-        readTargets()
-    }
-
-    var names: Set<String> { Set(targets.map(\.name)) }
-
-    func target(_ name: String) -> Target? { targets.first { $0.name == name } }
-
-    /// All modules that arrows lead to.
-    func reachable(from name: String) -> Set<String> {
-        var found: Set<String> = []
-        var open = arrows[name] ?? []
-        while let next = open.popFirst() {
-            found.insert(next)
-            open.formUnion(arrows[next, default: []].subtracting(found))
-        }
-        return found
-    }
-
-    private mutating func readArrows() {
-        var isBelow = false
-        for line in file.lines where line.hasPrefix("///") {
-            let text = line.dropFirst(3)
-            if text.contains("──") { isBelow = true }
-            // Statements on one line stand at least three spaces apart.
-            for statement in Self.statements(of: text) where statement.contains("→") {
-                let groups = statement.split(separator: "→").map { $0.split(separator: " ").map { String($0) } }
-                for (left, right) in zip(groups, groups.dropFirst()) {
-                    for name in left { arrows[name, default: []].formUnion(right) }
-                }
-                if isBelow { deterministic.formUnion(groups.joined()) }
-            }
-        }
-    }
-
-    private static func statements(of text: Substring) -> [String] {
-        var statements: [String] = []
-        var current = ""
-        var spaces = 3
-        for character in text {
-            if character == " " {
-                spaces += 1
-                continue
-            }
-            if spaces >= 3 {
-                statements.append(current)
-                current = ""
-            } else if spaces > 0 {
-                current += " "
-            }
-            current.append(character)
-            spaces = 0
-        }
-        return (statements + [current]).filter { !$0.isEmpty }
-    }
-
-    /// Calls such as `module("Base", ["CIntrinsics"])` and `.target(name: "Base", dependencies: ["CIntrinsics"])`.
-    private mutating func readTargets() {
-        let makers: Set<String> = ["module", "tests", "target", "testTarget", "executableTarget"]
+        let roots = [
+            "c": "Sources", "swift": "Sources", "executable": "Sources", "testLibrary": "Tests", "tests": "Tests",
+        ]
         let tokens = file.tokens
-        for index in tokens.indices.dropLast() where makers.contains(tokens[index].text) {
-            guard tokens[index].kind == .word, tokens[index + 1].isSign("("),
-                index == 0 || !tokens[index - 1].isWord("func")
-            else { continue }
-            var parentheses = 0
-            var label = ""
-            var name: String?
-            var dependencies: [String] = []
-            for position in tokens[(index + 1)...].indices {
-                let token = tokens[position]
-                if token.isSign("(") { parentheses += 1 }
-                if token.isSign(")") { parentheses -= 1 }
-                if parentheses == 0 { break }
-                if token.isSign(":") { label = tokens[position - 1].text }
-                guard token.kind == .literal else { continue }
-                if name == nil {
-                    name = token.text
-                    label = ""
-                } else if label.isEmpty || label == "dependencies" {
-                    dependencies.append(token.text)
-                }
-            }
-            if let name { targets.append(Target(name: name, dependencies: dependencies, line: tokens[index].line)) }
+        for index in tokens.indices.dropLast(2) where tokens[index + 1].isSign("(") {
+            guard let root = roots[tokens[index].text], tokens[index + 2].kind == .literal else { continue }
+            let path = "\(root)/\(tokens[index + 2].text)"
+            let row = tokens[index...].prefix { !$0.isSign(")") }
+            let uses = row.drop { !$0.isWord("uses") }.prefix { !$0.isSign("]") }.filter { $0.kind == .literal }
+            modules.append(
+                Module(
+                    name: String(path.split(separator: "/").last ?? ""), path: path, isC: tokens[index].isWord("c"),
+                    isPure: row.contains { $0.isWord("pure") }, uses: uses.map(\.text), line: tokens[index].line))
         }
+    }
+
+    func module(named name: String) -> Module? { modules.first { $0.name == name } }
+
+    func module(of file: SourceFile) -> Module? { modules.first { file.path.hasPrefix($0.path + "/") } }
+
+    /// The modules that it uses, and the Swift modules below these.
+    func importable(by module: Module) -> Set<String> {
+        var reached = Set(module.uses)
+        for other in modules.reversed() where reached.contains(other.name) { reached.formUnion(other.uses) }
+        return reached.subtracting(modules.filter(\.isC).map(\.name)).union(module.uses)
     }
 }

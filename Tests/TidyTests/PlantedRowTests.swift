@@ -1,7 +1,7 @@
 /// The rules about rows, on rows that break them.
-import Base
-import Commands
-import NodeState
+import A2Base
+import A2Commands
+import A2NodeState
 import Testing
 
 @Suite struct PlantedRowTests {
@@ -60,10 +60,10 @@ import Testing
             Command(name: "KILL", arity: 1, summary: "S.", since: "1.0.0", group: "server").spec, parent: "CLIENT")
         #expect(CommandRules.repeatedNames([row, row]) == ["CLIENT KILL"])
         let file = SourceFile(
-            path: "Sources/Commands/F.swift",
+            path: "Sources/Node/Commands/F.swift",
             text: "// F\nx(name: \"KILL\")\nx(name: \"CLIENT\", y: \"KILL\", [\nx(name: \"KILL\")])")
-        #expect(CommandRules.location(of: "CLIENT KILL", in: [file]) == "Sources/Commands/F.swift:4")
-        #expect(CommandRules.location(of: "CLIENT", in: [file]) == "Sources/Commands/F.swift:3")
+        #expect(CommandRules.location(of: "CLIENT KILL", in: [file]) == "Sources/Node/Commands/F.swift:4")
+        #expect(CommandRules.location(of: "CLIENT", in: [file]) == "Sources/Node/Commands/F.swift:3")
     }
 
     @Test("What counts as a test of a command: literals, not titles, not comments")

@@ -6,15 +6,10 @@ import Testing
         SourceFile(
             path: "Package.swift",
             text: """
-                ///     App → Shell
-                ///     Shell → Core System
-                ///     ──── below ────
-                ///     Core → Middle      Middle Side → Base → CBits
-                module("Base", ["CBits"]), module("Middle", ["Base"]), module("Side", ["Base"]),
-                module("Core", ["Base", "Middle"]), module("System", []), .target(name: "CBits"),
-                module("Shell", ["Core", "System", "Base"]),
-                .executableTarget(name: "App", dependencies: ["Shell"], swiftSettings: settings),
-                tests("BaseTests", ["Base"]),
+                .c("CBits", .pure), .swift("Base", .pure, .hot, uses: ["CBits"]),
+                .swift("Middle", .pure, .hot, uses: ["Base"]), .swift("Core", .pure, .hot, uses: ["Middle"]),
+                .swift("OS", .system, .hot, uses: []), .swift("Shell", .system, .cold, uses: ["Core", "OS"]),
+                .executable("App", uses: ["Shell"]), .tests("BaseTests", uses: ["Base"]),
                 """))
 
     private func lines(_ violations: [Violation]) -> [Int] { violations.map(\.line) }
@@ -30,41 +25,38 @@ import Testing
         #expect(lines(CodeRules.commandNames(["EXEC"], file)) == [2, 4])
     }
 
-    @Test("A package whose targets follow the arrows passes")
+    @Test("A package whose rows keep the layers passes")
     func goodPackage() { #expect(LayerRules(layout: layout).checkPackage() == []) }
 
     @Test(
-        "A package whose targets or arrows break the layers does not",
+        "A row that uses a later or unknown one, or a pure row that uses the system, does not",
         arguments: [
-            ("///     A → B\n///     ── x ──\n///     B → C\nmodule(\"B\", [\"A\"])", 4),
-            ("///     A → B\n///     ── x ──\n///     B → C\nmodule(\"C\", [\"B\"])", 4),
-            ("///     A → B\n///     ── x ──\n///     B → C\nmodule(\"D\", [])", 4),
-            ("///     A → B\n///     ── x ──\n///     B → C → B\n", 1),
-            ("///     A → D\n///     ── x ──\n///     B → C\nmodule(\"B\", [\"D\"])", 4),
-            ("module(\"B\", [])", 1),
+            #".c("A", .pure, uses: ["B"]), .c("B", .pure)"#, #".c("A", .pure, uses: ["A"])"#,
+            #".tests("A", uses: ["Unknown"])"#, #".c("A", .system), .swift("B", .pure, .hot, uses: ["A"])"#,
         ])
-    func badPackage(text: String, line: Int) {
+    func badPackage(text: String) {
         let rules = LayerRules(layout: PackageLayout(SourceFile(path: "Package.swift", text: text)))
-        #expect(lines(rules.checkPackage()).contains(line))
+        #expect(lines(rules.checkPackage()) == [1])
     }
 
     @Test(
         "Imports",
         arguments: [
-            ("import Base\nimport Core", "Sources/Middle/F.swift", [2]),
-            ("import Synchronization\n@testable import Middle", "Sources/Base/F.swift", [2]),
-            ("import Glibc", "Sources/Base/F.swift", [1]), ("import Glibc", "Sources/Shell/F.swift", []),
+            ("import A2Base\nimport A2Core", "Sources/Middle/F.swift", [2]),
+            ("import Synchronization\n@testable import A2Middle", "Sources/Base/F.swift", [2]),
+            ("import Glibc", "Sources/Base/F.swift", [1]), ("import Glibc", "Sources/Shell/F.swift", [1]),
+            ("import Glibc", "Sources/OS/F.swift", []), ("import A2Base\nimport A2CBits", "Sources/Core/F.swift", [2]),
             ("import struct Foundation.Date", "Sources/Shell/F.swift", [1]),
             ("#if x\n    public import Dispatch\n#endif", "Sources/Core/F.swift", [2]),
-            ("import Base\nimport Foundation\nimport Core", "Tests/BaseTests/F.swift", [3]),
-            ("// import Core\nlet x = \"import Core\"", "Sources/Base/F.swift", []),
+            ("import A2Base\nimport Foundation\nimport A2Core", "Tests/BaseTests/F.swift", [3]),
+            ("// import A2Core\nlet x = \"import A2Core\"", "Sources/Base/F.swift", []),
             ("let x = 1", "Sources/Nowhere/F.swift", [1]),
         ])
     func imports(text: String, path: String, expected: [Int]) {
         #expect(lines(LayerRules(layout: layout).check(source(text, path: path))) == expected)
     }
 
-    @Test("Below the line: async, await, existentials, package access; above it they may be")
+    @Test("Only pure modules must avoid async, await, existentials and package access")
     func determinism() {
         let text = """
             func f() async {}
@@ -106,8 +98,8 @@ import Testing
 
     @Test("A file that does not say what it is")
     func opening() {
-        #expect(TextRules.opening(source("/// What this is.\nimport Base\n")) == [])
-        for text in ["import Base\n", "", "///\n", "\n/// Too late.\n"] {
+        #expect(TextRules.opening(source("/// What this is.\nimport A2Base\n")) == [])
+        for text in ["import A2Base\n", "", "///\n", "\n/// Too late.\n"] {
             #expect(lines(TextRules.opening(source(text))) == [1])
         }
     }

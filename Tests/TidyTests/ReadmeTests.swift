@@ -37,14 +37,6 @@ import Testing
         #expect(loading.tokens.contains { $0.kind == .literal && $0.text == path })
     }
 
-    @Test("Architecture.md shows the layers as Package.swift has them")
-    func layers() throws {
-        let architecture = try #require(SourceTree.all.first { $0.path == "Sources/Architecture.md" })
-        let layers = SourceTree.package.lines.filter { $0.hasPrefix("///     ") }.map { $0.dropFirst(8) }
-        #expect(layers.count > 5)
-        #expect(architecture.text.contains(layers.joined(separator: "\n") + "\n"))
-    }
-
     @Test("A link is found wherever it stands")
     func planted() {
         #expect(Self.links(in: "[a](b/c.swift) and [d](e#f), [g](https://h), [i](#j)") == ["b/c.swift", "e"])

@@ -3,7 +3,7 @@ import Foundation
 import Testing
 
 struct SourceFile: Sendable {
-    /// From the project's root: Sources/Base/ByteView.swift.
+    /// From the project's root: Sources/Support/Base/ByteView.swift.
     let path: String
     let text: String
     let lines: [Substring]
@@ -22,11 +22,8 @@ struct SourceFile: Sendable {
     var isSwift: Bool { path.hasSuffix(".swift") }
     var isC: Bool { path.hasSuffix(".c") || path.hasSuffix(".h") }
 
-    /// The folder below Sources or Tests; nil for other files.
-    var target: String? {
-        let parts = path.split(separator: "/")
-        return parts.count > 2 && (parts[0] == "Sources" || parts[0] == "Tests") ? String(parts[1]) : nil
-    }
+    /// The name of its module; nil for other files.
+    var target: String? { SourceTree.layout.module(of: self)?.name }
 
     var isTest: Bool { path.hasPrefix("Tests/") }
 }
@@ -70,6 +67,8 @@ enum SourceTree {
     }()
 
     static let package = file("Package.swift")
+
+    static let layout = PackageLayout(package)
 
     /// Every Swift and C file of Sources and Tests, in order of path.
     static let code: [SourceFile] = all.filter { ($0.isSwift || $0.isC) && $0.path != "Package.swift" }

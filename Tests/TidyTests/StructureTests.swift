@@ -5,7 +5,7 @@ import Testing
     /// Types above `StructureRules.typeLinesMax`. These numbers may only fall, and no entry may be added.
     private static let largeTypes: [String: Int] = [:]
 
-    private func source(_ text: String, path: String = "Sources/Base/Planted.swift") -> SourceFile {
+    private func source(_ text: String, path: String = "Sources/Support/Base/Planted.swift") -> SourceFile {
         SourceFile(path: path, text: text)
     }
 
@@ -14,13 +14,13 @@ import Testing
     }
 
     @Test("Node has at most 20 stored properties") func nodeProperties() throws {
-        let file = try #require(SourceTree.swift.first { $0.path == "Sources/NodeState/Node.swift" })
+        let file = try #require(SourceTree.swift.first { $0.path == "Sources/Node/NodeState/Node.swift" })
         report(StructureRules.storedProperties(of: "Node", atMost: 20, in: file).map(\.description))
     }
 
     @Test("Outside Dispatch, files of Commands have rows or serve only handlers") func commands() {
         let exemptions = Exemptions([
-            "Sources/Commands/Collections/CollectionParts.swift":
+            "Sources/Node/Commands/Collections/CollectionParts.swift":
                 "the export of RDB files walks collections as DUMP does"
         ])
         report(exemptions.apply(to: SourceTree.swift.flatMap(StructureRules.exportsWithoutRows)))
@@ -34,7 +34,9 @@ import Testing
 
     // MARK: Planted violations
 
-    private func declaration(_ head: String, lines: Int, path: String = "Sources/Base/Planted.swift") -> SourceFile {
+    private func declaration(_ head: String, lines: Int, path: String = "Sources/Support/Base/Planted.swift")
+        -> SourceFile
+    {
         source(
             "import struct X.Y\n\(head) {" + String(repeating: "\n", count: lines - 1) + "}\nfunc f() {\n}", path: path)
     }
@@ -92,7 +94,7 @@ import Testing
             ("let rows: [Command] = []\npublic struct B {}", "Keys", []), ("let a = open in", "Keys", []),
         ])
     func plantedExport(text: String, folder: String, lines: [Int]) {
-        let file = source(text, path: "Sources/Commands/\(folder)/F.swift")
+        let file = source(text, path: "Sources/Node/Commands/\(folder)/F.swift")
         #expect(StructureRules.exportsWithoutRows(file).map(\.line) == lines)
     }
 
@@ -105,7 +107,9 @@ import Testing
         ])
     func plantedName(name: String, resolves: Bool) {
         let known = KnownNames([
-            source("struct Key { let name: Int }\nlet other = 1 // Keyring", path: "Sources/Base/Keys/Key+Write.swift")
+            source(
+                "struct Key { let name: Int }\nlet other = 1 // Keyring",
+                path: "Sources/Support/Base/Keys/Key+Write.swift")
         ])
         let (swift, page) = (
             source("let `Unknown` = 1\n  /// See `\(name)`."), source("\nSee `\(name)`.", path: "A.md")

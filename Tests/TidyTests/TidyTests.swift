@@ -33,9 +33,11 @@ import Testing
     @Test("Where the unwrapping of a value that is always there must cost nothing")
     func uncheckedUnwraps() {
         let exemptions = Exemptions([
-            "Sources/NodeState/Requests/CommandTable.swift": "the rows are never empty; read once per request",
-            "Sources/Engine/Table/Entry.swift": "an entry's kind was written by this process; read once per request",
-            "Sources/Engine/Table/Table.swift": "addresses of buckets and entries are never 0; read once per request",
+            "Sources/Node/NodeState/Requests/CommandTable.swift": "the rows are never empty; read once per request",
+            "Sources/Data/Keyspace/Table/Entry.swift":
+                "an entry's kind was written by this process; read once per request",
+            "Sources/Data/Keyspace/Table/Table.swift":
+                "addresses of buckets and entries are never 0; read once per request",
         ])
         check(SourceTree.swift, except: exemptions) { CodeRules.word("unsafelyUnwrapped", $0) }
     }
@@ -50,60 +52,67 @@ import Testing
 
     @Test("The process is given up only where nothing else is left") func givingUp() {
         let exemptions = Exemptions([
-            "Sources/Base/ByteBuffer.swift": "an allocation has failed, as it can for any Swift array",
-            "Sources/Engine/Table/CountedBlock.swift": "the same, for a value that the node has promised to keep",
-            "Sources/OS/HugePages.swift": "without memory there is nothing to go on with, and the reason must be seen",
-            "Tests/CRDTTests/Cluster.swift": "a record that its own encoder wrote",
+            "Sources/Support/Base/ByteBuffer.swift": "an allocation has failed, as it can for any Swift array",
+            "Sources/Data/Keyspace/Table/CountedBlock.swift":
+                "the same, for a value that the node has promised to keep",
+            "Sources/Support/OS/HugePages.swift":
+                "without memory there is nothing to go on with, and the reason must be seen",
+            "Tests/Data/CRDTTests/Cluster.swift": "a record that its own encoder wrote",
         ])
         check(SourceTree.swift, except: exemptions) { CodeRules.word("fatal" + "Error", $0) }
     }
 
-    @Test("Core and Server know commands by the flags of their rows, not by name") func commandNames() {
+    @Test("The modules above Commands know commands by the flags of their rows, not by name") func commandNames() {
         let exemptions = Exemptions([
-            "Sources/Server/HTTP/Gateway.swift": "writes the commands that a path stands for, as a client does",
-            "Sources/Core/Replicator/Replicator+Loading.swift": "a log line names the operator's command",
+            "Sources/Server/Server/HTTP/Gateway.swift": "writes the commands that a path stands for, as a client does",
+            "Sources/Cluster/Replication/Replicator/Replicator+Loading.swift":
+                "a log line names the operator's command",
         ])
-        let files = SourceTree.swift.filter {
-            $0.path.hasPrefix("Sources/Core/") || $0.path.hasPrefix("Sources/Server/")
-        }
+        let modules = ["Execution", "Replication", "Strong", "Remote", "Server"]
+        let files = SourceTree.swift.filter { modules.contains($0.target ?? "") }
         let names = Set(CommandRow.all.filter { !$0.isSubcommand }.map(\.name))
         check(files, except: exemptions) { CodeRules.commandNames(names, $0) }
     }
 
     @Test("Where sharing between threads is promised, not proven") func uncheckedSharing() {
         let exemptions = Exemptions([
-            "Sources/RDB/Crc64.swift": "a table that is complete before anybody reads it",
-            "Sources/Base/Guarded.swift": "an address that only ThreadSanitizer's build has, and nobody reads behind",
-            "Sources/Commands/Dispatch/Rows.swift": "rows that are complete before anybody reads them",
-            "Sources/NodeState/Requests/CommandSpec.swift": "rows that are complete before anybody reads them",
-            "Sources/NodeState/Requests/CommandTable.swift": "rows that are complete before anybody reads them",
-            "Sources/Engine/Quotas/QuotaHandle.swift":
+            "Sources/Protocols/RDB/Crc64.swift": "a table that is complete before anybody reads it",
+            "Sources/Support/Base/Guarded.swift":
+                "an address that only ThreadSanitizer's build has, and nobody reads behind",
+            "Sources/Node/Commands/Dispatch/Rows.swift": "rows that are complete before anybody reads them",
+            "Sources/Node/NodeState/Requests/CommandSpec.swift": "rows that are complete before anybody reads them",
+            "Sources/Node/NodeState/Requests/CommandTable.swift": "rows that are complete before anybody reads them",
+            "Sources/Data/Keyspace/Quotas/QuotaHandle.swift":
                 "the node keeps its coordinator, and the held partition its accounts",
-            "Sources/Commands/Dispatch/Invocation.swift":
+            "Sources/Node/Commands/Dispatch/Invocation.swift":
                 "the node outlives every call; counting references would cost each",
-            "Sources/NodeState/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
-            "Sources/Server/Clients/KeyMigrator.swift": "only the thread that has taken an idle connection uses it",
-            "Sources/NodeState/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
-            "Sources/NodeState/Statistics/LoopStatistics.swift":
+            "Sources/Node/NodeState/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
+            "Sources/Server/Server/Clients/KeyMigrator.swift":
+                "only the thread that has taken an idle connection uses it",
+            "Sources/Node/NodeState/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
+            "Sources/Node/NodeState/Statistics/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",
-            "Sources/Engine/Partition/Partition.swift": "addresses of partitions, which are lent under locks",
-            "Sources/Migration/Serving/ReplicaLink.swift": "a loop hands it to one thread and keeps no reference",
-            "Sources/OS/HugePages.swift": "guarded by its lock",
-            "Sources/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
-            "Sources/Replication/Backlog/LargeFrames.swift": "bytes that nobody changes any more",
-            "Sources/Replication/Backlog/Backlog.swift": "positions are atomic, bytes belong to who reserved them",
-            "Sources/TLS/TLSContext.swift": "nothing changes it once it is made",
-            "Sources/Server/Log/IdentityKeeper.swift": "guarded by its lock",
-            "Sources/Server/Log/LogPump.swift": "guarded by its lock",
-            "Sources/Server/Process/PartitionLocks.swift": "the locks themselves",
-            "Sources/Server/Scripts/ScriptThread.swift": "a job belongs to one thread at a time, and travels by mail",
-            "Sources/Server/Strong/DirectSocket.swift": "it travels by mail, and its TLS session is behind a lock",
-            "Sources/Server/Log/Store.swift": "of a directory's own nothing ever changes",
-            "Sources/Storage/Directory/Disk.swift": "bytes of a file, which nobody changes",
-            "Tests/CommandsTests/NodeHarness.swift": "one thread runs the commands under test",
-            "Tests/CommandsTests/ServerCommandTests.swift": "one thread runs the commands under test",
-            "Tests/OSTests/LockTests.swift": "guarded by the lock under test",
-            "Tests/OSTests/SystemTests.swift": "handed over by joining the thread",
+            "Sources/Data/Keyspace/Partition/Partition.swift": "addresses of partitions, which are lent under locks",
+            "Sources/Server/Migration/Serving/ReplicaLink.swift":
+                "a loop hands it to one thread and keeps no reference",
+            "Sources/Support/OS/HugePages.swift": "guarded by its lock",
+            "Sources/Support/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
+            "Sources/Data/Backlog/LargeFrames.swift": "bytes that nobody changes any more",
+            "Sources/Data/Backlog/Backlog.swift": "positions are atomic, bytes belong to who reserved them",
+            "Sources/Support/TLS/TLSContext.swift": "nothing changes it once it is made",
+            "Sources/Server/Server/Log/IdentityKeeper.swift": "guarded by its lock",
+            "Sources/Server/Server/Log/LogPump.swift": "guarded by its lock",
+            "Sources/Server/Server/Process/PartitionLocks.swift": "the locks themselves",
+            "Sources/Server/Server/Scripts/ScriptThread.swift":
+                "a job belongs to one thread at a time, and travels by mail",
+            "Sources/Server/Server/Strong/DirectSocket.swift":
+                "it travels by mail, and its TLS session is behind a lock",
+            "Sources/Server/Server/Log/Store.swift": "of a directory's own nothing ever changes",
+            "Sources/Data/Storage/Directory/Disk.swift": "bytes of a file, which nobody changes",
+            "Tests/Node/CommandsTests/NodeHarness.swift": "one thread runs the commands under test",
+            "Tests/Node/CommandsTests/ServerCommandTests.swift": "one thread runs the commands under test",
+            "Tests/Support/OSTests/LockTests.swift": "guarded by the lock under test",
+            "Tests/Support/OSTests/SystemTests.swift": "handed over by joining the thread",
             "Tests/Simulator/SimNode.swift": "one thread runs the whole simulation",
             "Tests/TestSupport/TestLane.swift": "guarded by its condition",
         ])

@@ -5,7 +5,7 @@
 /// stored as offsets from the local monotonic clock, so a jump of the local wall clock is detected at once. A backward
 /// step is harmless, because stamps continue from the last one. The limit is relative to the latest time that peers
 /// confirmed, not the current time, so it still holds if all clocks step back together.
-import Base
+import A2Base
 
 public enum ClockVerdict: Equatable, Sendable {
     case trusted

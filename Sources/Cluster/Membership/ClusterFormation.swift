@@ -1,3 +1,4 @@
+import A2Base
 /// Cluster bootstrap: how a node without a cluster founds or joins one. No step depends on a timeout.
 ///
 ///     waiting → member             it founds a cluster
@@ -10,7 +11,7 @@
 /// founds a cluster when all of them are waiting with a higher ticket, and have confirmed that after the last change it
 /// saw. So there was a moment at which the whole set was waiting. A process that starts later must poll this node
 /// before it founds, which counts as a change here.
-import Base
+import A2PeerWire
 
 public struct ClusterFormation: Sendable {
     public enum Phase: Equatable, Sendable {

@@ -1,3 +1,4 @@
+import A2Base
 /// The failure detector. It is used for reporting and dialling only, and has no influence on causal stability.
 ///
 /// It follows SWIM, over the existing links: every node hears every other several times a second, so no ping target has
@@ -7,7 +8,7 @@
 ///
 /// A suspicion carries the suspect's incarnation number, and the suspect refutes it by raising that number. Reports
 /// about a lower incarnation are stale and ignored.
-import Base
+import A2PeerWire
 
 /// This node's view of a peer's health.
 public enum PeerCondition: UInt8, Sendable, CaseIterable {

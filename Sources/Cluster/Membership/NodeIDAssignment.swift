@@ -1,30 +1,10 @@
+import A2Base
 /// Node ids for joiners that have no --node-id.
 ///
 /// A member promises an id to one name only, and a new id needs the promise of every member. The joiner asks the member
 /// with the lowest id first, so that two joiners do not each collect half of the promises. A name that is in the member
 /// table gets its id back without a promise.
-import Base
-
-public struct NodeIDHolder: Equatable, Sendable {
-    public enum Claim: Equatable, Sendable {
-        case promised
-        case member(PeerAddress)
-        /// The node has left or was expelled. Its id stays reserved for its name.
-        case former
-    }
-
-    public var nodeID: UInt8
-    public var name: String
-    public var claim: Claim
-
-    public init(_ nodeID: UInt8, name: String, _ claim: Claim) {
-        self.nodeID = nodeID
-        self.name = name
-        self.claim = claim
-    }
-
-    public var address: PeerAddress? { if case .member(let address) = claim { address } else { nil } }
-}
+import A2PeerWire
 
 /// The member's side: its promises. They are persisted before they are sent to the joiner.
 public struct NodeIDAssignment: Sendable {

@@ -1,5 +1,6 @@
+import A2Base
 /// Per-peer failure detector state, and the link's round-trip time.
-import Base
+import A2PeerWire
 
 /// The smoothed round-trip time of a link, computed as in TCP.
 public struct RoundTrip: Equatable, Sendable {

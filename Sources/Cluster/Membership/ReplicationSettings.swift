@@ -1,5 +1,6 @@
+import A2Base
 /// A node's replication settings: its identity, the peers to dial, and timeouts.
-import Base
+import A2PeerWire
 
 public struct ReplicationSettings: Sendable {
     public var nodeNumber: UInt8

@@ -2,7 +2,7 @@
 ///
 /// Nodes compare the times that they have announced to each other, so they agree whatever their clocks say. A node that
 /// has probably lost its clients to another starts again, so that it takes none back when it returns.
-import Base
+import A2Base
 
 public struct Seniority: Sendable {
     /// The size of a node's side of a network partition, compared with the other side.

@@ -1,47 +1,9 @@
+import A2Base
+import A2CRDT
 /// Derives from the member table which nodes hold a share of every rate quota.
 ///
 /// A share belongs to a node id, whichever generation writes. A node counts from its first row until all its rows are retired.
-import Base
-import CRDT
-
-/// A row's quota state. Times are Unix milliseconds, or 0 for never; two versions merge by the maximum of each.
-public struct ShareRecord: Equatable, Sendable {
-    /// When the node detected that it had lost an earlier process' state, because its directory is new or a copy.
-    public var forgotMilliseconds: Int64 = 0
-    /// When every other node had reduced its share for this one.
-    public var admittedMilliseconds: Int64 = 0
-    /// The last earlier time that a node lost its state or retired. Its share may have been spent unrecorded till then.
-    public var restsFromMilliseconds: Int64 = 0
-    /// The time from which it is certain to spend nothing.
-    public var retiredMilliseconds: Int64 = 0
-    /// It left voluntarily, or an operator declared it dead.
-    public var isOff = false
-
-    public init() {}
-
-    init(_ reader: inout ByteReader) {
-        func time() -> Int64 { QuotaLedger.bounded(Int64(clamping: reader.varint())) }
-        (forgotMilliseconds, admittedMilliseconds, restsFromMilliseconds, retiredMilliseconds) = (
-            time(), time(), time(), time()
-        )
-        isOff = reader.byte() != 0
-    }
-
-    func encode(to out: inout ByteBuffer) {
-        for time in [forgotMilliseconds, admittedMilliseconds, restsFromMilliseconds, retiredMilliseconds] {
-            out.append(varint: UInt64(clamping: time))
-        }
-        out.append(UInt8(isOff ? 1 : 0))
-    }
-
-    mutating func formJoin(_ other: ShareRecord) {
-        forgotMilliseconds = max(forgotMilliseconds, other.forgotMilliseconds)
-        admittedMilliseconds = max(admittedMilliseconds, other.admittedMilliseconds)
-        restsFromMilliseconds = max(restsFromMilliseconds, other.restsFromMilliseconds)
-        retiredMilliseconds = max(retiredMilliseconds, other.retiredMilliseconds)
-        isOff = isOff || other.isOff
-    }
-}
+import A2PeerWire
 
 /// All rows of one node id.
 public struct Shareholder: Sendable {

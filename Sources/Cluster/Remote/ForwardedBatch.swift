@@ -1,10 +1,12 @@
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 /// A connection's consecutive forwarded commands, cut into pieces that each go to one home, and their replies.
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
-import RESP
+import A2Strong
 
 final class ForwardedBatch {
     enum Target {

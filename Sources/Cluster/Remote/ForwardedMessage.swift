@@ -1,3 +1,6 @@
+import A2Base
+import A2Consensus
+import A2NodeState
 /// The parcels between the node that a client has asked, the *origin*, and the home of a partition.
 ///
 /// They travel on one direct link, in order, and all that follow a lost one are lost too. Nothing is sent twice, so
@@ -9,9 +12,7 @@
 ///     versions = count (partition(1) count stamp(8) …) …
 ///
 /// The body is that of a `StrongRequest`.
-import Base
-import Consensus
-import NodeState
+import A2Strong
 
 public struct ForwardedRequest {
     var database = 0
@@ -198,11 +199,6 @@ public struct ForwardedMessage {
         guard let decoded else { return nil }
         self = decoded
     }
-}
-
-extension LinkEnd {
-    /// Stands for the link from a loop to itself. No node has the id 0.
-    public static let loopback = LinkEnd(node: 0)
 }
 
 extension ByteBuffer {

@@ -1,3 +1,9 @@
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2NodeState
+import A2RESP
 /// One loop's side of spread data: it sends its clients' commands to the homes, and turns the answers into replies.
 ///
 /// A client has one batch under way, which runs in rounds. A round sends each pending piece to the home of its partition,
@@ -5,11 +11,7 @@
 /// refuses some and the next round sends them elsewhere. A write whose reply is lost is never sent again, because no
 /// other node can know whether it has run. Large replies are passed on after each round, and the next round waits for
 /// the client, so a batch holds about `ForwardedReply.bytesMax` for each home. All times are monotonic milliseconds.
-import Base
-import Commands
-import Consensus
-import NodeState
-import RESP
+import A2Strong
 import Synchronization
 
 public enum ForwarderEvent {
@@ -477,7 +479,12 @@ public final class Forwarder {
     }
 
     private func followRoutes(now: Int64) {
-        for (link, id, content) in exchange(&routes.messages, with: []) { post(content, id: id, on: link) }
+        for (link, id, question) in exchange(&routes.messages, with: []) {
+            switch question {
+            case .askVersions(let partitions): post(.askVersions(partitions), id: id, on: link)
+            case .awaitVersions(let versions): post(.awaitVersions(versions), id: id, on: link)
+            }
+        }
         for link in exchange(&routes.silentLinks, with: []) { events.append(.silent(link)) }
         if exchange(&routes.hasLostTracking, with: false) { events.append(.trackingLost) }
         if routes.isHandingOver || !waiting.isEmpty { nextTickMilliseconds = min(nextTickMilliseconds, now) }

@@ -1,7 +1,8 @@
+import A2Base
+import A2Consensus
 /// The state that a `Forwarder` keeps for one of its loop's clients.
-import Base
-import Consensus
-import NodeState
+import A2Execution
+import A2NodeState
 
 final class ForwardingClient {
     /// The pieces of the batch that are under way on one link.

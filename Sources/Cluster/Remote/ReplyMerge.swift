@@ -1,7 +1,7 @@
 /// Puts the replies of several homes together, as one node with all keys would have replied.
-import Base
-import Commands
-import NodeState
+import A2Base
+import A2Commands
+import A2NodeState
 
 enum ReplyMerge {
     case single

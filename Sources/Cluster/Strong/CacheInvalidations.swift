@@ -1,3 +1,5 @@
+import A2Base
+import A2Consensus
 /// CLIENT TRACKING for strong keys: the owner sends the names of written keys to the nodes that have tracking clients.
 ///
 ///     invalidations = 16 isEverything(1) (writer key) …       the writer is a client of the receiver, or 0
@@ -5,9 +7,8 @@
 /// Each node keeps its own clients' readers and prefixes. Every request says whether its node has such clients, so the
 /// owner knows it before it runs a read that they may cache. The names leave with the batch's replies, after the commit.
 /// They can be lost only with a change of route, at which the node invalidates everything.
-import Base
-import Consensus
-import NodeState
+import A2Execution
+import A2NodeState
 
 final class CacheInvalidations {
     private struct Subscriber {
@@ -19,13 +20,12 @@ final class CacheInvalidations {
         var isTracking: Bool { generation & 1 == 1 }
     }
 
-    private var subscribers: [Subscriber] = []
-    private var written: [(key: [UInt8], writer: (node: UInt8, client: UInt64)?)] = []
-    private var hasFlushed = false
-    /// The NOLOOP client whose request is running.
-    var writer: (node: UInt8, client: UInt64)?
+    private let writes: TrackedWrites
+    private var subscribers: [Subscriber] = [] {
+        didSet { writes.isWanted = subscribers.contains(where: \.isTracking) }
+    }
 
-    var isWanted: Bool { subscribers.contains(where: \.isTracking) }
+    init(of writes: TrackedWrites) { self.writes = writes }
 
     func note(_ request: StrongRequest, from sender: LinkEnd) {
         if request.trackingGeneration == 0 { return }
@@ -40,22 +40,18 @@ final class CacheInvalidations {
     /// Nil stands for all links.
     func forget(_ sender: LinkEnd?) { subscribers.removeAll { sender == nil || $0.sender == sender } }
 
-    func noteWritten(_ key: [UInt8]) { if isWanted { written.append((key, writer)) } }
-
-    func noteFlush() { hasFlushed = isWanted }
-
     func takeParcels() -> [Parcel] {
-        if subscribers.isEmpty, written.isEmpty { return [] }
+        if subscribers.isEmpty, writes.keys.isEmpty { return [] }
         defer {
-            (written, hasFlushed) = ([], false)
+            writes.removeAll()
             for index in subscribers.indices { subscribers[index].hasMissedWrites = false }
         }
         return subscribers.filter(\.isTracking).compactMap { subscriber in
-            let (node, isEverything) = (subscriber.sender.node, hasFlushed || subscriber.hasMissedWrites)
-            guard isEverything || !written.isEmpty else { return nil }
+            let (node, isEverything) = (subscriber.sender.node, writes.hasFlushed || subscriber.hasMissedWrites)
+            guard isEverything || !writes.keys.isEmpty else { return nil }
             var bytes = ByteBuffer()
             bytes.append([ParcelKind.invalidations.rawValue, isEverything ? 1 : 0])
-            for (key, writer) in written {
+            for (key, writer) in writes.keys {
                 bytes.append(varint: writer.flatMap { $0.node == node ? $0.client : nil } ?? 0)
                 bytes.appendCounted(key)
             }

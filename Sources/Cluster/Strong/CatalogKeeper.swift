@@ -3,13 +3,14 @@
 /// There is no meta group: a keyspace opens once every member has voted for it in the replicated catalog. A member
 /// votes after all its loops have stopped CRDT commands under the prefix and it has found no key there. So no node ever
 /// takes a strong key for a CRDT key. All times are monotonic milliseconds.
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 public final class CatalogKeeper {
     /// `reply` is a status or an error, with its `+` or `-`.

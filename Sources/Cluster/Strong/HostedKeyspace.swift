@@ -1,9 +1,10 @@
+import A2Base
+import A2Consensus
 /// One keyspace of which this node holds a copy: it follows the protocol's orders, and queues the requests.
-import Base
-import Consensus
-import Engine
-import NodeState
-import Replication
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
 import Synchronization
 
 final class HostedKeyspace {

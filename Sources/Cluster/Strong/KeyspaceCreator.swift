@@ -2,10 +2,10 @@
 ///
 /// Only the creator opens a wish or drops it for lack of votes. A timeout on another node could drop a keyspace that
 /// has just been opened.
-import Base
-import Commands
-import Consensus
-import NodeState
+import A2Base
+import A2Commands
+import A2Consensus
+import A2NodeState
 
 struct KeyspaceCreator {
     private struct Creation {

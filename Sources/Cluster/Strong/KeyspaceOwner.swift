@@ -1,12 +1,13 @@
+import A2Base
+import A2Commands
+import A2Consensus
 /// The owner's side of a keyspace under one ballot: it runs requests in batches, each of which becomes one proposal.
 ///
 /// Waiters and watches live only here. A new owner learns of a waiter from the origin's retry, and fails the EXEC of a
 /// watch that it does not know.
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
+import A2Execution
+import A2Keyspace
+import A2NodeState
 
 /// A request that waits for its turn at a voter.
 struct QueuedRequest {
@@ -30,6 +31,7 @@ final class KeyspaceOwner {
     var isPaused = false
     private let state: KeyspaceState
     private let scope: KeyspaceScope
+    private let invalidations: CacheInvalidations
     private let runner: RequestExecutor
     /// By lane key.
     private var clients: [UInt64: Client] = [:]
@@ -46,6 +48,7 @@ final class KeyspaceOwner {
     private static let batchBytesMax = 4 << 20
 
     init(_ ballot: Ballot, _ state: KeyspaceState, _ scope: KeyspaceScope, _ runner: RequestExecutor) {
+        invalidations = CacheInvalidations(of: scope.writes)
         (self.ballot, self.state, self.scope, self.runner) = (ballot, state, scope, runner)
     }
 
@@ -90,7 +93,7 @@ final class KeyspaceOwner {
             rows.removeAll()
             rows.shrink(to: 1 << 20)
         }
-        let invalidations = scope.invalidations.takeParcels()
+        let invalidations = invalidations.takeParcels()
         if payload.isEmpty, answers.isEmpty, scope.publications.isEmpty, invalidations.isEmpty { return nil }
         let keyCount = state.keyCount
         let replies = answers.map {
@@ -125,8 +128,8 @@ final class KeyspaceOwner {
     /// `failure`: answer with this error, unless the request has an outcome already.
     func handle(_ queued: QueuedRequest, failure: CommandError? = nil) {
         let (request, id) = (queued.request, queued.id)
-        scope.invalidations.note(request, from: queued.sender)
-        state.partition.pointee.hasTrackers = scope.invalidations.isWanted
+        invalidations.note(request, from: queued.sender)
+        state.partition.pointee.hasTrackers = scope.writes.isWanted
         if request.intent == .resubscribe { return }
         if let outcome = earlierOutcome(of: queued) { return answers.append((id, outcome, RunDetails())) }
         var client = clients.removeValue(forKey: id.laneKey) ?? Client(id: id, sender: queued.sender)
@@ -173,8 +176,8 @@ final class KeyspaceOwner {
         if let failure = state.isClosed ? .keyspaceNotOpen : failure { return .refused(failure.text) }
         guard runner.hasScripts(for: request) else { return .needsScripts }
         noteEvents(request.events, of: client.id.node)
-        scope.invalidations.writer = request.quietClient == 0 ? nil : (client.id.node, request.quietClient)
-        defer { scope.invalidations.writer = nil }
+        scope.writes.writer = request.quietClient == 0 ? nil : (client.id.node, request.quietClient)
+        defer { scope.writes.writer = nil }
         switch runner.run(request, client.id, watch: &client.watch, ballot: ballot) {
         case .finished(let outcome): return outcome
         case .blocked(let waiter):
@@ -246,8 +249,8 @@ final class KeyspaceOwner {
     /// Drops the waiters and watches of one link, or of all.
     func dropClients(of sender: LinkEnd? = nil) {
         runner.enter(state, scope)
-        scope.invalidations.forget(sender)
-        state.partition.pointee.hasTrackers = scope.invalidations.isWanted
+        invalidations.forget(sender)
+        state.partition.pointee.hasTrackers = scope.writes.isWanted
         for laneKey in clients.keys.sorted() where sender == nil || clients[laneKey]?.sender == sender {
             guard var client = clients.removeValue(forKey: laneKey) else { continue }
             if let waiter = client.waiter, waiter.claim() { runner.executor.dequeue(waiter) }

@@ -5,12 +5,14 @@
 ///
 /// Every voter's partition writes as the same replica, so a follower applies an entry's frames as a standalone node
 /// replays its own log. Expiry depends on the log's time alone, never on a voter's clock.
-import Base
-import CRDT
-import Consensus
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
 
 public final class KeyspaceState {
     public let definition: KeyspaceDefinition

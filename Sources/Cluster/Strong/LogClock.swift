@@ -2,7 +2,7 @@
 ///
 /// The log's time never runs backwards, so one entry from a clock that has jumped ahead would expire keys at once and
 /// then freeze all TTLs. After such a jump the owner resigns, and continues on the monotonic clock for a while.
-import Replication
+import A2Membership
 
 struct LogClock {
     /// The wall clock minus the monotonic one, before any jump.

@@ -1,12 +1,13 @@
+import A2Base
+import A2Commands
+import A2Consensus
 /// One loop's side of strong keyspaces: it turns its clients' commands into requests, and outcomes into replies.
 ///
 /// A client has one request under way, so a retry cannot reorder its pipeline. All times are monotonic milliseconds.
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
-import RESP
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 public enum OriginEvent {

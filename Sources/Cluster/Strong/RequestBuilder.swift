@@ -1,14 +1,15 @@
+import A2Base
+import A2Commands
+import A2Consensus
 /// Collects a connection's consecutive commands for one keyspace into a request, and plans the client's replies.
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
-import RESP
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 /// How the replies of a request reach its client.
-struct ReplyPlan {
-    struct Item {
+public struct ReplyPlan {
+    public struct Item {
         /// The end of the local replies that precede it, such as those of MULTI and of queued commands.
         var localEnd: Int
         /// Where it ends in the request's body.
@@ -16,18 +17,27 @@ struct ReplyPlan {
         let mayWrite: Bool
         /// False under CLIENT REPLY OFF and SKIP.
         let isAnswered: Bool
+
+        public init(localEnd: Int, bodyEnd: Int, mayWrite: Bool, isAnswered: Bool) {
+            self.localEnd = localEnd
+            self.bodyEnd = bodyEnd
+            self.mayWrite = mayWrite
+            self.isAnswered = isAnswered
+        }
     }
 
-    var items: [Item] = []
-    var localReplies: [UInt8] = []
+    public var items: [Item] = []
+    public var localReplies: [UInt8] = []
     var endsWithWatch = false
     /// Kept for a command that may block, whose permissions are checked again while it waits.
-    var blockingCommand: Transaction?
+    public var blockingCommand: Transaction?
     /// Keys that a tracking client reads, and for which it may get no invalidation from the owner.
     var uncachedKeys: [[UInt8]] = []
 
+    public init() {}
+
     /// Keeps the first items, and returns the plan for the others.
-    mutating func split(after count: Int) -> ReplyPlan {
+    public mutating func split(after count: Int) -> ReplyPlan {
         let last = items[count - 1]
         var rest = self
         rest.items = items[count...].map { item in
@@ -43,7 +53,7 @@ struct ReplyPlan {
     }
 
     /// Merges the replies of the items, which `next` yields in order, with the local ones.
-    func output(expectedBytes: Int = 0, _ next: (Item) -> ByteView) -> [UInt8] {
+    public func output(expectedBytes: Int = 0, _ next: (Item) -> ByteView) -> [UInt8] {
         var (output, localStart) = ([UInt8](), 0)
         output.reserveCapacity(expectedBytes + localReplies.count)
         for item in items {
@@ -182,8 +192,8 @@ final class RequestBuilder {
 }
 
 /// Finds the code that a call of a script needs at the owner.
-struct CodeLookup {
-    enum Need {
+public struct CodeLookup {
+    public enum Need {
         case nothing
         case script(Script)
         case unknownScript
@@ -195,16 +205,18 @@ struct CodeLookup {
     private var versions: VersionVector?
     private var generation: UInt64 = 0
 
+    public init() {}
+
     private static let loadedMax = 1000
 
     /// The other node may have the script from a third node's EVAL. A hash that no text has makes it reply NOSCRIPT.
-    static func withUnknownHash(_ arguments: Arguments) -> [[UInt8]] {
+    public static func withUnknownHash(_ arguments: Arguments) -> [[UInt8]] {
         var words = arguments.words
         words[1] = Array(repeating: UInt8(ascii: "0"), count: 40)
         return words
     }
 
-    mutating func need(
+    public mutating func need(
         of call: ScriptCall, _ arguments: Arguments, _ executor: inout Executor<some PartitionLocking>
     ) -> Need {
         let node = executor.node

@@ -1,10 +1,11 @@
+import A2Base
+import A2Commands
+import A2Consensus
 /// Runs the commands of a request on a keyspace's partition, with the same `Executor` that serves CRDT keys.
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
-import RESP
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 final class RequestExecutor {
     enum Result {

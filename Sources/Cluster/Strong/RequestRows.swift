@@ -2,8 +2,8 @@
 /// that a retry finds its outcome on any owner and never runs twice.
 ///
 ///     row = laneKey(8) number(8) outcome      the outcome is counted, and empty once it is forgotten
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 struct RequestRows {
     struct Row {

@@ -1,9 +1,9 @@
 /// The requests that one loop has under way: it numbers them, sends them, repeats them and gives them up.
 ///
 /// It does not look into their bodies. A request is sent again, under the same number, whenever its route changes.
-import Base
-import Consensus
-import NodeState
+import A2Base
+import A2Consensus
+import A2NodeState
 import Synchronization
 
 final class RequestTracker {

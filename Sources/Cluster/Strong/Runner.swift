@@ -1,11 +1,12 @@
+import A2Base
+import A2Consensus
 /// Holds this node's copies of strong keyspaces, and runs their commands. One thread owns it.
 ///
 /// It takes the protocol's events and the time, and yields the protocol's inputs. It touches no file and no socket.
-import Base
-import Consensus
-import Engine
-import NodeState
-import Replication
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
 
 public final class Runner {
     /// A committed entry or a snapshot does not continue the state. The voter must not go on.

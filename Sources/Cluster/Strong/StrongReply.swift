@@ -2,10 +2,11 @@
 ///
 ///     reply        = 2 lane number(8) index keyCount readKeys calls outcome
 ///     publications = 3 (isSharded(1) channel payload) …
-import Base
-import Consensus
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Consensus
+import A2NodeState
+import A2PeerWire
 
 enum ParcelKind: UInt8 {
     case request = 1

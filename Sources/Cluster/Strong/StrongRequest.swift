@@ -3,12 +3,12 @@
 ///     request = 1 keyspace(8) lane number(8) intent(1) flags(1) database(1) protocol(1) events(2) minimumIndex
 ///               trackingGeneration quietClient watch user hashes texts codeVersions migration body
 ///     body    = item …                item = flags(1) [count] command …          command = count (length bytes) …
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 /// A sequence of requests of which one is under way at a time. A connection keeps its lane, and lanes are reused, so
 /// the rows that voters keep for them are bounded by the number of simultaneous connections.
@@ -169,39 +169,45 @@ struct StrongRequest {
 }
 
 /// One command, or one transaction, of a request. It has one reply.
-struct ItemFlags: OptionSet {
-    let rawValue: UInt8
+public struct ItemFlags: OptionSet, Sendable {
+    public let rawValue: UInt8
 
-    static let isTransaction = ItemFlags(rawValue: 1)
+    public init(rawValue: UInt8) {
+        self.rawValue = rawValue
+    }
+
+    public static let isTransaction = ItemFlags(rawValue: 1)
     /// A WATCH that extends the request's watch, or an EXEC that depends on it.
-    static let usesWatch = ItemFlags(rawValue: 2)
+    public static let usesWatch = ItemFlags(rawValue: 2)
 }
 
 /// Reads the commands of a request's body in place.
-struct BodyReader: ~Copyable {
-    private(set) var bytes = ByteReader(.empty)
+public struct BodyReader: ~Copyable {
+    public private(set) var bytes = ByteReader(.empty)
     private var ranges: [ArgumentRange] = []
     private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
 
+    public init() {}
+
     /// Offsets of arguments have 32 bits.
-    static let bytesMax = Int(Int32.max) - (16 << 20)
+    public static let bytesMax = Int(Int32.max) - (16 << 20)
 
     deinit { noBlocks.deallocate() }
 
-    mutating func begin(_ body: ByteView) {
+    public mutating func begin(_ body: ByteView) {
         bytes = ByteReader(body)
         if body.count > Self.bytesMax { bytes.fail() }
     }
 
     /// Nil at the end.
-    mutating func nextItem() -> (flags: ItemFlags, commandCount: Int)? {
+    public mutating func nextItem() -> (flags: ItemFlags, commandCount: Int)? {
         if bytes.isAtEnd { return nil }
         let flags = ItemFlags(rawValue: bytes.byte())
         return (flags, flags.contains(.isTransaction) ? bytes.count() : 1)
     }
 
     /// The row is nil for a command that this build does not know in that form.
-    mutating func withNextCommand(_ body: (Command.Reference?, Arguments) -> Void) {
+    public mutating func withNextCommand(_ body: (Command.Reference?, Arguments) -> Void) {
         ranges.removeAll(keepingCapacity: ranges.capacity <= 4096)
         for _ in 0..<bytes.count() {
             let length = bytes.count()
@@ -220,13 +226,13 @@ struct BodyReader: ~Copyable {
 }
 
 extension ByteBuffer {
-    mutating func append(command arguments: Arguments) {
+    public mutating func append(command arguments: Arguments) {
         append(varint: arguments.count)
         for index in 0..<arguments.count { appendCounted(arguments[index]) }
     }
 
     /// The same encoding as for a command.
-    mutating func append(words: [[UInt8]]) {
+    public mutating func append(words: [[UInt8]]) {
         append(varint: words.count)
         for word in words { appendCounted(word) }
     }
@@ -241,7 +247,7 @@ extension ByteBuffer {
 }
 
 extension ByteReader {
-    mutating func words() -> [[UInt8]] { (0..<count()).map { _ in lengthPrefixed().array } }
+    public mutating func words() -> [[UInt8]] { (0..<count()).map { _ in lengthPrefixed().array } }
 
     mutating func watch() -> WatchToken? {
         if byte() == 0 { return nil }

@@ -1,3 +1,5 @@
+import A2Base
+import A2CIntrinsics
 /// The backlog: a ring buffer of this node's recent log entries, read by its peers and by the log writer.
 ///
 /// All loops write to one ring. Space is reserved under the lock of the entry's partition, so a partition's entries are
@@ -12,8 +14,7 @@
 ///
 ///     word   u64   from the top: position / 8 + 1 (30 bits), kind of the entry (6 bits), length (28 bits)
 ///     entry, padded to 8 bytes
-import Base
-import CIntrinsics
+import A2PeerWire
 import Synchronization
 
 public final class Backlog: @unchecked Sendable {

@@ -2,7 +2,7 @@
 ///
 /// They take at most the ring's capacity or four times the largest of them, just as the ring holds at least four
 /// entries. So no frame is too large to send, and a peer loses its position only by falling several frames behind.
-import Base
+import A2Base
 
 /// Immutable bytes that are too large for the ring.
 public final class LargeBody: @unchecked Sendable, Equatable {

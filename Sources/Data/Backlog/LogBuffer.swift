@@ -2,8 +2,8 @@
 ///
 /// Peers may be overrun by the backlog, but the log must not be, or unread entries would be lost. Clients are throttled
 /// long before the ring is full of unread entries; a thread that writes anyway waits here for room.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 import Synchronization
 
 public final class LogBuffer: Sendable {

@@ -1,5 +1,6 @@
+import A2Base
 /// Extracts from a log entry the frames that the backlog would have sent to a peer that has fallen behind.
-import Base
+import A2PeerWire
 
 public enum FramesOfEntry {
     /// The entry is for the log alone.

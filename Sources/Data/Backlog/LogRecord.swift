@@ -1,3 +1,5 @@
+import A2Base
+import A2CRDT
 /// The contents of write-ahead log entries. Storage treats an entry as bytes with a numeric kind.
 ///
 ///     frames      one frame, or the consecutive frames of a MULTI, which are replayed all or none. A MULTI too large
@@ -7,8 +9,7 @@
 ///     event       kind(1), then a node-wide event
 ///
 /// Per partition, the log's order is the order of application.
-import Base
-import CRDT
+import A2PeerWire
 
 public enum LogRecordKind: Int, Sendable {
     case frames = 1

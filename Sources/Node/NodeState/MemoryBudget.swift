@@ -1,6 +1,6 @@
 /// The memory that data and clients use, `maxmemory`, and the settings that decide how memory is reclaimed.
-import Engine
-import Options
+import A2Keyspace
+import A2Options
 import Synchronization
 
 public struct MemoryBudget: ~Copyable, Sendable {

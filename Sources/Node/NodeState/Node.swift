@@ -1,9 +1,10 @@
+import A2Backlog
 /// The state that all threads of a node share. Each part owns its state; `Node` creates the parts and distributes the
 /// settings to them. The parts that every request reads are stored inline, so reaching them counts no reference.
-import Base
-import Engine
-import Options
-import Replication
+import A2Base
+import A2Keyspace
+import A2Options
+import A2PeerWire
 import Synchronization
 
 public final class Node: Sendable {

@@ -1,6 +1,6 @@
 /// The current settings of a node, and their atomic replacement by CONFIG SET or by reloading the file.
-import Base
-import Options
+import A2Base
+import A2Options
 
 public struct NodeConfiguration: ~Copyable, Sendable {
     private let current: Guarded<Settings>

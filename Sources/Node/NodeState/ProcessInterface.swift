@@ -1,7 +1,7 @@
 /// The interface between commands and the server process. It is injected, so that commands are deterministic in the
 /// simulator.
-import Consensus
-import Options
+import A2Consensus
+import A2Options
 
 /// The node's identity, fixed at startup.
 public struct NodeIdentity: Sendable {

@@ -2,9 +2,9 @@
 ///
 /// The `maxmemory` check before a command only accounts for earlier commands, and a tiny request can demand gigabytes.
 /// Replies, transactions, scripts and commands that expand their arguments all take their limit from here.
-import Base
-import Engine
-import RESP
+import A2Base
+import A2Keyspace
+import A2RESP
 import Synchronization
 
 public struct RequestMemory {

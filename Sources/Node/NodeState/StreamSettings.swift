@@ -1,8 +1,8 @@
-/// The options for streams, above all which entries XREAD holds back. `Engine/Streams/StreamOrder` has the rule.
-import Base
-import CRDT
-import Engine
-import Options
+/// The options for streams, above all which entries XREAD holds back. `Keyspace/Streams/StreamOrder` has the rule.
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2Options
 import Synchronization
 
 public final class StreamSettings: Sendable {

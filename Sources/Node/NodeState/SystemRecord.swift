@@ -1,6 +1,6 @@
 /// Names for the records of the system databases, so that no tool shows one as a client's key.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum SystemRecord {
     /// Such as "users" or "libraries". Nil for a client's key.

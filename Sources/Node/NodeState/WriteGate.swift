@@ -43,3 +43,9 @@ struct WriteGates: Sendable {
         }
     }
 }
+
+extension WriteGate {
+    /// Closed before the first client is served, if there are peers to ask.
+    public static let recovering = WriteGate(
+        "LOADING a2 is recovering this node's earlier writes from its peers; retry in a few seconds")
+}

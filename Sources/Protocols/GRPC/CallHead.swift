@@ -1,5 +1,5 @@
 /// The request headers of a call. Only those that matter are kept.
-import Base
+import A2Base
 
 public struct CallHead {
     public private(set) var authorization: [UInt8]?

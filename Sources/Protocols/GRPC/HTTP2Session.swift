@@ -2,8 +2,8 @@
 ///
 /// nghttp2 does the framing, header compression and flow control. It also ends a connection that floods it with resets,
 /// CONTINUATION frames, pings or settings.
-import Base
-import CHTTP2
+import A2Base
+import A2CHTTP2
 
 /// One call. The session invokes these methods from within `receive` and `send`, which they must not call themselves.
 open class HTTP2Stream {

@@ -1,6 +1,6 @@
 /// A gRPC method turns a request into commands, and their replies into responses. It runs nothing itself.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 public final class Method: Sendable {
     public enum Shape: Sendable {

@@ -1,5 +1,5 @@
 /// The definition of one service. The same rows dispatch calls, print a .proto file and answer reflection.
-import Base
+import A2Base
 
 public struct ProtoFile: Sendable {
     struct Message: Sendable {

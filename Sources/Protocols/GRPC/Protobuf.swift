@@ -1,5 +1,5 @@
 /// The wire format of Protocol Buffers, as far as the services need it, and gRPC's length prefix.
-import Base
+import A2Base
 
 /// Iterates over the fields of a message. Each accessor checks the wire type.
 public struct ProtobufReader {

@@ -1,6 +1,6 @@
 /// The CRC-64 of Redis dump payloads and RDB files: Jones polynomial, reflected, initial value zero, eight bytes per
 /// step.
-import Base
+import A2Base
 
 @inlinable
 public func crc64(_ bytes: ByteView, continuing crc: UInt64 = 0) -> UInt64 {

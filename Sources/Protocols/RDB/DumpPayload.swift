@@ -1,8 +1,8 @@
 /// The payload of DUMP, RESTORE and FUNCTION DUMP, in the format of Redis.
 ///
 ///     type u8, the value as in an RDB file, RDB version u16, CRC-64 of all that u64
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum DumpPayload {
     public static let typeString: UInt8 = 0

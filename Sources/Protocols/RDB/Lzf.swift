@@ -3,8 +3,8 @@
 /// A control byte n below 32 is followed by n + 1 literal bytes. Any other starts a back-reference: three bits of
 /// length (7 means that a byte with the rest follows) and thirteen bits of distance. Input is untrusted, so every read
 /// and copy is checked.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 public enum Lzf {
     /// The longest back-reference encodes 264 bytes in three.

@@ -7,7 +7,7 @@
 ///     ziplist    total bytes u32, tail u32, count u16, then (length before, encoding, data)…, 0xFF
 ///     intset     bytes of each u32, count u32, then the integers in order
 ///     zipmap     count u8, then (length, field, length, free u8, value, free bytes)…, 0xFF
-import Base
+import A2Base
 
 public struct PackedReader {
     public enum Format: Sendable {

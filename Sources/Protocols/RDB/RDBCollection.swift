@@ -1,8 +1,8 @@
 /// The RDB encodings of collections: one string per part, or many parts packed into a blob.
 ///
 /// Used by DUMP, RESTORE and RDB import. Input is untrusted: every length is checked against the available bytes.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct RDBCollectionForm: Sendable {
     private enum Layout {

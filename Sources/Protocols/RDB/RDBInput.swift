@@ -1,6 +1,6 @@
 /// The buffered input of an `RDBReader`. A dump of many gigabytes is never held whole, and a false length allocates no
 /// more than the input has.
-import Base
+import A2Base
 
 public struct RDBFailure: Error, Equatable, CustomStringConvertible {
     public enum Kind: Sendable {

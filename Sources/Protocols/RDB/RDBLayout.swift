@@ -1,5 +1,5 @@
 /// Writes the records of a dump file, which `RDBReader` describes. The caller adds the end marker and the checksum.
-import Base
+import A2Base
 
 public struct RDBLayout {
     private var database = -1

@@ -3,8 +3,8 @@
 ///
 ///     file    = "REDIS" 4 digits | "VALKEY" 3 digits, then opcodes and keys, 0xFF, CRC-64 (8, from version 5 on)
 ///     key     = [deadline] [idle or frequency] type, name, value
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// The kind of value just read.
 public enum RDBItem: Equatable, Sendable {

@@ -6,8 +6,8 @@
 ///
 /// Type 27 ends each group with the ids that XNACK has released. Types 26 and 27 end with the state of idempotent XADD:
 /// duration, size, producers (name, records (idempotent id, id)…)…, and two counters.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct RDBStreamReader<Failure: Error>: ~Copyable {
     private let type: UInt8

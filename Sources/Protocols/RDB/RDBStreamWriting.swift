@@ -1,6 +1,6 @@
 /// Writes a stream's cells in the RDB format, which `RDBStreamReader` describes.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct RDBStreamWriter {
     /// By id.

@@ -2,7 +2,7 @@
 ///
 /// A length takes one byte (top bits 00), two (01), five (0x80, big-endian) or nine (0x81). Top bits 11 introduce a
 /// special encoding instead.
-import Base
+import A2Base
 
 public enum RDBString {
     private static let encodingInteger8: UInt8 = 0xC0

@@ -2,7 +2,7 @@
 ///
 /// Each connection has one list. A whole pipeline is parsed before anything executes, so there must be no allocation
 /// per command: the list is a flat array of 16-byte ranges, reused across batches.
-import Base
+import A2Base
 
 /// The location and length of one argument.
 public struct ArgumentRange: Equatable, Sendable {

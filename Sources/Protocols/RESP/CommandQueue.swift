@@ -1,5 +1,5 @@
 /// Commands that an HTTP request or a gRPC call stands for, in one allocation.
-import Base
+import A2Base
 
 public struct CommandQueue {
     /// For each command its number of words, then each word's length and bytes. Numbers take 32 bits.

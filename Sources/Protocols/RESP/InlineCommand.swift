@@ -3,7 +3,7 @@
 /// The rules are Redis'. White space separates words. Double quotes allow \xHH, \n, \r, \t, \b and \a, and a backslash
 /// before any other character yields that character; single quotes allow only \'. A closing quote must end its word.
 /// Words that need unescaping go to the list's side buffer; the others stay in place.
-import Base
+import A2Base
 
 extension ArgumentList {
     /// The words of a line, copied; nil when a quote is left open or followed by a letter. For the tools.

@@ -1,6 +1,6 @@
 /// A request parse error, with Redis' text. The connection replies and then closes, because the start of the next
 /// request is unknown.
-import Base
+import A2Base
 
 public enum ProtocolFailure: Equatable, Sendable {
     case inlineTooLong

@@ -3,7 +3,7 @@
 /// A writer asks its `admits` whenever its buffer has to grow or a block is spliced in, so a write that fits costs nothing
 /// more. After the first refusal it drops what does not fit, and no handler has to check. The owner of the writer sees
 /// `hasOverflowed` and discards the output.
-import Base
+import A2Base
 
 /// The size that the unsent output of a writer is about to reach.
 public struct ReplyDemand: Sendable {

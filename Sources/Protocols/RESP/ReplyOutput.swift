@@ -3,7 +3,7 @@
 /// A segment is a value block that the engine keeps alive until its token is released. Positions count buffer bytes
 /// since the connection began, so sending and compaction do not change them. There is no I/O here: the connection asks
 /// for pieces, writes them and reports how many bytes were sent.
-import Base
+import A2Base
 
 public struct OutputSegment: Equatable, Sendable {
     /// How many buffer bytes go out before this one, since the connection began.

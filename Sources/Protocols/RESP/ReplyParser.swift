@@ -2,7 +2,7 @@
 ///
 /// Parsed input is consumed at once and kept in a stack of open aggregates, so nothing is read twice. Input is
 /// untrusted: declared lengths reserve no memory, depth is bounded, and the first malformed byte is fatal.
-import Base
+import A2Base
 
 public struct ReplyParser {
     public enum Outcome: Equatable, Sendable {

@@ -1,5 +1,5 @@
 /// A reply as a tree, for the readers of replies: bench, console and tests.
-import Base
+import A2Base
 
 public indirect enum ReplyValue: Equatable, Sendable {
     case simple([UInt8])

@@ -3,7 +3,7 @@
 /// The common case is a reserve and a copy. A large stored value is spliced in as an `OutputSegment` instead of being
 /// copied. A reply of unknown length uses `beginDeferred`. A reply suppressed by CLIENT REPLY is discarded with `mark`
 /// and `truncate`.
-import Base
+import A2Base
 
 public struct ReplyWriter: ~Copyable {
     public var buffer: ByteBuffer

@@ -22,7 +22,7 @@
 ///
 /// Accepted input and errors match Redis 7.0: the byte after a CR and the two after a payload are not checked, a NUL
 /// hides the rest of the line, and lengths are canonical integers.
-import Base
+import A2Base
 
 public struct ParserLimits: Sendable {
     /// proto-max-bulk-len.

@@ -1,6 +1,6 @@
 /// Errors between a tool and a server, each with a message and an exit status.
-import OS
-import Options
+import A2OS
+import A2Options
 
 #if canImport(Glibc)
     import Glibc

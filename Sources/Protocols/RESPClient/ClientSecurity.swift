@@ -1,9 +1,9 @@
 /// The settings of --tls and related flags. They apply to every connection of the process, including discovered nodes,
 /// so a password meant for TLS is never sent in plaintext. The exception is a command line with both redis:// and
 /// rediss:// URIs and no --tls: there the scheme of each URI decides.
-import Base
-import Options
-import TLS
+import A2Base
+import A2Options
+import A2TLS
 
 public enum ClientSecurity {
     public struct Settings: Sendable, Equatable {

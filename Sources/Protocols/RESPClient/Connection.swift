@@ -3,10 +3,10 @@
 /// The socket is non-blocking. `call` waits with a timeout; `send`, `flush` and `receive` never wait and suit the
 /// caller's own poll loop (`descriptor`, `wantsWrite`). Pushes, pub/sub messages and MONITOR lines are kept apart from
 /// replies (`takePushes`). Not thread-safe.
-import Base
-import OS
-import RESP
-import TLS
+import A2Base
+import A2OS
+import A2RESP
+import A2TLS
 
 public final class Connection {
     public enum ProtocolVersion: Sendable, Equatable {

@@ -1,6 +1,6 @@
 /// Connection setup: protocol version, authentication, database and client name.
-import Options
-import RESP
+import A2Options
+import A2RESP
 
 struct Handshake {
     let wanted: Connection.ProtocolVersion

@@ -1,5 +1,5 @@
 /// Finds the data directory of a running node, for tools that read its log.
-import OS
+import A2OS
 
 public enum LocalNode {
     /// `setting` is the node's data-dir, and `processID` comes from its INFO. Nil unless the node runs on this machine

@@ -1,6 +1,6 @@
 /// A DNS lookup on its own thread, because getaddrinfo has no time limit.
-import Base
-import OS
+import A2Base
+import A2OS
 
 public final class NameLookup: Sendable {
     private let answer = Guarded<Result<[SocketAddress], SystemError>?>(nil)

@@ -3,9 +3,9 @@
 ///     [console.nodes]
 ///     lon = "10.0.0.2"
 ///     default = { uri = "rediss://10.0.0.3", cacert = "ca.crt", password-file = "password", color = "red" }
-import Base
-import OS
-import Options
+import A2Base
+import A2OS
+import A2Options
 
 /// A prompt colour, so that production is recognizable before FLUSHALL is typed.
 public enum NodeColour: String, CaseIterable, Sendable {

@@ -1,6 +1,6 @@
 /// The reply to A2.PLACEMENT: where the partitions of a spread cluster are, as one node knows it.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 public struct PlacementReading: Sendable {
     public struct Member: Sendable {

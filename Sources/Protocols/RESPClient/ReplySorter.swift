@@ -2,8 +2,8 @@
 ///
 /// Each command sent queues an expectation. An incoming value answers the oldest one unless it is clearly unsolicited.
 /// RESP2 has no distinct type for messages, and RESP3 confirms SUBSCRIBE only with pushes.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 struct ReplySorter {
     private enum Expectation: Equatable {

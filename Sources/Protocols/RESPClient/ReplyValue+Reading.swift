@@ -1,6 +1,6 @@
 /// Protocol-independent accessors for replies.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 extension ReplyValue {
     /// Without the attributes around it.

@@ -1,5 +1,5 @@
 /// A node of a Redis Cluster, as one line of CLUSTER NODES describes it.
-import RESP
+import A2RESP
 
 public struct ShardNode: Sendable, Equatable {
     /// "host:port", IPv6 in brackets. The host is empty while a node does not know its own address.

@@ -1,9 +1,9 @@
 /// A socket that carries RESP, with or without TLS. No call waits, not even for the name lookup or the connect: the owner
 /// polls `interest` and applies its own time limits. Any failure closes the transport.
-import Base
-import OS
-import RESP
-import TLS
+import A2Base
+import A2OS
+import A2RESP
+import A2TLS
 
 public final class Transport {
     public enum Failure: Error {

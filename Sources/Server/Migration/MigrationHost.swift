@@ -1,8 +1,8 @@
 /// The parts of the server process that the threads of this module need.
-import Base
-import Core
-import NodeState
-import OS
+import A2Base
+import A2Execution
+import A2NodeState
+import A2OS
 
 public struct HostLocking: PartitionLocking {
     private let lock: @Sendable (Int) -> Void

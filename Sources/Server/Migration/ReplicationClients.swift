@@ -1,8 +1,8 @@
 /// The links to Redis replicas and to the followed primaries, for CLIENT LIST and CLIENT KILL. No event loop has them.
-import Base
-import Commands
-import NodeState
-import OS
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
 import Synchronization
 
 public final class ReplicationClient: Sendable {

@@ -1,6 +1,6 @@
 /// A file without a name, for a dump or for commands that arrive faster than they are applied.
-import Base
-import OS
+import A2Base
+import A2OS
 
 final class SpoolFile {
     private let file: Int32

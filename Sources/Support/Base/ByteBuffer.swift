@@ -2,7 +2,7 @@
 ///
 /// Used for query buffers, reply buffers and record scratch space. It grows by doubling and shrinks only on request.
 /// Views into it are valid until the next append.
-import CIntrinsics
+import A2CIntrinsics
 
 public struct ByteBuffer: ~Copyable {
     public private(set) var base: UnsafeMutablePointer<UInt8>

@@ -2,7 +2,7 @@
 ///
 /// The request path uses it instead of `Array` or `String`. A view of an argument is valid until its command returns; a
 /// view of a stored value is valid until the next write to its partition. Copy the bytes to keep them longer.
-import CIntrinsics
+import A2CIntrinsics
 
 public struct ByteView {
     public let start: UnsafePointer<UInt8>

@@ -1,5 +1,5 @@
 /// Cryptographic hashes and key derivation, computed by OpenSSL.
-import CCrypto
+import A2CCrypto
 
 public enum SHA1 {
     /// Writes 20 bytes. It returns no array, because EVAL hashes its script on every call.

@@ -1,5 +1,5 @@
 /// Floating-point numbers to and from text, through C's printf and strtold as in Redis.
-import CIntrinsics
+import A2CIntrinsics
 
 extension LongDouble {
     /// The format of INCRBYFLOAT in Redis: "%.17Lf" without trailing zeros, and no "-0". Nil when not finite.

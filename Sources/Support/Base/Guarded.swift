@@ -2,7 +2,7 @@
 ///
 /// ThreadSanitizer does not see the futex in `Synchronization.Mutex` and reports every access as a race, so its build
 /// annotates acquire and release explicitly. In other builds this is a plain mutex.
-import CIntrinsics
+import A2CIntrinsics
 import Synchronization
 
 public struct Guarded<Value: ~Copyable>: ~Copyable, Sendable {

@@ -1,5 +1,5 @@
 /// The three hashes: CRC16 for key slots, a keyed 64-bit hash for tables, and CRC32C for checksums.
-import CIntrinsics
+import A2CIntrinsics
 
 @inlinable
 public func crc32c(_ bytes: ByteView, continuing crc: UInt32 = 0) -> UInt32 {

@@ -1,5 +1,5 @@
 /// C's `long double`, in which Redis computes INCRBYFLOAT: 80 bits on x86-64 and 128 bits on arm64.
-import CIntrinsics
+import A2CIntrinsics
 
 public struct LongDouble: Comparable, ExpressibleByIntegerLiteral, Sendable {
     let bits: a2_long_double

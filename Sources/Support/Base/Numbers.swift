@@ -1,5 +1,5 @@
 /// Decimal formatting and parsing of integers, as strict as in Redis.
-import CIntrinsics
+import A2CIntrinsics
 
 /// Two digits at a time: "00" to "99".
 private let digitPairs: StaticString =

@@ -1,6 +1,6 @@
 /// Unsigned integers in as few bytes as they need: seven bits a byte, low bits first, the top bit set on all
 /// but the last.
-import CIntrinsics
+import A2CIntrinsics
 
 /// For an encoder that reserves room once and then writes several parts. Each function moves past what it has written.
 extension UnsafeMutablePointer<UInt8> {

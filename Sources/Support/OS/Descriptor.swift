@@ -1,6 +1,6 @@
 /// An owned file descriptor, closed when it is destroyed.
-import Base
-import CLinux
+import A2Base
+import A2CLinux
 
 public struct Descriptor: ~Copyable {
     /// For system calls. Only the owner closes it.

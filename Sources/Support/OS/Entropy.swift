@@ -1,5 +1,5 @@
 /// Kernel randomness for seeds, incarnations and challenges. All other generators are seeded from it.
-import CLinux
+import A2CLinux
 
 public enum Entropy {
     /// Traps on failure, because a predictable seed or identity would be worse.

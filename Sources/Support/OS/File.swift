@@ -2,8 +2,8 @@
 ///
 /// All use raw descriptors, which the caller must close. Negative results are negated errnos; Storage turns them into
 /// errors that name the file.
-import Base
-import CLinux
+import A2Base
+import A2CLinux
 
 public enum RawFile {
     public enum Opening: Int32, Sendable {

@@ -6,7 +6,7 @@
 ///
 /// There are two kinds of free span, which never coalesce with each other: *used* spans are still resident and are
 /// allocated first; *clean* spans are zero-filled by the kernel on the next access.
-import CLinux
+import A2CLinux
 import Synchronization
 
 public final class HugePages: @unchecked Sendable {

@@ -1,11 +1,11 @@
 /// A futex-based mutex for short critical sections.
 ///
 /// `Synchronization.Mutex` is unsuitable for three reasons: its spin time is fixed, it cannot be held across functions,
-/// and ThreadSanitizer does not see it. In a ThreadSanitizer build (environment variable A2_THREAD_SANITIZER) this is a
+/// and ThreadSanitizer does not see it. In a ThreadSanitizer build (-Xswiftc -DA2_THREAD_SANITIZER) this is a
 /// pthread mutex.
 ///
 /// It may live in a class, a struct, or memory initialised in place; once used it must not move.
-import CLinux
+import A2CLinux
 import Glibc
 import Synchronization
 

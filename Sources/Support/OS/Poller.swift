@@ -1,7 +1,7 @@
 /// An edge-triggered epoll instance with a preallocated event array.
 ///
 /// One thread waits; any thread may add, change and remove descriptors. Closing a descriptor removes it.
-import CLinux
+import A2CLinux
 
 /// One ready descriptor: the token it was added with and what it is ready for.
 public struct PollEvent {

@@ -1,5 +1,5 @@
 /// Process and machine information for INFO's memory, cpu and server sections.
-import CLinux
+import A2CLinux
 import Glibc
 
 public enum ProcessFacts {

@@ -1,5 +1,5 @@
 /// Waits for a few descriptors with poll(2), for tools that have no event loop.
-import CLinux
+import A2CLinux
 
 #if canImport(Glibc)
     import Glibc

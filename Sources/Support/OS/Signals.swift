@@ -1,7 +1,7 @@
 /// The server's signals, read from a signalfd like any other event.
 ///
 /// Create it in `main` before starting any thread, because threads inherit the signal mask.
-import CLinux
+import A2CLinux
 
 public struct Signals: ~Copyable {
     public enum Signal: Int32, Sendable {

@@ -1,5 +1,5 @@
 /// Faults of the machine that only this process sees, so that a test needs neither root nor a compiler to cause them.
-import CLinux
+import A2CLinux
 
 public enum SimulatedFaults {
     public static func shiftWallClock(milliseconds: Int32) { a2_shift_wall_clock(Int64(milliseconds) * 1_000_000) }

@@ -2,8 +2,8 @@
 ///
 /// All sockets are non-blocking and close-on-exec. Hot-path calls take raw descriptors and return a count or a negated
 /// errno (see `Errno`); setup calls throw.
-import Base
-import CLinux
+import A2Base
+import A2CLinux
 
 #if canImport(Glibc)
     import Glibc

@@ -1,5 +1,5 @@
 /// Name resolution and non-blocking connect.
-import CLinux
+import A2CLinux
 
 public struct SocketAddress: Sendable, CustomStringConvertible {
     private let address: a2_address

@@ -3,7 +3,7 @@
 /// A chunk's first pages hold one entry per page: an entry is meaningful at the first and the last page of a
 /// free span. Links are kept here rather than in the free memory itself, so that memory given back to the
 /// system stays untouched.
-import CLinux
+import A2CLinux
 
 /// Span sizes in pages: four to each doubling, every size up to four pages.
 enum SpanSize {

@@ -1,6 +1,6 @@
 /// Sequential I/O on files and pipes, for tools whose data may be larger than memory.
-import Base
-import CLinux
+import A2Base
+import A2CLinux
 
 public enum StreamFile {
     public static func openForReading(_ path: String) throws(SystemError) -> Descriptor {

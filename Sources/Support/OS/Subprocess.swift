@@ -1,5 +1,5 @@
 /// Another program that this process has started. It has its own session, so Ctrl-C on the terminal does not reach it.
-import CLinux
+import A2CLinux
 import Glibc
 
 public final class Subprocess {

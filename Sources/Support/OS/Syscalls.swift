@@ -1,7 +1,7 @@
 /// A failed system call, as a typed error that names the operation.
 ///
 /// The CLinux wrappers return the negated errno, so that it cannot be overwritten before it is read.
-import CLinux
+import A2CLinux
 
 public struct SystemError: Error, Equatable {
     /// The operation, worded to follow "cannot": "listen on 127.0.0.1:6379".

@@ -1,5 +1,5 @@
 /// The system clocks. Lower layers never read a clock; they receive the time as an argument.
-import CLinux
+import A2CLinux
 
 public enum SystemClock {
     /// Unix time.

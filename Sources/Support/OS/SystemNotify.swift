@@ -1,5 +1,5 @@
 /// The sd_notify protocol: one datagram per state change. Does nothing without systemd.
-import CLinux
+import A2CLinux
 
 public struct SystemNotify: Sendable {
     public enum State: Sendable {

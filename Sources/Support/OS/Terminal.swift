@@ -1,6 +1,6 @@
 /// Standard output and error, and terminal detection.
-import Base
-import CLinux
+import A2Base
+import A2CLinux
 
 public enum Terminal {
     public static func isTerminal(_ descriptor: Int32) -> Bool { a2_is_terminal(descriptor) != 0 }

@@ -1,5 +1,5 @@
 /// A named OS thread, optionally pinned to a core.
-import CLinux
+import A2CLinux
 import Glibc
 import Synchronization
 

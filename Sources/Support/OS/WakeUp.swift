@@ -2,7 +2,7 @@
 ///
 /// To avoid lost wake-ups, the sender enqueues its message and then signals; the loop clears the wake-up and then
 /// checks for messages.
-import CLinux
+import A2CLinux
 import Synchronization
 
 public final class WakeUp: Sendable {

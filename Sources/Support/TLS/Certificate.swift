@@ -1,7 +1,7 @@
 /// Reading, inspecting and generating certificates and keys.
-import Base
-import COpenSSL
-import OS
+import A2Base
+import A2COpenSSL
+import A2OS
 
 public final class PrivateKey {
     let handle: OpaquePointer

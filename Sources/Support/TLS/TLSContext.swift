@@ -1,5 +1,5 @@
 /// TLS settings shared by connections: certificate, trusted authorities, versions and ciphers.
-import COpenSSL
+import A2COpenSSL
 
 public struct TLSProfile: Equatable, Sendable {
     public enum Verification: Sendable {

@@ -1,6 +1,6 @@
 /// A TLS error, with OpenSSL's reason.
-import COpenSSL
-import OS
+import A2COpenSSL
+import A2OS
 
 public struct TLSFailure: Error, Equatable, CustomStringConvertible {
     public let description: String

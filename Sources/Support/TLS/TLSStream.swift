@@ -2,10 +2,10 @@
 ///
 /// A request costs one read and one write, as without TLS: OpenSSL reads through `Transport`, which treats a short read
 /// as a drained socket. After a short `receive`, no data is pending here or in the socket.
-import Base
-import COpenSSL
+import A2Base
+import A2COpenSSL
+import A2OS
 import Glibc
-import OS
 
 public final class TLSStream {
     public enum Role {

@@ -1,7 +1,7 @@
 /// A custom OpenSSL BIO over the socket.
-import COpenSSL
+import A2COpenSSL
+import A2OS
 import Glibc
-import OS
 
 struct Transport {
     let socket: Int32

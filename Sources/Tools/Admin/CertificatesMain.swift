@@ -1,8 +1,9 @@
+import A2Base
+import A2OS
+import A2Options
+import A2TLS
 /// `a2 certificates`: creates a CA and signs node and user certificates.
-import Base
-import OS
-import Options
-import TLS
+import A2ToolSupport
 
 public enum CertificatesMain {
     public static func run(_ arguments: Arguments) -> Int32 {

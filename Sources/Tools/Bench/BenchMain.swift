@@ -1,6 +1,7 @@
 /// The entry point of `a2 bench`.
-import OS
-import Options
+import A2LoadGenerator
+import A2OS
+import A2Options
 
 public enum BenchMain {
     public static func run(_ arguments: Arguments) -> Int32 {

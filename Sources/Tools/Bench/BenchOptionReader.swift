@@ -1,8 +1,9 @@
+import A2Base
 /// Reads the values of flags. `BenchOptions` checks their combinations.
-import Base
-import Client
-import OS
-import Options
+import A2LoadGenerator
+import A2OS
+import A2Options
+import A2RESPClient
 
 struct BenchOptionReader {
     init(environment: [String: String]) {

@@ -1,6 +1,7 @@
+import A2Base
 /// The command line options, parsed and validated before connecting.
-import Base
-import OS
+import A2LoadGenerator
+import A2OS
 
 public struct BenchOptions: Sendable {
     public enum Verb: String, Sendable, CaseIterable {

@@ -1,7 +1,8 @@
 /// Node processes that the benchmark starts on this machine, so that it can kill and pause them. Use it from the main
 /// thread.
+import A2LoadGenerator
+import A2OS
 import Glibc
-import OS
 
 final class NodeProcesses {
     /// For the nodes' data directories and logs.

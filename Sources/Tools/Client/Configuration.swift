@@ -1,6 +1,6 @@
 /// The settings of a `Database`.
-import Client
-import TLS
+import A2RESPClient
+import A2TLS
 
 /// Where the nodes are and how to reach them.
 public struct Configuration: Sendable {

@@ -1,7 +1,7 @@
 /// Runs requests on threads of their own, so that a blocking `Connection` never occupies Swift's cooperative pool.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 import Synchronization
 
 /// Commands that are sent together on one connection.

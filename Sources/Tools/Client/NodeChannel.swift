@@ -1,7 +1,7 @@
+import A2OS
+import A2RESP
 /// One connection that moves to another node when its own fails. Used by one thread.
-import Client
-import OS
-import RESP
+import A2RESPClient
 import Synchronization
 
 /// The nodes, and which of them answered last.

@@ -1,6 +1,6 @@
+import A2RESP
 /// The values that the library takes and returns.
-import Client
-import RESP
+import A2RESPClient
 
 /// The bytes of a key, a value or an argument. A string literal stands for its UTF-8.
 public struct Bytes: Hashable, Sendable, ExpressibleByStringInterpolation, CustomStringConvertible {

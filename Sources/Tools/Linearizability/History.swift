@@ -1,13 +1,13 @@
 /// The calls that clients made on one object, and the sequential specification that they are checked against.
 
-enum ObjectKind: String, CaseIterable, Sendable {
+public enum ObjectKind: String, CaseIterable, Sendable {
     case register, counter, queue, lock, accounts
 
-    static let accountCount = 3
+    public static let accountCount = 3
 }
 
 /// Values are unique positive numbers, so a reply identifies the write that it saw. Zero means absent.
-enum Operation: Hashable, Sendable {
+public enum Operation: Hashable, Sendable {
     /// Returns the whole state.
     case read
     case write(Int64)
@@ -25,21 +25,28 @@ enum Operation: Hashable, Sendable {
     case transfer(from: Int, to: Int, amount: Int64, allowsDebt: Bool)
 }
 
-struct Call: Sendable {
-    enum Outcome: Equatable, Sendable {
+public struct Call: Sendable {
+    public enum Outcome: Equatable, Sendable {
         case replied([Int64], atNanoseconds: Int64)
         /// UNCERTAIN or a broken connection: the call may take effect at any later time, or never.
         case unknown
     }
 
     /// The calls of one client do not overlap, unless their outcome is unknown.
-    let client: Int
-    let operation: Operation
-    let startNanoseconds: Int64
-    let outcome: Outcome
+    public let client: Int
+    public let operation: Operation
+    public let startNanoseconds: Int64
+    public let outcome: Outcome
 
-    var endNanoseconds: Int64 { if case .replied(_, let time) = outcome { time } else { .max } }
-    var reply: [Int64]? { if case .replied(let values, _) = outcome { values } else { nil } }
+    public init(client: Int, operation: Operation, startNanoseconds: Int64, outcome: Outcome) {
+        self.client = client
+        self.operation = operation
+        self.startNanoseconds = startNanoseconds
+        self.outcome = outcome
+    }
+
+    public var endNanoseconds: Int64 { if case .replied(_, let time) = outcome { time } else { .max } }
+    public var reply: [Int64]? { if case .replied(let values, _) = outcome { values } else { nil } }
 
     /// Its reply shows that it has changed nothing.
     var isObservation: Bool {
@@ -110,7 +117,7 @@ struct ObjectState: Hashable, Sendable {
 }
 
 extension Operation: CustomStringConvertible {
-    var description: String {
+    public var description: String {
         switch self {
         case .read: "read"
         case .write(let value): "write \(value)"

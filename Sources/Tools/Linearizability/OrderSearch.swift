@@ -3,8 +3,8 @@
 /// This is the search of Wing and Gong (1993), with Lowe's cache of visited configurations (2017). A client's calls are
 /// sequential, so the set of ordered calls is one count for each client, plus the unknown calls that were used.
 
-struct OrderSearch {
-    enum Verdict: Sendable {
+public struct OrderSearch {
+    public enum Verdict: Sendable {
         case linearizable
         /// The longest order that was found ends in `state`, and none of the `next` calls can follow it.
         case violated(ordered: Int, state: [Int64], next: [Call])
@@ -24,7 +24,7 @@ struct OrderSearch {
     /// In the order of their starts.
     private let unknown: [Call]
 
-    init(_ kind: ObjectKind, _ calls: [Call]) {
+    public init(_ kind: ObjectKind, _ calls: [Call]) {
         let sorted = calls.sorted { $0.startNanoseconds < $1.startNanoseconds }
         self.kind = kind
         answered = Dictionary(grouping: sorted.filter { $0.reply != nil }, by: \.client)
@@ -38,7 +38,7 @@ struct OrderSearch {
         }
     }
 
-    func run(configurationsMax: Int = 500_000) -> Verdict {
+    public func run(configurationsMax: Int = 500_000) -> Verdict {
         let total = answered.reduce(0) { $0 + $1.count }
         let first = Configuration(
             orderedCounts: answered.map { _ in 0 }, usesUnknown: unknown.map { _ in false }, state: ObjectState(kind))

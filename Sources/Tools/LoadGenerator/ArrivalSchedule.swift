@@ -2,7 +2,7 @@
 ///
 /// A generator that waits for each reply samples a slow server less often than a fast one (coordinated omission). Here
 /// start times are fixed in advance, and time spent waiting for a free connection counts as latency.
-import Base
+import A2Base
 import Glibc
 
 /// The rate over time: constant, or a series of steps.
@@ -33,7 +33,7 @@ public struct RatePlan: Sendable, Equatable {
     }
 
     /// Whether the rate changes; steps of a ramp are all of one length.
-    var isRamp: Bool { steps.count > 1 }
+    public var isRamp: Bool { steps.count > 1 }
 
     public var totalSeconds: Double { steps.reduce(0) { $0 + $1.seconds } }
 }

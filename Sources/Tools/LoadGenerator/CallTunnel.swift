@@ -1,12 +1,12 @@
 /// Carries a load connection's commands as calls of a2.v1.Redis/Execute, with the interface of `Socket`.
 ///
 /// Workers keep writing and reading RESP. Replies are returned in the order of the requests.
-import Base
-import Client
-import GRPC
-import OS
-import RESP
-import TLS
+import A2Base
+import A2GRPC
+import A2OS
+import A2RESP
+import A2RESPClient
+import A2TLS
 
 final class CallTunnel {
     private final class Call: HTTP2Stream {

@@ -3,12 +3,12 @@
 /// Values that agree in their first three digits share a bucket, so a histogram is a few thousand counts, can be added
 /// to another, and gives any percentile within 0.1%. The layout is HdrHistogram's, so its tools can read the exports.
 /// The counts array grows as needed, so no value is clamped.
-import Base
+import A2Base
 
 public struct Histogram: Sendable, Equatable {
     public let significantDigits: Int
     let subBucketHalfCountMagnitude: Int
-    let subBucketHalfCount: Int
+    public let subBucketHalfCount: Int
     let subBucketMask: Int64
     private(set) var counts: [Int64]
     public private(set) var totalCount: Int64 = 0
@@ -78,7 +78,7 @@ public struct Histogram: Sendable, Equatable {
         return 1 << Int64(bucket)
     }
 
-    func highestEquivalent(_ value: Int64) -> Int64 {
+    public func highestEquivalent(_ value: Int64) -> Int64 {
         let width = widthOfBucket(of: value)
         return value & ~(width - 1) + width - 1
     }
@@ -134,12 +134,12 @@ public struct Histogram: Sendable, Equatable {
     }
 
     /// The mean and deviation of bucket midpoints, as HdrHistogram prints them.
-    var bucketMean: Double {
+    public var bucketMean: Double {
         if isEmpty { return 0 }
         return recorded.reduce(0.0) { $0 + Double(medianEquivalent($1.value)) * Double($1.count) } / Double(totalCount)
     }
 
-    var bucketDeviation: Double {
+    public var bucketDeviation: Double {
         if isEmpty { return 0 }
         let mean = bucketMean
         let squares = recorded.reduce(0.0) { total, entry in
@@ -150,16 +150,16 @@ public struct Histogram: Sendable, Equatable {
     }
 
     /// Every bucket that is not empty, by its smallest value.
-    var recorded: [(value: Int64, count: Int64)] {
+    public var recorded: [(value: Int64, count: Int64)] {
         if isEmpty { return [] }
         return (index(of: smallest)...index(of: largest)).filter { counts[$0] > 0 }.map { (value(at: $0), counts[$0]) }
     }
 
     /// The counts up to the last that is not zero, for export.
-    var usedCounts: ArraySlice<Int64> { isEmpty ? [] : counts[...index(of: largest)] }
+    public var usedCounts: ArraySlice<Int64> { isEmpty ? [] : counts[...index(of: largest)] }
 
     /// The number of doublings that HdrHistogram's layout needs for the highest value.
-    var bucketCount: Int {
+    public var bucketCount: Int {
         var (buckets, covered) = (1, Int64(subBucketMask) + 1)
         while covered <= max(Self.highestTrackableMicroseconds, largest) {
             covered <<= 1

@@ -1,5 +1,5 @@
 /// Which of the keys a request touches.
-import Base
+import A2Base
 import Glibc
 
 public enum KeyDistribution: Sendable, Equatable {

@@ -1,7 +1,7 @@
 /// One load connection: its unsent output, pending requests and reply parsing state.
-import Base
-import OS
-import TLS
+import A2Base
+import A2OS
+import A2TLS
 
 /// A request that has been sent.
 struct PendingRequest {

@@ -1,16 +1,16 @@
 /// The parameters of a load, fixed before the workers start.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 
 /// A server under load.
 public struct LoadTarget: Sendable {
     public var endpoint: Endpoint
     public var usesRESP3: Bool
     /// The load goes to this port as gRPC calls.
-    var grpcPort: UInt16?
+    public var grpcPort: UInt16?
 
-    var loadPort: UInt16 { grpcPort ?? endpoint.port }
+    public var loadPort: UInt16 { grpcPort ?? endpoint.port }
 
     public init(_ endpoint: Endpoint, usesRESP3: Bool = false) {
         self.endpoint = endpoint
@@ -42,7 +42,7 @@ public struct LoadTarget: Sendable {
     }
 }
 
-enum LoadMode: Sendable {
+public enum LoadMode: Sendable {
     /// A connection sends again when it has all replies.
     case closed
     case open(RatePlan, Arrival)
@@ -58,44 +58,46 @@ enum LoadMode: Sendable {
     }
 }
 
-struct LoadPlan: Sendable {
-    var name = ""
-    var targets: [LoadTarget] = []
-    var commands: [RequestPlan] = []
+public struct LoadPlan: Sendable {
+    public var name = ""
+    public var targets: [LoadTarget] = []
+    public var commands: [RequestPlan] = []
     /// How often each command comes, in relation to the others.
-    var weights: [Int] = []
-    var distribution = KeyDistribution.uniform
-    var shape = RequestShape()
-    var mode = LoadMode.closed
+    public var weights: [Int] = []
+    public var distribution = KeyDistribution.uniform
+    public var shape = RequestShape()
+    public var mode = LoadMode.closed
     /// Of all targets together.
-    var clients = 50
+    public var clients = 50
     /// A client has a connection to every target and takes turns.
-    var takesTurns = false
-    var pipeline = 1
+    public var takesTurns = false
+    public var pipeline = 1
     /// Nil: until the time is over.
-    var requests: Int?
-    var durationSeconds: Double?
-    var warmupSeconds = 0.0
-    var threads = 1
-    var keepsAlive = true
-    var intervalSeconds = 1.0
-    var seed: UInt64 = 1
+    public var requests: Int?
+    public var durationSeconds: Double?
+    public var warmupSeconds = 0.0
+    public var threads = 1
+    public var keepsAlive = true
+    public var intervalSeconds = 1.0
+    public var seed: UInt64 = 1
     /// Count acknowledged requests by key.
-    var tracksKeys = false
+    public var tracksKeys = false
     /// Keep every interval's histograms, encoded.
-    var logsHistograms = false
+    public var logsHistograms = false
     /// Lost connections may reconnect. Otherwise the run ends when the last one is lost.
-    var outlastsOutages = false
+    public var outlastsOutages = false
 
-    var isOpen: Bool { mode.isOpen }
+    public var isOpen: Bool { mode.isOpen }
 
     /// The steps of a ramp; empty for a constant or unlimited rate.
-    var rampSteps: [RatePlan.Step] {
+    public var rampSteps: [RatePlan.Step] {
         if case .open(let rates, _) = mode, rates.isRamp { rates.steps } else { [] }
     }
 
     /// The request number is the key number, so each key is used exactly once across all workers.
-    var countsThroughKeys = false
+    public var countsThroughKeys = false
+
+    public init() {}
 
     /// How long to wait for pending replies after the run ends.
     static let graceNanoseconds: Int64 = 5_000_000_000
@@ -104,25 +106,45 @@ struct LoadPlan: Sendable {
 }
 
 /// Recorded requests to replay.
-struct RecordedLoad: Sendable {
-    struct Request: Sendable, Equatable {
+public struct RecordedLoad: Sendable {
+    public struct Request: Sendable, Equatable {
         let nanoseconds: Int64
         let offset: Int
         let count: Int
         let client: Int
         let database: Int
         let command: Int
+
+        public init(nanoseconds: Int64, offset: Int, count: Int, client: Int, database: Int, command: Int) {
+            self.nanoseconds = nanoseconds
+            self.offset = offset
+            self.count = count
+            self.client = client
+            self.database = database
+            self.command = command
+        }
     }
 
-    var bytes: [UInt8] = []
-    var requests: [Request] = []
-    var commandNames: [String] = []
+    public var bytes: [UInt8] = []
+    public var requests: [Request] = []
+    public var commandNames: [String] = []
     /// 1: at their own pace; 0: as fast as replies come.
-    var speed = 1.0
+    public var speed = 1.0
+
+    public init() {}
 }
 
 /// A fatal error, with its exit status.
 public struct BenchFailure: Error, Sendable, Equatable, CustomStringConvertible {
     public let description: String
     public let exitStatus: Int32
+
+    public init(description: String, exitStatus: Int32) {
+        self.description = description
+        self.exitStatus = exitStatus
+    }
+}
+
+extension BenchFailure {
+    public init(_ error: ClientError) { self.init(description: error.description, exitStatus: error.exitStatus) }
 }

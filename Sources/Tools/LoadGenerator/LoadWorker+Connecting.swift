@@ -1,8 +1,8 @@
 /// A worker's connection setup, loss and reconnection.
-import Base
-import Client
-import OS
-import TLS
+import A2Base
+import A2OS
+import A2RESPClient
+import A2TLS
 
 extension LoadWorker {
     private static let greetingMilliseconds: Int64 = 10_000

@@ -1,8 +1,8 @@
 /// A worker's request scheduling and sending.
-import Base
-import Client
-import OS
-import TLS
+import A2Base
+import A2OS
+import A2RESPClient
+import A2TLS
 
 extension LoadWorker {
     /// Queues a connection as ready to send.

@@ -4,11 +4,11 @@
 /// sent with one call per connection; replies are only counted. There is no allocation or reference counting per
 /// request. In a closed loop, a connection sends its next batch when it has all replies. In an open loop, a due request
 /// goes to any free connection, or waits for one.
-import Base
-import OS
-import TLS
+import A2Base
+import A2OS
+import A2TLS
 
-final class LoadWorker {
+public final class LoadWorker {
     let plan: LoadPlan
     let board: RunBoard
     let number: Int
@@ -56,7 +56,7 @@ final class LoadWorker {
     private static let receiveBytes = 1 << 16
     static let retryNanoseconds: Int64 = 50_000_000
 
-    init(_ plan: LoadPlan, _ board: RunBoard, number: Int, addresses: [[SocketAddress]]) throws(SystemError) {
+    public init(_ plan: LoadPlan, _ board: RunBoard, number: Int, addresses: [[SocketAddress]]) throws(SystemError) {
         self.plan = plan
         self.board = board
         self.number = number
@@ -135,7 +135,7 @@ final class LoadWorker {
 
     // MARK: Run lifecycle
 
-    func run() {
+    public func run() {
         Thread.keepTimersPrecise()
         guard connectAll() else { return finish() }
         board.reportConnected()

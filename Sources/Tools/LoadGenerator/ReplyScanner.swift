@@ -2,7 +2,7 @@
 ///
 /// The scanner keeps its state within a reply, so nothing is read twice. The caller keeps an incomplete line and passes
 /// it again with its rest. Nesting needs no stack: an aggregate only adds to the number of elements remaining.
-import Base
+import A2Base
 
 struct ReplyScanner {
     enum Outcome {

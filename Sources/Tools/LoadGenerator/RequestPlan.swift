@@ -3,7 +3,7 @@
 /// Rendering walks a short list of steps in one block of memory, without strings, arrays or reference counting. Keys
 /// have twelve digits, so the surrounding bytes are constant. Only variable-length arguments (values of varying size,
 /// numbers) need their header written each time.
-import Base
+import A2Base
 
 /// Parameters common to a run's templates.
 public struct RequestShape: Sendable, Equatable {
@@ -17,7 +17,7 @@ public struct RequestShape: Sendable, Equatable {
 }
 
 /// One command of a run.
-struct RequestPlan: Sendable {
+public struct RequestPlan: Sendable {
     enum Step: Sendable, Equatable {
         case copy(offset: Int, count: Int)
         case keyDigits
@@ -31,7 +31,7 @@ struct RequestPlan: Sendable {
         case number(low: Int, span: Int)
     }
 
-    let template: CommandTemplate
+    public let template: CommandTemplate
     let isWrite: Bool
     /// See `CommandFacts.replyType`.
     let replyType: UInt8
@@ -46,7 +46,7 @@ struct RequestPlan: Sendable {
 
     private static let digits = 12
 
-    init(_ template: CommandTemplate, _ shape: RequestShape) {
+    public init(_ template: CommandTemplate, _ shape: RequestShape) {
         self.template = template
         self.shape = shape
         isWrite = CommandFacts.isWrite(template.commandName)

@@ -2,24 +2,26 @@
 ///
 /// Workers count locally and submit once per interval. Nothing here is touched per request; the number of remaining
 /// requests is updated once per batch.
-import Base
-import OS
-import Options
+import A2Base
+import A2OS
+import A2Options
 import Synchronization
 
 /// The counters for one command on one node.
-struct LoadCounts: Sendable {
+public struct LoadCounts: Sendable {
     /// From the moment a request was sent.
-    var service = Histogram()
+    public var service = Histogram()
     /// From the moment it was meant to be sent; empty in a closed loop.
-    var response = Histogram()
-    var replies: Int64 = 0
-    var errors: Int64 = 0
-    var nulls: Int64 = 0
+    public var response = Histogram()
+    public var replies: Int64 = 0
+    public var errors: Int64 = 0
+    public var nulls: Int64 = 0
     /// Replies with a wrong type or value.
-    var mismatches: Int64 = 0
+    public var mismatches: Int64 = 0
 
-    mutating func add(_ other: LoadCounts) {
+    public init() {}
+
+    public mutating func add(_ other: LoadCounts) {
         service.add(other.service)
         response.add(other.response)
         replies += other.replies
@@ -39,53 +41,53 @@ struct LoadCounts: Sendable {
 }
 
 /// One interval of the run.
-struct LoadInterval: Sendable {
-    let number: Int
-    var replies: Int64 = 0
-    var errors: Int64 = 0
-    var byNode: [Int64]
+public struct LoadInterval: Sendable {
+    public let number: Int
+    public var replies: Int64 = 0
+    public var errors: Int64 = 0
+    public var byNode: [Int64]
     /// Response time in an open loop, service time in a closed one.
-    var p50: Int64 = 0
-    var p99: Int64 = 0
-    var p999: Int64 = 0
-    var maximum: Int64 = 0
+    public var p50: Int64 = 0
+    public var p99: Int64 = 0
+    public var p999: Int64 = 0
+    public var maximum: Int64 = 0
     /// By command, for the interval log.
-    var encoded: [Histogram] = []
+    public var encoded: [Histogram] = []
 }
 
 /// The results of one step of a ramp.
-struct LoadStep: Sendable {
-    var replies: Int64 = 0
-    var errors: Int64 = 0
-    var response = Histogram()
+public struct LoadStep: Sendable {
+    public var replies: Int64 = 0
+    public var errors: Int64 = 0
+    public var response = Histogram()
 }
 
-struct WorkerReport: Sendable {
-    var cpuMicroseconds: Int64 = 0
-    var wallMicroseconds: Int64 = 0
+public struct WorkerReport: Sendable {
+    public var cpuMicroseconds: Int64 = 0
+    public var wallMicroseconds: Int64 = 0
     /// Of the warm-up.
-    var unmeasuredReplies: Int64 = 0
-    var acknowledged: [UInt32] = []
-    var unacknowledged: [UInt32] = []
+    public var unmeasuredReplies: Int64 = 0
+    public var acknowledged: [UInt32] = []
+    public var unacknowledged: [UInt32] = []
 }
 
-final class RunBoard: Sendable {
-    struct State: Sendable {
+public final class RunBoard: Sendable {
+    public struct State: Sendable {
         /// By node, then command.
-        var totals: [LoadCounts]
-        var intervals: [LoadInterval] = []
+        public var totals: [LoadCounts]
+        public var intervals: [LoadInterval] = []
         /// As many as the ramp has.
-        var steps: [LoadStep] = []
+        public var steps: [LoadStep] = []
         /// Intervals that some workers have not yet submitted, with their partial totals.
         var open: [Int: (interval: LoadInterval, histogram: Histogram, arrived: Int)] = [:]
-        var errors: [String: Int64] = [:]
-        var workers: [WorkerReport] = []
+        public var errors: [String: Int64] = [:]
+        public var workers: [WorkerReport] = []
         var failure: BenchFailure?
-        var lastReplyNanoseconds: Int64 = 0
-        var measuredFromNanoseconds = Int64.max
+        public var lastReplyNanoseconds: Int64 = 0
+        public var measuredFromNanoseconds = Int64.max
     }
 
-    let plan: LoadPlan
+    public let plan: LoadPlan
     private let state: Mutex<State>
     /// Set by any thread; workers look once per turn. Relaxed: it carries nothing else.
     private let stop = Atomic<Bool>(false)
@@ -96,7 +98,7 @@ final class RunBoard: Sendable {
     private let unclaimed: Atomic<Int>
     private let finished = Atomic<Int>(0)
 
-    init(_ plan: LoadPlan) {
+    public init(_ plan: LoadPlan) {
         self.plan = plan
         let slots = plan.targets.count * plan.commands.count
         state = Mutex(
@@ -106,16 +108,16 @@ final class RunBoard: Sendable {
         unclaimed = Atomic(plan.requests ?? Int.max)
     }
 
-    var isStopped: Bool { stop.load(ordering: .relaxed) }
-    func stopNow() { stop.store(true, ordering: .relaxed) }
+    public var isStopped: Bool { stop.load(ordering: .relaxed) }
+    public func stopNow() { stop.store(true, ordering: .relaxed) }
 
-    var startNanoseconds: Int64 { start.load(ordering: .acquiring) }
-    func begin(at nanoseconds: Int64) { start.store(nanoseconds, ordering: .releasing) }
+    public var startNanoseconds: Int64 { start.load(ordering: .acquiring) }
+    public func begin(at nanoseconds: Int64) { start.store(nanoseconds, ordering: .releasing) }
 
-    var connectedCount: Int { connected.load(ordering: .acquiring) }
+    public var connectedCount: Int { connected.load(ordering: .acquiring) }
     func reportConnected() { connected.add(1, ordering: .acquiringAndReleasing) }
 
-    var finishedCount: Int { finished.load(ordering: .acquiring) }
+    public var finishedCount: Int { finished.load(ordering: .acquiring) }
 
     /// Takes up to `wanted` requests from those still to send; `first` is the number of the first of them.
     @inline(__always)
@@ -132,19 +134,19 @@ final class RunBoard: Sendable {
     }
 
     /// Only the first failure is reported.
-    func fail(_ failure: BenchFailure) {
+    public func fail(_ failure: BenchFailure) {
         state.withLock { if $0.failure == nil { $0.failure = failure } }
         stopNow()
     }
 
-    var failure: BenchFailure? { state.withLock { $0.failure } }
+    public var failure: BenchFailure? { state.withLock { $0.failure } }
 
-    func snapshot() -> State { state.withLock { $0 } }
+    public func snapshot() -> State { state.withLock { $0 } }
 
     /// For the live line.
-    var lastInterval: LoadInterval? { state.withLock { $0.intervals.last } }
+    public var lastInterval: LoadInterval? { state.withLock { $0.intervals.last } }
 
-    var totalReplies: (replies: Int64, errors: Int64) {
+    public var totalReplies: (replies: Int64, errors: Int64) {
         state.withLock { state in
             (state.totals.reduce(0) { $0 + $1.replies }, state.totals.reduce(0) { $0 + $1.errors })
         }

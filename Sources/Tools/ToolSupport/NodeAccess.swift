@@ -1,13 +1,13 @@
 /// Addresses, credentials and queries for running nodes.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
-enum NodeAccess {
+public enum NodeAccess {
     /// Resolves a node. A missing password comes from flags, variables or a file.
-    static func endpoint(_ text: String, _ arguments: Arguments) throws -> Endpoint {
+    public static func endpoint(_ text: String, _ arguments: Arguments) throws -> Endpoint {
         var endpoint = try Endpoint(node: text)
         // Flags replace the login of a named connection, unless a lone password may be meant for a second server.
         let hasTwoServers = arguments.has("into") || arguments.operands.count > 1
@@ -22,7 +22,7 @@ enum NodeAccess {
 
     /// Whether an operand names a node rather than a file: redis://…, or else HOST:PORT or a name unless such
     /// a file exists.
-    static func isNode(_ text: String) -> Bool {
+    public static func isNode(_ text: String) -> Bool {
         if text.contains("://") { return true }
         guard text != "-", !text.contains("/"), Files.permissions(text) == nil else { return false }
         return Endpoint.isAddress(text) || (try? Endpoint(node: text))?.name != nil
@@ -38,18 +38,20 @@ enum NodeAccess {
     /// A partition's state may be larger than any value.
     private static var replyBytesMax: Int { 1 << 40 }
 
-    static func connect(_ text: String, _ arguments: Arguments) throws -> Connection {
+    public static func connect(_ text: String, _ arguments: Arguments) throws -> Connection {
         try connect(try endpoint(text, arguments), tool: arguments.subcommand.name)
     }
 
-    static func connect(_ endpoint: Endpoint, tool: String) throws -> Connection {
+    public static func connect(_ endpoint: Endpoint, tool: String) throws -> Connection {
         try Connection(endpoint, protocolVersion: .preferThree, clientName: "a2-\(tool)", replyBytesMax: replyBytesMax)
     }
 
-    static func namesNode(_ arguments: Arguments) -> Bool { ["node", "host", "port"].contains(where: arguments.has) }
+    public static func namesNode(_ arguments: Arguments) -> Bool {
+        ["node", "host", "port"].contains(where: arguments.has)
+    }
 
     /// The nodes named by --node or by -h and -p, or else the default connection, or else the node on this machine.
-    static func nodes(_ arguments: Arguments) throws -> [String] {
+    public static func nodes(_ arguments: Arguments) throws -> [String] {
         let given = arguments.list("node")
         if arguments.has("host") || arguments.has("port") {
             guard given.isEmpty else { throw arguments.usage("give a node with --node or with -h and -p, not both") }
@@ -64,11 +66,11 @@ enum NodeAccess {
 
 extension Connection {
     /// Throws on an error reply.
-    func ask(_ words: String..., timeoutMilliseconds: Int? = 30_000) throws -> ReplyValue {
+    public func ask(_ words: String..., timeoutMilliseconds: Int? = 30_000) throws -> ReplyValue {
         try ask(words.map { Array($0.utf8) }, timeoutMilliseconds: timeoutMilliseconds)
     }
 
-    func ask(_ words: [[UInt8]], timeoutMilliseconds: Int? = 30_000) throws -> ReplyValue {
+    public func ask(_ words: [[UInt8]], timeoutMilliseconds: Int? = 30_000) throws -> ReplyValue {
         let reply = try call(words, timeoutMilliseconds: timeoutMilliseconds)
         if let error = reply.errorText {
             let status =
@@ -80,9 +82,11 @@ extension Connection {
         return reply
     }
 
-    func info(_ section: String = "everything") throws -> InfoText { InfoText(try ask("INFO", section).text ?? "") }
+    public func info(_ section: String = "everything") throws -> InfoText {
+        InfoText(try ask("INFO", section).text ?? "")
+    }
 
-    func setting(_ name: String) throws -> String? { try ask("CONFIG", "GET", name)[name]?.text }
+    public func setting(_ name: String) throws -> String? { try ask("CONFIG", "GET", name)[name]?.text }
 }
 
 /// Prompts on the terminal, without echo.
@@ -97,7 +101,7 @@ enum PasswordPrompt {
 
 extension ConfigurationFile {
     /// The file that `a2 serve` would read on this machine.
-    static func local() throws(SystemError) -> ConfigurationFile? {
+    public static func local() throws(SystemError) -> ConfigurationFile? {
         let paths = candidates(flag: nil, environment: Environment.all).paths
         guard let path = paths.first(where: { Files.permissions($0) != nil }) else { return nil }
         return ConfigurationFile(path: path, text: String(decoding: try Files.read(path), as: UTF8.self))
@@ -106,7 +110,7 @@ extension ConfigurationFile {
 
 extension Connection {
     /// An a2 node that is set up for Redis Cluster clients would redirect this connection, and list only its own keys.
-    func requestWholeKeyspace() throws {
+    public func requestWholeKeyspace() throws {
         let info = InfoText(try call("INFO", timeoutMilliseconds: 30_000).text ?? "")
         guard info["a2_version"] != nil, info["cluster_enabled"] == "1" || info["a2_redirect"] == "1" else { return }
         _ = try ask("A2.FORWARD")

@@ -1,13 +1,13 @@
 /// Times as the tools print them, ISO 8601 in UTC, and as operators type them.
 
-import Base
-import Options
+import A2Base
+import A2Options
 
-enum TimeText {
-    static func utc(_ milliseconds: Int64) -> String { String(unixMilliseconds: milliseconds) }
+public enum TimeText {
+    public static func utc(_ milliseconds: Int64) -> String { String(unixMilliseconds: milliseconds) }
 
     /// The time, and roughly how long ago it was.
-    static func utc(_ milliseconds: Int64, now: Int64) -> String {
+    public static func utc(_ milliseconds: Int64, now: Int64) -> String {
         let seconds = max(now - milliseconds, 0) / 1000
         let age = seconds < 120 ? "\(seconds) s" : seconds < 7200 ? "\(seconds / 60) min" : "\(seconds / 3600) h"
         return "\(utc(milliseconds)), \(age) ago"
@@ -18,7 +18,7 @@ enum TimeText {
     private static let dayMilliseconds: Int64 = 86_400_000
 
     /// The value of a flag as Unix milliseconds, not later than `now`.
-    static func past(_ text: String, flag: String, now: Int64) throws(UsageError) -> Int64 {
+    public static func past(_ text: String, flag: String, now: Int64) throws(UsageError) -> Int64 {
         guard let time = Int64(text) ?? age(text).map({ now - $0 }) ?? clock(text, now: now) else {
             // A guessed time zone could be hours off and still look right.
             if clock(text + "Z", now: now) != nil {

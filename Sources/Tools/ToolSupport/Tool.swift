@@ -1,33 +1,33 @@
 /// The context of every verb: its arguments and output settings.
-import Base
-import Client
-import OS
-import Options
-import Storage
+import A2Base
+import A2OS
+import A2Options
+import A2RESPClient
+import A2Storage
 
-struct Tool {
-    let arguments: Arguments
-    let isJSON: Bool
-    let isQuiet: Bool
+public struct Tool {
+    public let arguments: Arguments
+    public let isJSON: Bool
+    public let isQuiet: Bool
 
     /// The schema version of every verb's `--json` output.
-    static let schemaVersion = 1
+    public static let schemaVersion = 1
 
-    init(_ arguments: Arguments) {
+    public init(_ arguments: Arguments) {
         self.arguments = arguments
         isJSON = arguments.has("json")
         isQuiet = arguments.has("quiet")
     }
 
-    var verb: String { arguments.verb?.name ?? "" }
+    public var verb: String { arguments.verb?.name ?? "" }
 
-    func value(_ flag: String) -> String? { arguments.value(flag) }
-    func has(_ flag: String) -> Bool { arguments.has(flag) }
+    public func value(_ flag: String) -> String? { arguments.value(flag) }
+    public func has(_ flag: String) -> Bool { arguments.has(flag) }
 
     // MARK: output
 
     /// One document on standard output.
-    func printJSON(_ body: (inout JSONWriter) -> Void) {
+    public func printJSON(_ body: (inout JSONWriter) -> Void) {
         var json = JSONWriter()
         json.object {
             $0.field("schema_version", Self.schemaVersion)
@@ -38,21 +38,21 @@ struct Tool {
         Terminal.write(bytes, to: 1)
     }
 
-    func print(_ text: String) { Terminal.print(text + "\n") }
+    public func print(_ text: String) { Terminal.print(text + "\n") }
 
     /// Names and values in aligned columns.
-    func print(_ rows: [(String, String)]) {
+    public func print(_ rows: [(String, String)]) {
         let width = rows.map { $0.0.count }.max() ?? 0
         Terminal.print(rows.map { $0.0.padded(to: width) + "  " + $0.1 + "\n" }.joined())
     }
 
     /// For people only, on standard error.
-    func note(_ text: String) { if !isQuiet { Terminal.printError("a2: \(text)\n") } }
+    public func note(_ text: String) { if !isQuiet { Terminal.printError("a2: \(text)\n") } }
 
-    func warn(_ text: String) { Terminal.printError("a2: \(text)\n") }
+    public func warn(_ text: String) { Terminal.printError("a2: \(text)\n") }
 
     /// Runs a verb, turning a failure into a message on standard error and an exit status.
-    static func run(_ arguments: Arguments, _ body: (Tool) throws -> Int32) -> Int32 {
+    public static func run(_ arguments: Arguments, _ body: (Tool) throws -> Int32) -> Int32 {
         let tool = Tool(arguments)
         do {
             return try body(tool)
@@ -76,7 +76,7 @@ struct Tool {
 }
 
 extension ToolFailure {
-    static func storage(_ error: StorageError) -> ToolFailure {
+    public static func storage(_ error: StorageError) -> ToolFailure {
         switch error.kind {
         case .damaged, .missing, .foreign, .unknownVersion: ToolFailure(ExitStatus.corruptData, error.description)
         case .system(let errno): ToolFailure(SystemError.exitStatus(ofErrno: errno), error.description)
@@ -86,11 +86,11 @@ extension ToolFailure {
 }
 
 extension String {
-    func padded(to width: Int) -> String { self + String(repeating: " ", count: max(width - count, 0)) }
+    public func padded(to width: Int) -> String { self + String(repeating: " ", count: max(width - count, 0)) }
 }
 
 /// A progress indicator on standard error, shown on a terminal after two seconds.
-final class Progress {
+public final class Progress {
     private let label: String
     private let isShown: Bool
     private let started = SystemClock.monotonicMilliseconds
@@ -100,12 +100,12 @@ final class Progress {
     private static let patienceMilliseconds: Int64 = 2000
     private static let intervalMilliseconds: Int64 = 200
 
-    init(_ tool: Tool, _ label: String) {
+    public init(_ tool: Tool, _ label: String) {
         self.label = label
         isShown = !tool.isQuiet && Terminal.isTerminal(2) && (Environment.all["CI"] ?? "").isEmpty
     }
 
-    func show(_ text: @autoclosure () -> String) {
+    public func show(_ text: @autoclosure () -> String) {
         guard isShown else { return }
         let now = SystemClock.monotonicMilliseconds
         guard now - started > Self.patienceMilliseconds, now - lastShown > Self.intervalMilliseconds else { return }
@@ -114,5 +114,17 @@ final class Progress {
         Terminal.draw("\r\u{1B}[K" + ControlCharacters.escaped("\(label): \(text())"), to: 2)
     }
 
-    func end() { if wasShown { Terminal.draw("\r\u{1B}[K", to: 2) } }
+    public func end() { if wasShown { Terminal.draw("\r\u{1B}[K", to: 2) } }
+}
+
+extension Tool {
+    public var dataDirectory: String { value("data-dir") ?? Self.configuredDataDirectory ?? "./a2-data" }
+
+    /// The directory that `a2 serve` would use on this machine, if its configuration file names one.
+    private static var configuredDataDirectory: String? {
+        let settings = try? ConfigurationFile.local().map {
+            try Settings.load(flags: [], environment: [:], file: $0).settings
+        }
+        return settings.flatMap { $0.source(of: .dataDir) == .standard ? nil : $0.text(.dataDir) }
+    }
 }

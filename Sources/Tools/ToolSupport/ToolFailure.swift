@@ -1,7 +1,7 @@
+import A2OS
+import A2Options
 /// A fatal tool error: a message for standard error and an exit status.
-import Client
-import OS
-import Options
+import A2RESPClient
 
 public struct ToolFailure: Error, Equatable, CustomStringConvertible {
     public let status: Int32
@@ -12,11 +12,11 @@ public struct ToolFailure: Error, Equatable, CustomStringConvertible {
         self.description = description
     }
 
-    static func usage(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.usage, text) }
-    static func corrupt(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.corruptData, text) }
+    public static func usage(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.usage, text) }
+    public static func corrupt(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.corruptData, text) }
     /// Refused by a server, or a check that did not pass.
-    static func refused(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.negative, text) }
-    static func unreachable(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.network, text) }
-    static func client(_ error: ClientError) -> ToolFailure { ToolFailure(error.exitStatus, error.description) }
-    static func system(_ error: SystemError) -> ToolFailure { ToolFailure(error.exitStatus, error.description) }
+    public static func refused(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.negative, text) }
+    public static func unreachable(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.network, text) }
+    public static func client(_ error: ClientError) -> ToolFailure { ToolFailure(error.exitStatus, error.description) }
+    public static func system(_ error: SystemError) -> ToolFailure { ToolFailure(error.exitStatus, error.description) }
 }

@@ -1,8 +1,8 @@
 /// The five regions of the W-Paxos paper, with three nodes each: latencies must be those that the quorums imply.
-import Consensus
+import A2Consensus
+import A2Simulator
+import A2TestSupport
 import Glibc
-import Simulator
-import TestSupport
 import Testing
 
 @Suite(.longRunning) struct LatencyTests {

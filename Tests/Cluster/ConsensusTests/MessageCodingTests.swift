@@ -1,8 +1,8 @@
 /// Messages read back as written, and no damaged or extreme message is misread or traps.
-import Base
+import A2Base
 import Testing
 
-@testable import Consensus
+@testable import A2Consensus
 
 @Suite struct MessageCodingTests {
     private static let keyspace = KeyspaceID(rawValue: 5)

@@ -1,7 +1,7 @@
 /// Failover, hand-over, changes of voters and recovery, in simulated time with the timers of real nodes.
-import Consensus
-import Simulator
-import TestSupport
+import A2Consensus
+import A2Simulator
+import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct OperationTests {

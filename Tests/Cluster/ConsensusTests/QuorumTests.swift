@@ -1,6 +1,6 @@
 /// The quorums, the choice of voters and the tolerated failures, against the table of the design and brute force.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 import Testing
 
 @Suite struct QuorumTests {

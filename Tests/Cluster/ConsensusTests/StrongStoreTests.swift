@@ -1,10 +1,10 @@
 /// The folders of strong keyspaces on the real file system and in memory. `VotingWorld` covers crashes and full disks.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
+import A2Simulator
+import A2Storage
+import A2TestSupport
 import Foundation
-import Simulator
-import Storage
-import TestSupport
 import Testing
 
 @Suite struct StrongStoreTests {

@@ -1,6 +1,6 @@
 /// The whole system of strong keyspaces under random faults, and with each rule of its request path left out.
-import Simulator
-import TestSupport
+import A2Simulator
+import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct StrongSystemTests {

@@ -1,6 +1,6 @@
 /// A simulated cluster with the timing of real nodes, which a test steers step by step.
-import Consensus
-import Simulator
+import A2Consensus
+import A2Simulator
 import Testing
 
 final class ToyCluster {

@@ -1,7 +1,7 @@
 /// The protocol and its files under random faults, in every layout, and with each of its rules left out.
-import Consensus
-import Simulator
-import TestSupport
+import A2Consensus
+import A2Simulator
+import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct VotingSimulationTests {

@@ -1,10 +1,10 @@
 /// The ring that peers read: frames come back whole, in order, or the reader learns that it has lost its place.
-import Base
+import A2Base
 import Foundation
 import Synchronization
 import Testing
 
-@testable import Replication
+@testable import A2Backlog
 
 private final class Ring: Sendable {
     private let address: UInt

@@ -1,8 +1,8 @@
 /// The delays between two dials of a peer that does not answer.
-import Base
+import A2Base
 import Testing
 
-@testable import Replication
+@testable import A2PeerWire
 
 @Suite struct BackoffTests {
     @Test("The bound doubles from 100 ms to 5 s and delays spread over all of it", arguments: 1...5)

@@ -1,9 +1,9 @@
 /// Where a peer's stream goes on from, and where positions of the backlog stand in the log.
-import Base
+import A2Base
 import Synchronization
 import Testing
 
-@testable import Replication
+@testable import A2Backlog
 
 private func places(_ list: [(backlog: UInt64, log: UInt64)], spacing: UInt64 = 1, max: Int = 1 << 14) -> LogPlaces {
     var places = LogPlaces(spacingBytes: spacing, countMax: max)

@@ -1,8 +1,8 @@
 /// Clocks that lead, jump, step back and stand still.
-import Base
+import A2Base
 import Testing
 
-@testable import Replication
+@testable import A2Membership
 
 private let start: Int64 = 1_800_000_000_000
 

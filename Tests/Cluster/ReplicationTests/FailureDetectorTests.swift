@@ -1,8 +1,9 @@
 /// Clusters of detectors on links that tests cut and mend.
-import Base
+import A2Base
 import Testing
 
-@testable import Replication
+@testable import A2Membership
+@testable import A2PeerWire
 
 private func replica(_ node: Int) -> Replica { Replica(node: UInt8(node), generation: 0) }
 

@@ -1,9 +1,9 @@
 /// Frames as bytes: what is written reads back, and nothing else reads at all.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Replication
+@testable import A2PeerWire
 
 private struct FrameMaker {
     var random: SeededRandom

@@ -1,8 +1,8 @@
 /// Two nodes introduce themselves; copies, twins and those of other clusters get nowhere.
-import Base
+import A2Base
 import Testing
 
-@testable import Replication
+@testable import A2PeerWire
 
 private func identity(
     _ node: UInt8, cluster: String = "c", incarnation: UInt128? = nil, generation: UInt8 = 0, port: Int? = nil

@@ -1,9 +1,9 @@
 /// The secret of a cluster on a connection: a stranger gets nowhere with it and hears nothing, also one
 /// between two nodes that know it.
-import Base
+import A2Base
 import Testing
 
-@testable import Replication
+@testable import A2PeerWire
 
 private let key = [UInt8](1...32)
 private let place = LinkPlace(name: "two:16379", socket: "10.0.0.2:16379")

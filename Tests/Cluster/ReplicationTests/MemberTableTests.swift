@@ -1,8 +1,8 @@
 /// The member table: a join under any order of merges, and decisions that hold only when everybody has said so.
-import Base
+import A2Base
 import Testing
 
-@testable import Replication
+@testable import A2PeerWire
 
 private func replica(_ node: UInt8, _ generation: UInt8 = 0) -> Replica { Replica(node: node, generation: generation) }
 

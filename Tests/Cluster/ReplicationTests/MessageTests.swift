@@ -1,9 +1,9 @@
 /// Messages as bytes: what is written reads back, and whatever else arrives ends in a failure, never in a trap.
-import Base
-import Simulator
+import A2Base
+import A2Simulator
 import Testing
 
-@testable import Replication
+@testable import A2PeerWire
 
 /// The message with the bytes of its views instead of where they lie.
 private func describe(_ message: LinkMessage) -> String {

@@ -1,7 +1,7 @@
 /// Addresses as operators write them.
 import Testing
 
-@testable import Replication
+@testable import A2PeerWire
 
 @Suite struct PeerAddressTests {
     @Test(

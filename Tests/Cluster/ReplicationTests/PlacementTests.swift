@@ -1,6 +1,7 @@
 /// The plan of a region: its balance, its zones, what a change moves, and the options in the member table.
-import Base
-import Replication
+import A2Base
+import A2Membership
+import A2PeerWire
 import Testing
 
 struct PlacementTests {

@@ -1,6 +1,6 @@
 /// When a node keeps its place as the one that Sentinel clients are sent to, and when it starts again.
-import Base
-import Replication
+import A2Base
+import A2Membership
 import Testing
 
 @Suite struct SeniorityTests {

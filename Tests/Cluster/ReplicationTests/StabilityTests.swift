@@ -1,6 +1,6 @@
 /// The cuts that follow from what members announce.
-import Base
-import Replication
+import A2Base
+import A2Replication
 import Testing
 
 @Suite struct StabilityTests {

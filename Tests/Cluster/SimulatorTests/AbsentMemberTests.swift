@@ -1,18 +1,17 @@
 /// The rules that free memory while a member is away. Each test of a rule also runs without it, and has to go wrong then.
-import NodeState
+import A2Execution
+import A2NodeState
 
 #if DEBUG
-    import Base
-    import CRDT
-    import Commands
-    import Core
-    import RESP
-    import Replication
+    import A2Base
+    import A2CRDT
+    import A2Commands
+    import A2RESP
     import Synchronization
     import Testing
 
-    @testable import Engine
-    @testable import Simulator
+    @testable import A2Keyspace
+    @testable import A2Simulator
 
     /// Nodes that have met, of which the last is away.
     private struct Absence {

@@ -1,13 +1,15 @@
 /// Others settle by what a node announces: whatever that is, the node still knows it after a crash.
-import Base
-import Commands
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2NodeState
+import A2PeerWire
 import Testing
 
-@testable import Core
-@testable import Engine
-@testable import Simulator
+@testable import A2Execution
+@testable import A2Keyspace
+@testable import A2Replication
+@testable import A2Simulator
 
 @Suite struct AnnouncementTests {
     private static func comeBack(_ entries: [SimEntry], _ desk: Desk) throws -> SimNode {

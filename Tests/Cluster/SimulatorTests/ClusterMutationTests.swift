@@ -1,15 +1,15 @@
 /// The simulator of clusters is itself tested: each rule of replication left out must be seen to go wrong.
 #if DEBUG
-    import Base
-    import CRDT
-    import Core
-    import Engine
+    import A2PeerWire
+    import A2Base
+    import A2CRDT
+    import A2Replication
+    import A2Keyspace
     import Glibc
-    import Replication
-    import TestSupport
+    import A2TestSupport
     import Testing
 
-    @testable import Simulator
+    @testable import A2Simulator
 
     @Suite(.longRunning) struct ClusterMutationTests {
         struct Rule: Sendable {

@@ -2,12 +2,12 @@
 /// seeds each profile takes, A2_SIM_PROFILE picks one profile, A2_SIM_TRACE prints what
 /// happens, and with A2_SIM_KEY what each node remembers of a key. A fault that a seed has found gets a scenario in
 /// `RegressionTests`.
-import Base
+import A2Base
+import A2TestSupport
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 private func environment(_ name: String) -> UInt64? {
     guard let value = getenv(name) else { return nil }

@@ -1,17 +1,17 @@
+import A2Backlog
+import A2Base
+import A2Commands
 /// Collections whose cells have a history, because the node has peers.
-import Base
-import Commands
-import Core
-import Engine
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RDB
+import A2RESP
+import A2TestSupport
 import Glibc
-import NodeState
-import RDB
-import RESP
-import Replication
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct CollectionHistoryTests {
     @Test("A score beyond 64 bits is not cut off", arguments: [1, 2])

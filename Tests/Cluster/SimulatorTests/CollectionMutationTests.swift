@@ -1,12 +1,12 @@
 /// The rules of collections and streams: each schedule ends as it should with its rule, and otherwise without.
 #if DEBUG
-    import Base
-    import CRDT
-    import Core
-    import TestSupport
+    import A2Execution
+    import A2Base
+    import A2CRDT
+    import A2TestSupport
     import Testing
 
-    @testable import Simulator
+    @testable import A2Simulator
 
     @Suite struct CollectionMutationTests {
         /// A step is "node command", "0>1" for the frames of one node to another, "sync", "beat", "settle", or "sweep" for node 0 a second later.

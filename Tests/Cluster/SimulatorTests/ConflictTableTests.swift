@@ -1,9 +1,9 @@
 /// The documented conflicts of strings, counters and expiry, by real commands on whole nodes.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct ConflictTableTests {
     static let sizes = [2, 3]

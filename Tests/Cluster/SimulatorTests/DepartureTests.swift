@@ -1,14 +1,14 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2NodeState
+import A2PeerWire
 /// Who is gone is counted until everybody who may have more of it has been asked, and the gate waits for that and for the
 /// clock.
-import Base
-import CRDT
-import Commands
-import Core
-import NodeState
-import Replication
+import A2Replication
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct DepartureTests {
     private static func identity(_ number: UInt8) throws -> PeerIdentity {

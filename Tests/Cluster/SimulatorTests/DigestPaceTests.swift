@@ -1,17 +1,17 @@
 /// The comparison of digests shares a thread with replication, so it works in slices and skips what has not changed.
-import NodeState
+import A2Execution
+import A2Membership
+import A2NodeState
 
 #if DEBUG
-    import Base
-    import Commands
-    import Core
-    import RESP
-    import Replication
-    import TestSupport
+    import A2Base
+    import A2Commands
+    import A2RESP
+    import A2TestSupport
     import Testing
 
-    @testable import Engine
-    @testable import Simulator
+    @testable import A2Keyspace
+    @testable import A2Simulator
 
     @Suite(.longRunning) struct DigestPaceTests {
         private static let fieldCount = 60_000

@@ -1,16 +1,16 @@
+import A2NodeState
 /// Rules that random schedules seldom need. Each has a schedule of its own, which goes well with the rule and wrong without.
-import NodeState
+import A2Replication
 
 #if DEBUG
-    import Base
-    import CRDT
-    import Commands
-    import Core
-    import Engine
-    import RESP
+    import A2Base
+    import A2CRDT
+    import A2Commands
+    import A2Keyspace
+    import A2RESP
     import Testing
 
-    @testable import Simulator
+    @testable import A2Simulator
 
     @Suite struct DirectedMutationTests {
         @Test("A joiner is counted by a member that has not met it", arguments: [true, false])

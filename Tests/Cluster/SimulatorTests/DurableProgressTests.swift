@@ -1,7 +1,8 @@
 /// What is known to be on the disk, where readings come faster than syncs.
 import Testing
 
-@testable import Core
+@testable import A2Execution
+@testable import A2Replication
 
 struct DurableProgressTests {
     @Test("However many readings wait, each sync tells nearly all that it covers") func manyReadings() {

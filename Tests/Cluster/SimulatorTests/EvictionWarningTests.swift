@@ -1,12 +1,12 @@
+import A2Base
+import A2Commands
 /// An eviction is a DEL for all nodes: the one that evicts although others have room says so.
-import Base
-import Commands
-import Core
-import NodeState
-import RESP
+import A2Execution
+import A2NodeState
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct EvictionWarningTests {
     private func fill(_ scenario: Scenario, _ index: Int) {

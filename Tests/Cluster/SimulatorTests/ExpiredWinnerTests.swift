@@ -1,10 +1,10 @@
 /// Of two types under one key the loser never shows again, also when the winner expires.
-import Base
-import Engine
-import RESP
+import A2Base
+import A2Keyspace
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct ExpiredWinnerTests {
     /// The first command runs at node 1, the others later at node 0.

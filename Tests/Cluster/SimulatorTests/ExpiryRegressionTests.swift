@@ -1,10 +1,10 @@
 /// Faults of expiry that the soak has found, each as a directed scenario.
-import Base
-import Engine
-import RESP
+import A2Base
+import A2Keyspace
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct ExpiryRegressionTests {
     @Test("A field that outlives one deadline expires at its next")

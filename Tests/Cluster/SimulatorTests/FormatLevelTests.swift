@@ -1,12 +1,12 @@
 /// Clusters whose nodes run two releases. The level that only test builds have stands in for the next one.
-import Base
-import NodeState
-import RESP
-import Replication
-import TestSupport
+import A2Base
+import A2NodeState
+import A2PeerWire
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 extension Scenario {
     /// Three members with disks.

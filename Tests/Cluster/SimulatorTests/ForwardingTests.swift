@@ -1,8 +1,9 @@
 /// Forwarding while homes change. A2_SIM_SEED replays a seed, and A2_SIM_RUNS sets how many each test takes.
-import Base
-import Core
-import Simulator
-import TestSupport
+import A2Base
+import A2Execution
+import A2Remote
+import A2Simulator
+import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct ForwardingTests {

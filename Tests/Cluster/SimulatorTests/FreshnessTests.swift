@@ -1,13 +1,15 @@
+import A2Base
+import A2Membership
+import A2NodeState
 /// A holder that returns is the home of nothing until it has the writes that it missed.
-import Base
-import NodeState
-import RESP
-import Replication
-import TestSupport
+import A2PeerWire
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Core
-@testable import Simulator
+@testable import A2Execution
+@testable import A2Replication
+@testable import A2Simulator
 
 @Suite(.longRunning) struct FreshnessTests {
     /// Three durable nodes that each hold everything, of which the last has missed a write and is stopped.

@@ -1,14 +1,13 @@
 /// Founding and joining a cluster, at three nodes whose links have unequal delays.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
+import A2Replication
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct JoiningTests {
     private static let mesh = [[1, 2], [0, 2], [0, 1]]

@@ -1,7 +1,8 @@
+import A2Backlog
 /// What the identity keeps of a node's replication: it reads back, and what it is not is refused.
-import Base
-import Core
-import Replication
+import A2Base
+import A2Execution
+import A2PeerWire
 import Testing
 
 @Suite struct KeptReplicationTests {

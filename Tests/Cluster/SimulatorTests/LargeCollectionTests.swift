@@ -1,18 +1,19 @@
 /// What is done to a collection costs what it changes, however large the collection is.
-import NodeState
+import A2Execution
+import A2NodeState
+import A2Replication
 
 #if DEBUG
-    import Base
-    import CRDT
-    import Commands
-    import Core
+    import A2Base
+    import A2CRDT
+    import A2Commands
     import Glibc
-    import RESP
-    import TestSupport
+    import A2RESP
+    import A2TestSupport
     import Testing
 
-    @testable import Engine
-    @testable import Simulator
+    @testable import A2Keyspace
+    @testable import A2Simulator
 
     @Suite(.longRunning) struct LargeCollectionTests {
         struct Kind: Sendable {

@@ -1,12 +1,12 @@
 /// A peer never has neither name of a RENAME, whatever the size of the value.
-import Base
-import Commands
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2NodeState
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct LargeRenameTests {
     private static let large = String(repeating: "v", count: 40_000)

@@ -1,14 +1,14 @@
 /// TTLs across regions, by real commands on whole nodes: the documented cases, one mutation for each rule, and random
 /// schedules.
-import Base
-import CRDT
-import Engine
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2RESP
+import A2TestSupport
 import Foundation
-import RESP
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 private func environment(_ name: String) -> UInt64? { getenv(name).flatMap { UInt64(String(cString: $0)) } }
 

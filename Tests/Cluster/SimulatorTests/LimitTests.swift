@@ -1,13 +1,13 @@
 /// Values as long as they can be, and commands that would make them longer: everything that a node writes then can be
 /// read by every other, out of frames, logs, snapshots and states. The limit holds for a whole process, so each test has
 /// one of its own, where values are short.
-import Base
+import A2Base
+import A2TestSupport
 import Glibc
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 #if DEBUG
     @Suite(.longRunning) struct LimitTests {

@@ -1,9 +1,9 @@
 /// LSET against concurrent writes of the same element.
-import Engine
-import RESP
+import A2Keyspace
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct ListSetConflictTests {
     private static func story(_ name: String, _ steps: String, _ list: String) -> Story {

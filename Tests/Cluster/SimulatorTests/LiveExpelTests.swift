@@ -1,14 +1,16 @@
+import A2Base
+import A2Commands
+import A2Membership
+import A2NodeState
 /// A node is expelled while it still writes. The members hear of that at different times, and must end with equal data.
-import Base
-import Commands
-import NodeState
-import RESP
-import Replication
-import TestSupport
+import A2PeerWire
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Core
-@testable import Simulator
+@testable import A2Execution
+@testable import A2Replication
+@testable import A2Simulator
 
 @Suite(.longRunning) struct LiveExpelTests {
     private func expelFirst(by index: Int, _ scenario: Scenario, isForced: Bool = false) {

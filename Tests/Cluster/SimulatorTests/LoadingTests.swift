@@ -1,10 +1,9 @@
 /// What a node that starts with nothing tells clients before its peers have told it what there is.
-import Base
-import RESP
-import Replication
+import A2Base
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct LoadingTests {
     private let loading = ReplyValue.error(Array("LOADING Redis is loading the dataset in memory".utf8))

@@ -1,15 +1,14 @@
+import A2Base
+import A2Commands
+import A2Keyspace
 /// Whole nodes under a steady stream of new limiter keys, while one member is cut off.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
-import TestSupport
+import A2Membership
+import A2NodeState
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct LongAbsenceTests {
     private let partition = Slots.partition("{a}")

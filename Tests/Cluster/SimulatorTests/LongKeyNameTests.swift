@@ -1,14 +1,14 @@
 /// The elements of a collection do not repeat its key's name: not in frames, in states, or in memory.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct LongKeyNameTests {
     private static let name = "{a}" + String(repeating: "k", count: 5000)

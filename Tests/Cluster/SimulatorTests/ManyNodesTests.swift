@@ -1,18 +1,19 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2RESP
 /// A large spread cluster with the shipping intervals: it doubles under writes, idles, and loses a zone.
 /// A2_SIM_NODES sets its size; without it the suite is skipped, because it takes minutes.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
+import A2Replication
+import A2TestSupport
 import Glibc
-import NodeState
-import RESP
-import Replication
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 private let nodeCount = getenv("A2_SIM_NODES").flatMap { Int(String(cString: $0)) }
 

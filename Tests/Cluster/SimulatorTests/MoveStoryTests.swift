@@ -1,19 +1,20 @@
 /// For each rule of moving partitions, a short schedule that is harmless with the rule and does harm without it. Random
 /// schedules rarely find these faults.
 #if DEBUG
-    import Base
-    import CRDT
-    import Commands
-    import Core
-    import Engine
+    import A2Membership
+    import A2Base
+    import A2CRDT
+    import A2Commands
+    import A2Replication
+    import A2Keyspace
     import Glibc
-    import NodeState
-    import RESP
-    import Replication
-    import TestSupport
+    import A2NodeState
+    import A2RESP
+    import A2PeerWire
+    import A2TestSupport
     import Testing
 
-    @testable import Simulator
+    @testable import A2Simulator
 
     /// Four nodes with disks. At first nodes 1 and 2 hold the story's partition, and nodes 2 and 3 a second one.
     ///

@@ -1,11 +1,11 @@
 /// The simulator is itself tested: each rule left out must be seen to go wrong, or a run that finds nothing
 /// proves nothing about it.
 #if DEBUG
-    import CRDT
-    import TestSupport
+    import A2CRDT
+    import A2TestSupport
     import Testing
 
-    @testable import Simulator
+    @testable import A2Simulator
 
     @Suite(.longRunning) struct MutationTests {
         static let rules: [(name: String, faults: Faults)] = [

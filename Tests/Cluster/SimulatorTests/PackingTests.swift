@@ -1,14 +1,14 @@
 /// No client, peer or export can tell how a node stores its cells. A2_SIM_SEED replays a seed, and A2_SIM_RUNS sets how many
 /// there are.
-import Base
-import CRDT
-import Engine
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2RESP
+import A2TestSupport
 import Glibc
-import RESP
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 /// Three nodes that write collections larger than the tiny limits, and exchange frames late.
 private struct Trio {

@@ -1,12 +1,12 @@
 /// Undo in the simulator: the past at random moments, and restored values that meet concurrent writes. A2_SIM_RUNS sets how
 /// many seeds each test takes, A2_SIM_SEED the first.
 
-import CRDT
-import RESP
-import TestSupport
+import A2CRDT
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct PastTests {
     private func seeds(_ count: Int) -> Range<UInt64> {

@@ -1,13 +1,13 @@
 /// The work of a patch does not grow with the patches before it, although nothing settles.
 #if DEBUG
-    import Base
-    import CRDT
-    import Core
-    import TestSupport
+    import A2Execution
+    import A2Base
+    import A2CRDT
+    import A2TestSupport
     import Testing
 
-    @testable import Engine
-    @testable import Simulator
+    @testable import A2Keyspace
+    @testable import A2Simulator
 
     @Suite(.longRunning) struct PatchCostTests {
         struct Load: Sendable, CustomStringConvertible {

@@ -1,13 +1,13 @@
 /// Packing of patches while a member is away: each rule ends as it should, and otherwise without the rule.
 #if DEBUG
-    import Base
-    import CRDT
-    import Engine
-    import RESP
-    import TestSupport
+    import A2Base
+    import A2CRDT
+    import A2Keyspace
+    import A2RESP
+    import A2TestSupport
     import Testing
 
-    @testable import Simulator
+    @testable import A2Simulator
 
     @Suite struct PatchPackingTests {
         struct Rule: Sendable, CustomStringConvertible {

@@ -1,12 +1,12 @@
+import A2Commands
 /// Libraries that come from a peer.
-import Commands
-import Core
-import NodeState
-import RESP
+import A2Execution
+import A2NodeState
+import A2RESP
 import Testing
 
-@testable import Engine
-@testable import Simulator
+@testable import A2Keyspace
+@testable import A2Simulator
 
 @Suite struct PeerLibraryTests {
     private let scenario = Scenario.mesh(2)

@@ -1,11 +1,13 @@
 /// The network runs a protocol that it does not know, without replication.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 import Testing
 
-@testable import Core
-@testable import Simulator
+@testable import A2Execution
+@testable import A2Replication
+@testable import A2Simulator
 
 /// Answers each message once. It borrows the kind of PUBLISH, which has no other owner here.
 private final class Echo: PeerProtocol {

@@ -1,11 +1,11 @@
+import A2Base
+import A2Commands
+import A2NodeState
 /// What A2.PEERS says of a peer that has no link: what is unknown is null, and the reason stands beside it.
-import Base
-import Commands
-import Core
-import NodeState
+import A2Replication
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct PeerReportTests {
     private func peer(_ scenario: Scenario, _ index: Int, of observer: Int) throws -> ClusterReport.Peer {

@@ -1,15 +1,15 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2NodeState
+import A2RESP
 /// Workers in three regions on one queue; messages and invalidations that follow their data.
-import Base
-import CRDT
-import Commands
-import Core
-import NodeState
-import RESP
+import A2Replication
+import A2TestSupport
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct QueueTests {
     enum Kind: CaseIterable {

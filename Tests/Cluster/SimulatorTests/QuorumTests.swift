@@ -1,15 +1,17 @@
 /// The consistency `quorum`: no read misses a write that finished before it, and each rule is needed for that.
 #if DEBUG
-    import Base
-    import Commands
-    import Core
-    import NodeState
-    import RESP
-    import Replication
-    import TestSupport
+    import A2Backlog
+    import A2Membership
+    import A2Base
+    import A2Commands
+    import A2Replication
+    import A2NodeState
+    import A2RESP
+    import A2PeerWire
+    import A2TestSupport
     import Testing
 
-    @testable import Simulator
+    @testable import A2Simulator
 
     /// A loop's steps for a quorum client.
     extension Scenario {

@@ -1,5 +1,5 @@
 /// What the commands of quotas answer on a node that is alone.
-import RESP
+import A2RESP
 import Testing
 
 @Suite struct QuotaCommandsTests {

@@ -1,15 +1,13 @@
 /// No limit is exceeded, whatever fails; and without each of its rules one is.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import Replication
-import TestSupport
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct QuotaSafetyTests {
     private static let firstSeed = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)

@@ -1,15 +1,15 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
 /// Tokens go where they are wanted, and what is no longer used takes no memory.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
+import A2Replication
+import A2TestSupport
 import Glibc
-import NodeState
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct QuotaSharingTests {
     @Test("A small limit lets exactly so many through, wherever they come", arguments: [(3, 5), (7, 5), (5, 1)])

@@ -1,15 +1,16 @@
+import A2Base
+import A2CRDT
+import A2Commands
 /// Clients of quotas on a simulated cluster, and a judge that sees every admission in true time.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2RESP
+import A2Replication
 import Synchronization
 
-@testable import Simulator
+@testable import A2Simulator
 
 final class QuotaWorld {
     final class Quota {

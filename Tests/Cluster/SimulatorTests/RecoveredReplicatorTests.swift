@@ -1,16 +1,19 @@
 /// A node that comes back from its disk: which cluster it has, and what the disk must know before anybody else does.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2RESP
 import Synchronization
 import Testing
 
-@testable import Core
-@testable import Simulator
+@testable import A2Execution
+@testable import A2Replication
+@testable import A2Simulator
 
 @Suite struct RecoveredReplicatorTests {
     private static func past(of desk: Desk) throws -> RecoveredState {

@@ -1,8 +1,8 @@
 /// A few nodes without surprises from the network, for conflicts spelled out command by command.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
-@testable import Simulator
+@testable import A2Simulator
 
 struct Regions {
     var simulation: Simulation

@@ -1,20 +1,23 @@
+import A2Backlog
 /// Faults of replication and recovery that the soak has found, each as a directed scenario.
 ///
 /// A seed replays another schedule as soon as the simulator draws differently, so no seed is kept. A scenario with a
 /// fault flag runs twice: it has to end well with the fix, and badly without.
-import NodeState
+import A2Membership
+import A2NodeState
 
 #if DEBUG
-    import Base
-    import CRDT
-    import Commands
-    import Engine
-    import RESP
-    import Replication
+    import A2Base
+    import A2CRDT
+    import A2Commands
+    import A2Keyspace
+    import A2RESP
+    import A2PeerWire
     import Testing
 
-    @testable import Core
-    @testable import Simulator
+    @testable import A2Replication
+    @testable import A2Execution
+    @testable import A2Simulator
 
     @Suite struct RegressionTests {
         // MARK: Handshakes

@@ -1,12 +1,11 @@
 /// Who is told that it is no member any more, and what a change of the member table costs.
-import Base
-import Commands
-import Core
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2NodeState
+import A2PeerWire
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct RemovalTests {
     private static func identity(_ number: UInt8) throws -> PeerIdentity {

@@ -1,10 +1,10 @@
+import A2TestSupport
 /// Clients of a cluster replace and delete values that no other write makes. However a value had come to a node, by its frame
 /// or by a state that ran ahead of it: where a client's remove of it has been applied, it never shows again.
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct ReplacedValueTests {
     /// Links are cut between two, so that a third tells in a state what the frames behind the cut will bring; and slow, so

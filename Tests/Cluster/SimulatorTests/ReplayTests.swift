@@ -1,17 +1,16 @@
 /// A node made again out of its log, and of a snapshot and the rest of it, shows what it showed before.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
+import A2TestSupport
 import Glibc
-import NodeState
-import RESP
-import Replication
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct ReplayTests {
     private static let runs = getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) } ?? 40

@@ -1,13 +1,13 @@
+import A2Backlog
+import A2Base
+import A2Commands
+import A2NodeState
+import A2RESP
 /// What earlier systems got wrong, each as a scenario of whole nodes.
-import Base
-import Commands
-import Core
-import NodeState
-import RESP
-import Replication
+import A2Replication
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct ReplicationScenarioTests {
     @Test("Two nodes that dial each other send everything once")

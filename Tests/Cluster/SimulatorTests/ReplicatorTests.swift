@@ -1,15 +1,17 @@
 /// One node's replication against a peer that says what it wants: what must not be believed, and who must not write.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2RESP
 import Testing
 
-@testable import Core
-@testable import Simulator
+@testable import A2Execution
+@testable import A2Replication
+@testable import A2Simulator
 
 /// A member of a cluster with one seed, and a scripted peer at that seed's address.
 final class Desk {

@@ -1,12 +1,13 @@
 /// A cluster in which nothing happens but what a test says.
-import Base
-import Commands
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Membership
+import A2NodeState
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 struct Scenario {
     let cluster: Cluster

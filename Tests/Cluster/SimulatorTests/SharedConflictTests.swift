@@ -1,10 +1,10 @@
 /// The conflict table on the core alone, and on whole clusters whose network parts: at two nodes and at three.
-import Base
-import RESP
-import TestSupport
+import A2Base
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct SharedConflictTests {
     /// As the table writes replies.

@@ -1,13 +1,14 @@
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
 /// What a server's loop does for clients that wait and listen, on a node of a scenario.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2RESP
 
-@testable import Simulator
+@testable import A2Simulator
 
 final class SimulatedLoop {
     private let scenario: Scenario

@@ -1,12 +1,12 @@
 /// Whole nodes under random schedules. A failing seed is replayed with A2_SIM_SEED, A2_SIM_RUNS sets how many
 /// seeds each test takes.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
+import A2TestSupport
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 private func environment(_ name: String) -> UInt64? {
     guard let value = getenv(name) else { return nil }

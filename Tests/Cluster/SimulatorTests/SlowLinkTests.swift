@@ -1,12 +1,12 @@
+import A2Commands
 /// A value that needs longer on a link than silence is allowed to last: it arrives, and the link stays up.
-import Commands
-import Core
-import NodeState
-import RESP
-import Replication
+import A2Membership
+import A2NodeState
+import A2RESP
+import A2Replication
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct SlowLinkTests {
     private static let bytesPerMillisecond = 50

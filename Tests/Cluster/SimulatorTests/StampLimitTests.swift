@@ -1,16 +1,18 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
 /// Stamps of a peer that lie decades ahead: no clock here follows them, wherever in a message they stand, and no other
 /// peer is told of them.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Membership
+import A2NodeState
+import A2PeerWire
+import A2RESP
 import Testing
 
-@testable import Core
-@testable import Simulator
+@testable import A2Execution
+@testable import A2Replication
+@testable import A2Simulator
 
 @Suite struct StampLimitTests {
     private static let peer = Replica(node: 2, generation: 0)

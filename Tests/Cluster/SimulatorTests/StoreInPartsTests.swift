@@ -1,13 +1,13 @@
 /// COPY, RENAME and STORE in parts do what they do in one step.
-import Base
-import Commands
-import Core
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Execution
+import A2NodeState
+import A2RESP
 import Testing
 
-@testable import Engine
-@testable import Simulator
+@testable import A2Keyspace
+@testable import A2Simulator
 
 @Suite struct StoreInPartsTests {
     private static let filling = [

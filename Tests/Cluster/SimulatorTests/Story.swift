@@ -1,11 +1,11 @@
+import A2Base
 /// A conflict in one line, played on members that exchange frames or states.
-import Base
-import Core
-import Engine
-import RESP
+import A2Execution
+import A2Keyspace
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 struct Story: Sendable, CustomStringConvertible {
     let description: String

@@ -1,11 +1,11 @@
 /// Streams, groups, scripts and libraries on simulated clusters.
-import Base
-import CRDT
-import RESP
-import TestSupport
+import A2Base
+import A2CRDT
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct StreamAndScriptTests {
     @Test("The table of conflicts holds", arguments: [2, 3]) func conflicts(nodes: Int) {

@@ -1,9 +1,9 @@
 /// XREAD with default settings on a stream that several nodes write.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct StreamOrderTests {
     private static let delay: Int64 = 20

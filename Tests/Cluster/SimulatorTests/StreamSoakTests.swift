@@ -1,15 +1,14 @@
 /// Producers and consumers of one group in three regions, while links are cut, nodes crash and clocks step.
 ///
 /// A2_SIM_RUNS sets how many seeds run, of 20 simulated seconds each: 180 are an hour.
-import Base
-import Commands
-import Core
-import NodeState
-import RESP
-import TestSupport
+import A2Base
+import A2Commands
+import A2NodeState
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite(.longRunning) struct StreamSoakTests {
     @Test(

@@ -1,15 +1,15 @@
 /// Three nodes, of which one receives removes and the writes that they remove in the wrong order. Work is counted in visits
 /// of buckets and index entries, so the bounds do not depend on the machine.
 #if DEBUG
-    import Base
-    import CRDT
-    import Core
-    import RESP
-    import TestSupport
+    import A2Execution
+    import A2Base
+    import A2CRDT
+    import A2RESP
+    import A2TestSupport
     import Testing
 
-    @testable import Engine
-    @testable import Simulator
+    @testable import A2Keyspace
+    @testable import A2Simulator
 
     @Suite(.longRunning) struct UnequalDelayTests {
         private func visits(_ body: () -> Void) -> Int {

@@ -1,8 +1,8 @@
 /// Users on simulated clusters.
-import TestSupport
+import A2TestSupport
 import Testing
 
-@testable import Simulator
+@testable import A2Simulator
 
 @Suite struct UserTests {
     @Test("Revocation wins, also once the edits are stable", arguments: [2, 3]) func conflicts(nodes: Int) {

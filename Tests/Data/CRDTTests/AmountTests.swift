@@ -1,8 +1,8 @@
 /// Exact decimals.
-import Base
+import A2Base
 import Testing
 
-@testable import CRDT
+@testable import A2CRDT
 
 @Suite struct AmountTests {
     @Test(

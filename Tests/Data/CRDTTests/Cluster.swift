@@ -1,7 +1,7 @@
 /// A few replicas of one partition that exchange encoded frames, small enough to run thousands of schedules.
-import Base
+import A2Base
 
-@testable import CRDT
+@testable import A2CRDT
 
 /// Mutations the replicas themselves leave out, beside `Faults`.
 struct ClusterFaults {

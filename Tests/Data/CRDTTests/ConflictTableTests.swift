@@ -1,8 +1,8 @@
 /// The documented conflicts of strings, counters and expiry, at two and three nodes.
-import Base
+import A2Base
 import Testing
 
-@testable import CRDT
+@testable import A2CRDT
 
 @Suite struct ConflictTableTests {
     static let sizes = [2, 3]

@@ -1,9 +1,9 @@
 /// Random schedules: whatever the order of frames and the moments of settling, everybody ends with the same.
-import Base
-import TestSupport
+import A2Base
+import A2TestSupport
 import Testing
 
-@testable import CRDT
+@testable import A2CRDT
 
 struct Schedule {
     var cluster: Cluster

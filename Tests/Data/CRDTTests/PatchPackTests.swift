@@ -1,8 +1,8 @@
 /// Packed patches in a cell, beside the patches that they stand for.
-import Base
+import A2Base
 import Testing
 
-@testable import CRDT
+@testable import A2CRDT
 
 @Suite struct PatchPackTests {
     private static let author = Replica(node: 1, generation: 0)

@@ -1,8 +1,8 @@
 /// Records as bytes: every delta survives the trip, and no bytes do harm.
-import Base
+import A2Base
 import Testing
 
-@testable import CRDT
+@testable import A2CRDT
 
 private func encoded(_ record: Record) -> [UInt8] {
     var buffer = ByteBuffer()

@@ -1,8 +1,8 @@
 /// Rules that matter too seldom for chance to show: one scenario each, run with the rule and without.
-import Base
+import A2Base
 import Testing
 
-@testable import CRDT
+@testable import A2CRDT
 
 struct Rule: Sendable, CustomTestStringConvertible {
     let name: String

@@ -1,8 +1,8 @@
 /// A patch names the stamp at which its author settled the value. Other nodes may have settled it under another stamp.
-import Base
+import A2Base
 import Testing
 
-@testable import CRDT
+@testable import A2CRDT
 
 @Suite struct SettledPatchTests {
     private let key = testKey("k")

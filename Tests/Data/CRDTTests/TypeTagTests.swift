@@ -1,6 +1,6 @@
 /// Every value that a type tag can have is either read back as it was written, or rejected.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
 @Suite struct TypeTagTests {

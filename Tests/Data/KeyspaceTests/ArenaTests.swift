@@ -1,8 +1,8 @@
 /// Blocks do not overlap, keep what is in them, and are counted.
-import Base
+import A2Base
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 @Suite struct ArenaTests {
     private struct Block {

@@ -1,10 +1,10 @@
 /// A bitmap that is written all the time while a member is away.
 #if DEBUG
-    import Base
-    import TestSupport
+    import A2Base
+    import A2TestSupport
     import Testing
 
-    @testable import Engine
+    @testable import A2Keyspace
 
     @Suite(.longRunning) struct BitmapCostTests {
         @Test("The 100,000th SETBIT costs at most twice the average of the first thousand, also on the peer")

@@ -1,11 +1,11 @@
 /// Frames of several writes: taken back, they leave no trace; run again, they do what they would have done at once.
 #if DEBUG
-    import Base
-    import CRDT
-    import TestSupport
+    import A2Base
+    import A2CRDT
+    import A2TestSupport
     import Testing
 
-    @testable import Engine
+    @testable import A2Keyspace
 
     private struct Write {
         let random: SeededRandom

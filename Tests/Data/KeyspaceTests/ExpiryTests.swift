@@ -1,9 +1,9 @@
 /// The sweep frees what is due and nothing else; eviction takes what its policy says.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 @Suite struct ExpiryTests {
     @Test("Listeners hear that a hash has expired, also beside a hash with field deadlines", arguments: [false, true])

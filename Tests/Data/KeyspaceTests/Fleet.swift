@@ -1,9 +1,9 @@
 /// Replicas of one partition that exchange frames, heartbeats and whole states, beside one that only ever applies
 /// frames and never settles: what that one shows, all must show.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
-@testable import Engine
+@testable import A2Keyspace
 
 struct FleetFrame {
     let stamp: Stamp

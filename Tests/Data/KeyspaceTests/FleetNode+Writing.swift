@@ -1,8 +1,8 @@
 /// Nodes of a fleet, written to by hand at a millisecond of the test's choice.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
-@testable import Engine
+@testable import A2Keyspace
 
 func state(of origin: FleetNode, for node: FleetNode) -> [UInt8] {
     var export = StateExport(node.partition.pointee.stateRequest())

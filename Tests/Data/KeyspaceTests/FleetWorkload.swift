@@ -1,8 +1,8 @@
 /// What the clients of a fleet do.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
-@testable import Engine
+@testable import A2Keyspace
 
 extension Fleet {
     mutating func write(_ node: Int) {

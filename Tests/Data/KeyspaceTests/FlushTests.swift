@@ -1,9 +1,9 @@
 /// FLUSHDB at one replica and what becomes of it at another.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 /// One partition of one node, and the frames it has written.
 private final class FlushingReplica {

@@ -1,9 +1,9 @@
 /// Increments of a replica whose process has ended: the next process of it does not go on with its runs.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 @Suite struct FormerRunTests {
     private static let key = Array("n".utf8)

@@ -1,9 +1,9 @@
 /// Keys that are gone are not counted, however long their history stays because a member is away.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 extension UnsafeMutablePointer<Partition> {
     /// What the tables should have counted, by looking at every entry.

@@ -1,9 +1,9 @@
 /// What has not settled is memory in use like any other, from its first byte until it has gone.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 extension UnsafeMutablePointer<Partition> {
     /// Whether the partition has counted what its entries own, by asking each.

@@ -1,11 +1,11 @@
 /// States that are written or joined in slices while clients write.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
+import A2TestSupport
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 @Suite struct JoinWalkTests {
     private let start = PartitionBench.start

@@ -1,9 +1,9 @@
 /// The order of lists and sorted sets, against a sorted array.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 @Suite struct OrderedTreeTests {
     /// Entries with names and nothing else.

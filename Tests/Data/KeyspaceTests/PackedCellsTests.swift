@@ -1,10 +1,10 @@
 /// Fuzzes the block codecs against a plain array of cells. `A2_PACK_SEEDS` sets the number of seeds of each layout.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Foundation
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private struct ModelCell: Equatable {
     var name: [UInt8]

@@ -1,9 +1,9 @@
 /// Collections in blocks: their memory, their order, and walks that pause while cells change their form.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 extension PartitionBench {
     fileprivate func change(_ type: ValueType, drafts: Bool = false, _ body: (CollectionHandle) -> Void) {

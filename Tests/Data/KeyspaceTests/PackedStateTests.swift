@@ -1,7 +1,7 @@
 /// Packed patches in states that overtake frames, are written in slices, or reach a node that has lost its memory.
 #if DEBUG
-    import CRDT
-    import TestSupport
+    import A2CRDT
+    import A2TestSupport
     import Testing
 
     @Suite(.longRunning) struct PackedStateTests {

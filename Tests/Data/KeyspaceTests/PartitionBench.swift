@@ -1,8 +1,8 @@
 /// One partition and a context to work on it, outside of any node.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
-@testable import Engine
+@testable import A2Keyspace
 
 final class PartitionBench {
     let partition: UnsafeMutablePointer<Partition>

@@ -1,9 +1,9 @@
 /// Fingerprints of a partition: equal where the data is, and how a key that was spoiled in silence is found by them.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private let start = PartitionBench.start
 

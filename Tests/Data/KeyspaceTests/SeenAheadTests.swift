@@ -1,10 +1,10 @@
 /// Removes right after a state transfer: the state has shown writes whose frames are still on their way, and these must not
 /// bring back what was removed.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private let start = PartitionBench.start
 

@@ -1,12 +1,12 @@
 /// What is done in place with peers, compact counters and records merged from their bytes, leaves what the
 /// general form leaves. Three clusters run the same schedule: one as shipped, one with every write drafted, and one where
 /// nothing but the general rules is used.
-import Base
-import CRDT
-import TestSupport
+import A2Base
+import A2CRDT
+import A2TestSupport
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private struct Schedule {
     var random: SeededRandom

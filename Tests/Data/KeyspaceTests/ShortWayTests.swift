@@ -1,11 +1,11 @@
 /// The short way, a draft of one write and the general rules are spellings of the same rules: run side by side on nodes
 /// without peers, and on followers that take in what each has written.
-import Base
-import CRDT
-import TestSupport
+import A2Base
+import A2CRDT
+import A2TestSupport
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private enum Operation {
     case set([UInt8], DeadlineChange)

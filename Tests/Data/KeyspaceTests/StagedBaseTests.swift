@@ -1,9 +1,9 @@
 /// A base that is loaded beside its partition while it arrives.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 @Suite struct StagedBaseTests {
     private let nodes = pair()

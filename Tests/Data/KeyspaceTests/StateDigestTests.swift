@@ -1,9 +1,9 @@
 /// A state adds up to what the partition it was taken of adds up to.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private let clusterKey = Array("a2".utf8).withView { Fingerprint.key(named: $0) }
 

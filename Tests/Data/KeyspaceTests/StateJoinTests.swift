@@ -1,9 +1,9 @@
 /// Single cases of joining states, and what damaged bytes do.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private let start = PartitionBench.start
 

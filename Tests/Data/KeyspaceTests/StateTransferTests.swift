@@ -1,11 +1,11 @@
 /// State transfers among replicas that write, lose frames and lose their memory: everybody ends with what frames
 /// alone would have brought.
-import Base
-import CRDT
-import TestSupport
+import A2Base
+import A2CRDT
+import A2TestSupport
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 @Suite(.longRunning) struct StateTransferTests {
     private func run(_ seeds: Range<UInt64>, _ plan: FleetPlan) -> (fleet: Fleet, seed: UInt64)? {

@@ -1,8 +1,8 @@
 /// The hash table against a dictionary, while it grows, shrinks and moves.
-import Base
+import A2Base
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 private struct Keys: ~Copyable {
     var table: Table

@@ -1,9 +1,9 @@
 /// What SCAN rests on: a walk by positions in hash space shows every key that is there all the time once, however
 /// the table grows, shrinks and moves in between.
-import Base
+import A2Base
 import Testing
 
-@testable import Engine
+@testable import A2Keyspace
 
 /// A table with its memory, and keys by number.
 private struct Bench: ~Copyable {

@@ -1,9 +1,9 @@
 /// Crashes at every operation, with everything a disk may do to what was not synced.
-import Base
-import OS
-import Simulator
-import Storage
-import TestSupport
+import A2Base
+import A2OS
+import A2Simulator
+import A2Storage
+import A2TestSupport
 import Testing
 
 struct CrashTests {

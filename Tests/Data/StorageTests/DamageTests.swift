@@ -1,8 +1,8 @@
 /// Every bit of every file: what was written is read, or the damage is seen, never anything else.
-import Base
-import OS
-import Simulator
-import Storage
+import A2Base
+import A2OS
+import A2Simulator
+import A2Storage
 import Testing
 
 struct DamageTests {

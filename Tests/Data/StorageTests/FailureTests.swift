@@ -1,10 +1,10 @@
+import A2Base
+import A2CIntrinsics
+import A2OS
 /// What the disk refuses: full disks that empty again, failures that are final, damage that is given up on purpose.
-import Base
-import CIntrinsics
-import OS
-import Replication
-import Simulator
-import Storage
+import A2PeerWire
+import A2Simulator
+import A2Storage
 import Testing
 
 extension ByteView {

@@ -1,11 +1,11 @@
 /// Readers on files that something has chewed on: no crash, no hang, no memory beyond the file's size, and never a
 /// value that was not written. A2_FUZZ_SECONDS makes it longer.
-import Base
+import A2Base
+import A2OS
+import A2Simulator
+import A2Storage
+import A2TestSupport
 import Foundation
-import OS
-import Simulator
-import Storage
-import TestSupport
 import Testing
 
 struct FuzzTests {

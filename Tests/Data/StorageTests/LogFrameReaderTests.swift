@@ -1,8 +1,9 @@
+import A2Backlog
 /// What a peer behind the backlog is read from the log: the frames of one replica, in order, whatever else is in it.
-import Base
-import OS
-import Replication
-import Storage
+import A2Base
+import A2OS
+import A2PeerWire
+import A2Storage
 import Testing
 
 private let own = Replica(node: 3, generation: 1)

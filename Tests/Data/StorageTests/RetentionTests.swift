@@ -2,7 +2,7 @@
 
 import Testing
 
-@testable import Storage
+@testable import A2Storage
 
 @Suite struct RetentionTests {
     @Test(

@@ -1,8 +1,8 @@
 /// A data directory on the real disk: made, written, left, opened again.
-import Base
+import A2Base
+import A2OS
+import A2Storage
 import Foundation
-import OS
-import Storage
 import Testing
 
 struct StorageTests {

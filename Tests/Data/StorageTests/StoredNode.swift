@@ -1,8 +1,8 @@
 /// What a server does with its data directory, step by step under a seed, next to a model of what it was promised.
-import Base
-import OS
-import Simulator
-import Storage
+import A2Base
+import A2OS
+import A2Simulator
+import A2Storage
 
 /// What was appended and promised, whatever becomes of the disk.
 struct StorageModel {

@@ -1,8 +1,8 @@
 /// Zeros ahead of the batches, for who syncs after each.
-import Base
-import OS
-import Simulator
-import Storage
+import A2Base
+import A2OS
+import A2Simulator
+import A2Storage
 import Testing
 
 struct WriteAheadTests {

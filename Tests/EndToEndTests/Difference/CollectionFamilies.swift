@@ -1,5 +1,5 @@
 /// Sets and hashes.
-import Base
+import A2Base
 
 let setFamilies: [CommandFamily] = [
     .exact(50) { words("SADD") + [$0.key()] + $0.members(6) },

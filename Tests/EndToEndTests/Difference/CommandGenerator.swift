@@ -3,8 +3,8 @@
 ///
 /// A small key space over four databases, so that state builds up; deadlines far apart and far away, so that
 /// no key expires unless the generator says so and waits for it.
-import Base
-import TestSupport
+import A2Base
+import A2TestSupport
 
 struct CommandGenerator {
     /// One command before it is placed in a batch.

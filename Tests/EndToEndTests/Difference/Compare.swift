@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The canonical comparisons of replies, one per `Comparison`.
 import Glibc
-import TestSupport
 
 /// Nil when the two replies are equal in the sense of `comparison`, else why not.
 ///

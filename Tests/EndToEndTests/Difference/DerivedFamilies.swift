@@ -1,5 +1,5 @@
 /// Places, estimates and sorted copies: what is made of other types.
-import Base
+import A2Base
 
 let geoFamilies: [CommandFamily] = [
     .exact(20) { $0.placing() },

@@ -1,6 +1,6 @@
 /// Which seeds are run, for how long, and what is told about a difference.
-import Base
-import TestSupport
+import A2Base
+import A2TestSupport
 
 /// What the environment asks for; without it the bounded run of the test suite.
 struct DifferencePlan {

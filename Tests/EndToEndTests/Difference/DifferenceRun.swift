@@ -1,5 +1,5 @@
 /// Plays steps on both servers and says where their replies part.
-import TestSupport
+import A2TestSupport
 
 struct Mismatch {
     /// Index of the step in the list played.

@@ -1,5 +1,5 @@
 /// One of the two servers of a difference run, with its two connections and a third for looking around.
-import TestSupport
+import A2TestSupport
 
 final class Endpoint {
     private(set) var server: ServerProcess

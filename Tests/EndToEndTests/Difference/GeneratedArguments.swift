@@ -1,5 +1,5 @@
 /// Where the generator takes keys, values, numbers and deadlines from.
-import Base
+import A2Base
 
 extension CommandGenerator {
     static let plainKeys: [[UInt8]] = (0..<12).map { Array("k\($0)".utf8) }

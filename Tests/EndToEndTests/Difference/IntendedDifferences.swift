@@ -1,7 +1,7 @@
 /// Where a2 and redis-server 7.0 are meant to differ, and why: the only place that may say so.
 ///
 /// `IntendedDifferences.md` is rendered from this table; `A2_REWRITE=1` writes it anew.
-import TestSupport
+import A2TestSupport
 
 struct IntendedDifference: Sendable {
     let commands: String

@@ -1,5 +1,5 @@
 /// Keys, deadlines and payloads.
-import Base
+import A2Base
 
 let keyFamilies: [CommandFamily] = [
     .exact(22) { words($0.choose(["DEL", "UNLINK"])) + $0.keys(3) },

@@ -1,5 +1,5 @@
 /// Lists and sorted sets.
-import Base
+import A2Base
 
 let listFamilies: [CommandFamily] = [
     .exact(45) { words($0.choose(["LPUSH", "RPUSH", "RPUSH"])) + [$0.key()] + $0.elements(5) },

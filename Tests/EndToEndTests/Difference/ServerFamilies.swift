@@ -1,5 +1,5 @@
 /// Connections, introspection, settings, and what is wrong on purpose.
-import Base
+import A2Base
 
 let connectionFamilies: [CommandFamily] = [
     .exact(18) { words("SELECT") + [$0.database()] },

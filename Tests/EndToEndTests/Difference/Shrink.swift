@@ -1,5 +1,5 @@
 /// A failing sequence made short: steps are dropped while the mismatch persists.
-import TestSupport
+import A2TestSupport
 
 struct Shrinker {
     let run: DifferenceRun

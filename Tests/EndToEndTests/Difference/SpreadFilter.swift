@@ -1,8 +1,8 @@
 /// Gives the generated keys hash tags, and leaves out the commands that spread data refuses by design.
-import Base
-import Commands
-import NodeState
-import TestSupport
+import A2Base
+import A2Commands
+import A2NodeState
+import A2TestSupport
 
 struct SpreadFilter {
     private var random: SeededRandom

@@ -1,6 +1,6 @@
 /// One step of a difference run: a command with the way its replies are compared, or something that takes
 /// several exchanges.
-import TestSupport
+import A2TestSupport
 
 typealias Command = [[UInt8]]
 

@@ -1,5 +1,5 @@
 /// Streams with ids that the client gives, and scripts that convert values both ways.
-import Base
+import A2Base
 
 let streamFamilies: [CommandFamily] = [
     .unchanged(40) {

@@ -1,5 +1,5 @@
 /// Strings, counters and bitmaps.
-import Base
+import A2Base
 
 let stringFamilies: [CommandFamily] = [
     CommandFamily(110) { $0.set() },

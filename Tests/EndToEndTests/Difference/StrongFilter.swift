@@ -1,5 +1,5 @@
 /// Leaves out the generated commands that a strong database refuses by design, with CROSSKEYSPACE.
-import TestSupport
+import A2TestSupport
 
 struct StrongFilter {
     private var isInTransaction = [false, false]

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// REPLICAOF and `a2 migrate`, against real Redis servers. A2_FOLLOW_SEED and A2_FOLLOW_ROUNDS vary the random runs.
 import Foundation
-import TestSupport
 import Testing
 
 let followSeed = UInt64(TestEnvironment.integer("A2_FOLLOW_SEED") ?? 1)

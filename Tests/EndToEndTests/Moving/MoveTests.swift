@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The operator's side of a move: the tools, their refusals, the login, and the links in CLIENT LIST.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// SYNC and PSYNC: Redis replicas and `redis-cli --rdb` against a2.
 import Foundation
-import TestSupport
 import Testing
 
 extension EndToEnd {

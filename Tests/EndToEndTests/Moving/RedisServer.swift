@@ -1,7 +1,7 @@
 /// Redis servers that keep their data across restarts, and random writes for them.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
 final class RedisServer {

@@ -1,9 +1,9 @@
 /// The notation of arguments, as COMMAND DOCS tells it.
-import Base
+import A2Base
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 struct ArgumentSyntaxTests {
     /// A tree in one line: name:type, =TOKEN, ? optional, + multiple, * with its token, (children).

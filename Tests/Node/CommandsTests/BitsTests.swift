@@ -1,9 +1,9 @@
 /// The word-at-a-time bit functions and the fields of BITFIELD against one bit at a time.
-import Base
+import A2Base
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 private func randomBytes(_ random: inout SeededRandom) -> [UInt8] {
     let count = random.below(70)

@@ -1,9 +1,9 @@
 /// Makes calls of any row of the command table from the row's argument syntax, so that a new command is covered
 /// without a change of the tests.
-import Base
+import A2Base
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 struct CallMaker {
     var random: SeededRandom

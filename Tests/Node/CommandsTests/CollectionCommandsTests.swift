@@ -1,9 +1,9 @@
 /// Hashes and sets, beyond what the random comparison with redis-server asks.
-import Base
+import A2Base
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct CollectionCommandsTests {
     let redis = NodeHarness()

@@ -1,9 +1,9 @@
 /// The fingerprint behind A2.DIGEST, and what it answers.
-import Base
+import A2Base
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 struct DigestTests {
     @Test("The fingerprint is SipHash-2-4-128, by its authors' test vectors")

@@ -1,12 +1,12 @@
+import A2Base
+import A2CRDT
 /// A peer whose frames and states are well formed and have extreme contents.
-import Base
-import CRDT
-import Core
-import Engine
-import Replication
+import A2Execution
+import A2Keyspace
+import A2PeerWire
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 struct ExtremePeer {
     private var random: SeededRandom

@@ -1,17 +1,17 @@
+import A2Base
 /// Well-formed requests, frames and states with extreme contents: none may stop the process.
 ///
 /// `A2_FUZZ_SEED` sets the first seed and `A2_FUZZ_SECONDS` how long further seeds are tried. A trap ends the test process:
 /// run the last seed that was printed with `A2_FUZZ_TRACE=1` to see its steps.
-import Base
-import Core
-import Engine
+import A2Execution
+import A2Keyspace
+import A2Options
+import A2TestSupport
 import Foundation
-import Options
-import TestSupport
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct ExtremeValueTests {
     private static let isTraced = TestEnvironment.variable("A2_FUZZ_TRACE") != nil
@@ -66,7 +66,7 @@ import Testing
         // It takes no arguments, and would take most of the time.
         if call[0] == bytes("PFSELFTEST") { return }
         if Self.isTraced { Self.say(escapedCommand(call, limit: 300)) }
-        var parser = TestSupport.ReplyParser()
+        var parser = A2TestSupport.ReplyParser()
         harness.run(call).withUnsafeBytes { parser.append($0) }
         _ = try parser.next()
         #expect(parser.bufferedCount == 0, "seed \(seed): \(escapedCommand(call, limit: 100)) has no whole reply")

@@ -1,8 +1,8 @@
 /// Numbers, ids, HyperLogLogs and DUMP payloads that are well formed and lie at the ends of their ranges.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
-@testable import Commands
+@testable import A2Commands
 
 extension SeededRandom {
     private static let integers: [Int64] = [

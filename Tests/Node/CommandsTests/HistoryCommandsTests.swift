@@ -1,9 +1,9 @@
 /// A2.HOT, A2.HISTORY and A2.EVENTS, by a clock that the test sets.
-import Base
+import A2Base
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct HistoryCommandsTests {
     private func pass(seconds: Int64, _ harness: NodeHarness) {

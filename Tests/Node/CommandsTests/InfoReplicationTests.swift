@@ -1,12 +1,12 @@
 /// INFO and ROLE on a node with peers: what dashboards of Redis and of a2 read.
-import Base
-import Options
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Options
+import A2RESP
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 struct InfoReplicationTests {
     private let harness = NodeHarness()

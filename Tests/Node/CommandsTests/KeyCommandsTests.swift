@@ -1,8 +1,8 @@
 /// Replies a redis-server 7.0.15 gives to the same.
-import Base
+import A2Base
 import Testing
 
-@testable import Commands
+@testable import A2Commands
 
 @Suite struct KeyCommandsTests {
     let redis = NodeHarness()

@@ -1,8 +1,8 @@
 /// Stamps run ahead of the machine's clock after a restart, and behind a peer whose clock leads. Times to live do not.
-import Base
-import Commands
-import Engine
-import NodeState
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
 import Testing
 
 @Suite struct LeadingStampsTests {

@@ -1,12 +1,12 @@
+import A2Backlog
 /// One node without threads or sockets: a test runs commands on one session, at a time that it sets.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import Options
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 
 /// There is one thread, so nothing is locked. A test sets how long commands seem to take.
 final class TickingLending: PartitionLocking, @unchecked Sendable {
@@ -126,7 +126,7 @@ final class NodeHarness {
         guard case .command(let range, _) = parser.next(view, into: &list, limits: ParserLimits()) else { return [] }
         return withUnsafeTemporaryAllocation(of: CountedBlock.self, capacity: 1) { none in
             guard let blocks = none.baseAddress else { return [] }
-            let arguments = NodeState.Arguments(
+            let arguments = A2NodeState.Arguments(
                 ranges: list.pointer(at: range.lowerBound), count: range.count, buffer: view.start,
                 side: list.sideStart, blocks: UnsafePointer(blocks))
             let found = CommandTable.shared.find(arguments[0])

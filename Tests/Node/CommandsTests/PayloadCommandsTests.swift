@@ -1,10 +1,10 @@
 /// Payloads written by a redis-server 7.0.15, and payloads nobody would write.
-import Base
-import RDB
+import A2Base
+import A2RDB
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct PayloadCommandsTests {
     let redis = NodeHarness()

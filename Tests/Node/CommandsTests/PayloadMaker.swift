@@ -1,8 +1,8 @@
 /// Puts DUMP payloads together part by part, with a right checksum around any content.
-import Base
+import A2Base
 
-@testable import Commands
-@testable import RDB
+@testable import A2Commands
+@testable import A2RDB
 
 struct PayloadMaker {
     private(set) var bytes: [UInt8]

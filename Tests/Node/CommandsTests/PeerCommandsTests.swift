@@ -1,12 +1,12 @@
 /// What a node tells of its peers, and what it asks of the thread that talks with them.
-import Base
-import Options
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Options
+import A2RESP
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 /// A cluster seen from node 1: one peer in good health, one that has gone silent, one that is no member any more.
 func clusterReport() -> ClusterReport {

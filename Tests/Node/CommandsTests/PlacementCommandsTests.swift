@@ -1,12 +1,13 @@
 /// The reports of a node of a spread cluster. It never shows a missing partition as an empty one.
-import Base
-import Engine
-import Options
-import Replication
+import A2Base
+import A2Keyspace
+import A2Membership
+import A2Options
+import A2PeerWire
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 struct PlacementCommandsTests {
     /// Node 1 of three with two copies. Node 3 is dead, and node 1 has not taken partition `missing` yet.

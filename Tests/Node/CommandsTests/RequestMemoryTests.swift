@@ -1,10 +1,10 @@
 /// A small request cannot take much memory: not for its reply, its values, or in a transaction or a script.
-import Base
-import Options
+import A2Base
+import A2Options
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct RequestMemoryTests {
     enum Bound: CaseIterable { case maxmemory, machine }

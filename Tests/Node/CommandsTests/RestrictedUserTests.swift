@@ -1,11 +1,11 @@
 /// No command shows a restricted user a foreign key, a foreign value or the hash of a password.
-import Base
-import Engine
-import Options
+import A2Base
+import A2Keyspace
+import A2Options
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct RestrictedUserTests {
     /// In the values of the keys `other:*`, which the calls name, and in the name of a key that they never name.

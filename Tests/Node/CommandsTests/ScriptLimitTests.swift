@@ -1,5 +1,5 @@
 /// The limits of scripts and libraries, on a clock that advances by a millisecond each time the node reads it.
-import Core
+import A2Execution
 import Testing
 
 @Suite struct ScriptLimitTests {

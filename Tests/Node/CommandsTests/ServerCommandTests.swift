@@ -1,12 +1,12 @@
 /// Replies of the commands around keys and values, as redis-server gave them.
-import Base
-import Engine
-import Options
+import A2Base
+import A2Keyspace
+import A2Options
 import Synchronization
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 struct ServerCommandTests {
     private static let badName = "-ERR Client names cannot contain spaces, newlines or special characters."

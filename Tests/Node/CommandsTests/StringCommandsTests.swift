@@ -1,7 +1,7 @@
 /// The string, counter and bitmap commands: the behaviour that a transcript cannot show.
-import Base
-import Commands
-import NodeState
+import A2Base
+import A2Commands
+import A2NodeState
 import Testing
 
 @Suite struct StringCommandsTests {

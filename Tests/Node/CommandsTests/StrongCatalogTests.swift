@@ -1,10 +1,10 @@
+import A2Backlog
 /// One node's part in creating a keyspace: what it waits for before it votes, and before it opens the folder.
-import Base
-import Commands
-import Consensus
-import Core
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2Consensus
+import A2NodeState
+import A2Strong
 import Testing
 
 @Suite struct StrongCatalogTests {

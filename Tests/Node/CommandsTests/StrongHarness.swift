@@ -1,13 +1,14 @@
 /// Origins and runners of one keyspace, with a scripted stand-in for the protocol: a test decides who owns the
 /// keyspace, when entries commit, and which parcels arrive.
-import Base
-import Commands
-import Consensus
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2RESP
+import A2Strong
 
 final class StrongHarness {
     final class Client {
@@ -54,7 +55,7 @@ final class StrongHarness {
         origin = Origin(node: base.node, loop: 0, statistics: statistics, leaseMilliseconds: 1)
         origin.faults = faults
         var catalog = KeyspaceCatalog()
-        let voter = Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")
+        let voter = A2Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")
         let first = Configuration(VoterSet(zones: [[voter]], zoneFailures: 0), scope: .automatic, founder: 1)
         let wish = [1] + KeyspaceDefinition(name: "s", database: 0, prefix: []).encoded
         for (field, value) in [(KeyspaceCatalog.Field.wish, wish), (.open, first.encoded)] {

@@ -1,11 +1,11 @@
+import A2Base
+import A2Consensus
 /// At the same index all voters have the same values, deadlines and versions: the owner that ran the commands, a
 /// follower that replays between its own reads and sweeps, and one that has loaded a snapshot taken in slices.
 ///
 /// `A2_STRONG_SEED=n` sets the first seed, and `A2_STRONG_RUNS` their number.
-import Base
-import Consensus
-import Core
-import TestSupport
+import A2Strong
+import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct StrongReplicaTests {

@@ -1,8 +1,8 @@
 /// The rules of the origin and the runner. Each has a scenario that passes, and fails when the rule is left out.
-import Base
-import Consensus
-import Core
-import NodeState
+import A2Base
+import A2Consensus
+import A2NodeState
+import A2Strong
 import Testing
 
 @Suite struct StrongRuleTests {

@@ -1,10 +1,10 @@
 /// Replays the files of Tests/Transcripts, whose README.md describes the format. They are read at run time.
+import A2TestSupport
 import Foundation
 import Testing
 
 enum Transcript {
-    static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .appendingPathComponent("Transcripts").path
+    static let folder = TestEnvironment.packageRoot + "/Tests/Transcripts"
 
     static let names = ((try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? [])
         .filter { $0.hasSuffix(".txt") }.sorted()

@@ -1,10 +1,10 @@
 /// WAIT and WAITAOF: what counts as acknowledged, and what is left to wait for.
-import Base
-import Replication
+import A2Backlog
+import A2Base
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct WaitCommandsTests {
     private let harness = NodeHarness()

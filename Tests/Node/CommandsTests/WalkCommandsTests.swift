@@ -1,9 +1,9 @@
 /// KEYS, SCAN, RANDOMKEY, DBSIZE and the flushes, also while keys come and go between their slices.
-import Base
+import A2Base
 import Testing
 
-@testable import Commands
-@testable import NodeState
+@testable import A2Commands
+@testable import A2NodeState
 
 @Suite struct WalkCommandsTests {
     let redis = NodeHarness()

@@ -1,5 +1,5 @@
 /// WATCH of many keys: exact for each, and cheap for everybody's writes.
-import Base
+import A2Base
 import Testing
 
 @Suite struct WatchCommandsTests {

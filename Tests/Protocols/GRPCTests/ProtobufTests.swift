@@ -1,10 +1,10 @@
 /// The protobuf reader and writer, and a fuzzer that feeds every method. A2_FUZZ_SECONDS and A2_FUZZ_SEED extend it.
-import Base
-import RESP
-import TestSupport
+import A2Base
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import GRPC
+@testable import A2GRPC
 
 @Suite struct ProtobufTests {
     @Test("A nested message has the right length", arguments: [0, 125, 126, 16380, 16381, 3 << 20])

@@ -1,6 +1,6 @@
 /// CRC-64 and LZF, as dumped values carry them.
-import Base
-import RDB
+import A2Base
+import A2RDB
 import Testing
 
 @Suite struct LzfTests {

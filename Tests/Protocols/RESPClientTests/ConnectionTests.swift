@@ -1,7 +1,7 @@
+import A2RESP
 /// Connections to real servers, and to one that says what the test wants.
-import Client
-import RESP
-import TestSupport
+import A2RESPClient
+import A2TestSupport
 import Testing
 
 @Suite(.blocking) struct ConnectionTests {

@@ -1,5 +1,5 @@
 /// How addresses are written.
-import Client
+import A2RESPClient
 import Testing
 
 @Suite struct EndpointTests {

@@ -1,6 +1,6 @@
+import A2RESP
 /// Quoting, INFO and the reading of replies.
-import Client
-import RESP
+import A2RESPClient
 import Testing
 
 @Suite struct TextTests {

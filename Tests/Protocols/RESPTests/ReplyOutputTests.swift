@@ -1,6 +1,6 @@
 /// Sending in arbitrary pieces, with shared values spliced in: the bytes come out in order, each token once.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
 private final class Store {

@@ -1,6 +1,6 @@
 /// Replies read back: round trips of random trees, any pieces, hostile bytes.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
 private func parse(_ stream: [UInt8], pieceSize: Int = .max) -> (replies: [ReplyValue], end: ReplyParser.Outcome) {

@@ -1,6 +1,6 @@
 /// Replies byte for byte. The types' spellings are what redis-server 7.0.15's DEBUG PROTOCOL sends.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
 private func written(_ version: UInt8, _ body: (inout ReplyWriter) -> Void) -> [UInt8] {

@@ -1,6 +1,6 @@
 /// A connection without a socket: feeds a parser as one would, checks on the way what must hold for any bytes.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
 /// The scalars of `text` as single bytes, so that a literal can spell any byte.

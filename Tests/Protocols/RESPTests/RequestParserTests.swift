@@ -1,6 +1,6 @@
 /// The parser's own rules: batches, origins, limits, blocks.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
 @Suite struct RequestParserTests {

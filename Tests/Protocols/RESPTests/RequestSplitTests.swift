@@ -1,6 +1,6 @@
 /// However the bytes are cut, the commands are the same; and no bytes, however bent, break the parser.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
 /// What redis-cli, redis-benchmark, redis-py and a person at telnet send.

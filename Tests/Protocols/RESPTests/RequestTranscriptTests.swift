@@ -1,6 +1,6 @@
 /// The parser against a real redis-server's answers, byte for byte.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
 @Suite struct RequestTranscriptTests {

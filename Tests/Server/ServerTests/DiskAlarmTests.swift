@@ -1,7 +1,7 @@
 /// When a node warns of a filling disk.
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 @Suite struct DiskAlarmTests {
     private func changes(total: Int, needed: Int = 0, _ free: Int...) -> [DiskAlarm.Change?] {

@@ -1,16 +1,16 @@
 /// The log's pump between loops: whoever finds another at the disk is told, and what he waits for gets there.
-import Base
-import Commands
+import A2Backlog
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Options
+import A2TestSupport
 import Foundation
-import NodeState
-import OS
-import Options
-import Replication
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 /// A node with a data directory whose pump is turned by the test alone.
 private final class PumpNode: Sendable {

@@ -1,11 +1,11 @@
 /// Log lines: formats, levels, reopening, lines of several threads.
-import Base
+import A2Base
+import A2OS
+import A2Options
 import Glibc
-import OS
-import Options
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 @Suite struct LoggerTests {
     private func line(_ format: LogFormat, _ message: String, _ fields: KeyValuePairs<String, LogField>) -> String {

@@ -1,10 +1,10 @@
 /// The parts of operating a node that need no process: who stands still, who is exposed, what is logged how often.
-import Base
-import OS
-import Options
+import A2Base
+import A2OS
+import A2Options
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 @Suite struct OperationsTests {
     @Test("A loop stands still when it has not turned for longer than a quiet loop takes")

@@ -1,16 +1,14 @@
 /// The peer thread of a node over real sockets of the loopback, obeying a script; by itself or beside a loop.
-import Base
-import Commands
-import Core
-import NodeState
-import OS
-import Options
-import Replication
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Options
+import A2TestSupport
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 final class PeerNode {
     let shared: ProcessState

@@ -1,11 +1,11 @@
+import A2Options
 /// What the settings say about peers: what is refused and in which words, and where a node listens for them.
+import A2PeerWire
+import A2TestSupport
 import Glibc
-import Options
-import Replication
-import TestSupport
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 @Suite struct PeerOptionsTests {
     private let directory: TemporaryDirectory

@@ -1,15 +1,16 @@
+import A2Backlog
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2PeerWire
 /// Sockets between nodes: how links come about, what slow and dead peers do to them, and how they end.
-import Base
-import Commands
-import Core
-import NodeState
-import OS
-import Replication
+import A2Replication
+import A2TestSupport
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 /// One at a time: some measure time.
 @Suite(.blocking, .serialized) struct PeerThreadTests {
@@ -221,7 +222,7 @@ import Testing
     func requests() throws {
         let node = try PeerNode()
         node.shared.peers.mailbox.post(.request(.link(node: 3, .delay(milliseconds: 5))))
-        node.waitFor("link(node: 3, Commands.LinkPolicy.delay(milliseconds: 5))")
+        node.waitFor("link(node: 3, A2Commands.LinkPolicy.delay(milliseconds: 5))")
         let turns = node.script.with { $0.turns }
         #expect(turns < 10)
     }

@@ -1,13 +1,13 @@
 /// A stand-in for a node's replication: does what a test tells it and writes down what it is told.
-import Base
-import Commands
-import Core
-import NodeState
-import OS
-import Replication
+import A2Base
+import A2Commands
+import A2Membership
+import A2NodeState
+import A2OS
+import A2Replication
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 /// The test's side of a scripted machine; both threads use it.
 final class Script: Sendable {

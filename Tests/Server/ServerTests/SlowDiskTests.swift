@@ -1,7 +1,7 @@
 /// When a node warns of a slow disk, and how its clock lease adapts to one.
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 @Suite struct SlowDiskTests {
     @Test("The alarm ignores short waits, and lasts through the pauses between long ones")

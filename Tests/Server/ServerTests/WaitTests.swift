@@ -1,13 +1,13 @@
 /// WAIT with a loop and a peer thread: who is woken when peers acknowledge, and who goes without.
-import Base
-import Commands
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2NodeState
+import A2TestSupport
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Server
+@testable import A2Server
 
 @Suite(.blocking) struct WaitTests {
     private func waiting(_ node: PeerNode, _ count: Int) -> Bool {

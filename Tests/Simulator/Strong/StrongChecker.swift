@@ -3,12 +3,14 @@
 /// A request runs in the model once, in the first committed batch that answers it. Its place must respect real time:
 /// after all entries that were committed when it was first sent.
 #if DEBUG
-    import Base
-    import Consensus
-    import NodeState
-    import RESP
+    import A2Base
+    import A2Consensus
+    import A2NodeState
+    import A2RESP
 
-    @testable import Core
+    @testable import A2Execution
+    @testable import A2Replication
+    @testable import A2Strong
 
     /// The keys of one voter after a number of entries.
     struct StrongContents: Equatable {

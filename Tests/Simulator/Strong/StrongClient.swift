@@ -1,13 +1,14 @@
 /// One connection to a simulated node. It has an origin of its own, whose loop number identifies it in requests.
 #if DEBUG
-    import Base
-    import Commands
-    import Consensus
-    import Core
-    import Engine
-    import NodeState
-    import RESP
-    import Replication
+    import A2Membership
+    import A2Base
+    import A2Commands
+    import A2Consensus
+    import A2Execution
+    import A2Strong
+    import A2Keyspace
+    import A2NodeState
+    import A2RESP
 
     final class StrongClient {
         private unowned let process: StrongProcess

@@ -2,16 +2,19 @@
 ///
 /// Only the replication of the catalog's hash is a model: nodes send each other their fields, and the later write wins.
 #if DEBUG
-    import Base
-    import CRDT
-    import Commands
-    import Consensus
-    import Engine
-    import NodeState
-    import RESP
-    import Replication
+    import A2Backlog
+    import A2Base
+    import A2CRDT
+    import A2Commands
+    import A2Consensus
+    import A2Keyspace
+    import A2NodeState
+    import A2RESP
+    import A2Membership
 
-    @testable import Core
+    @testable import A2Replication
+    @testable import A2Execution
+    @testable import A2Strong
 
     /// The catalog's fields. A nil value is a removal.
     typealias CatalogFields = [[UInt8]: (version: Int, value: [UInt8]?)]

@@ -2,11 +2,11 @@
 ///
 /// The nodes create the keyspace themselves, and then their clients use it under the plan's faults.
 #if DEBUG
-    import Base
-    import Commands
-    import Consensus
-    import Core
-    import NodeState
+    import A2Base
+    import A2Commands
+    import A2Consensus
+    import A2Strong
+    import A2NodeState
 
     public final class StrongSystem: VotingApplication {
         public enum Activity: CaseIterable, Sendable { case commands, lock, queue, counter, publish, unmodelled }

@@ -2,8 +2,8 @@
 ///
 /// Every reply must show a committed state. Unless it is a local read, that state includes all entries that were
 /// committed anywhere when the request began.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 public final class ToyApplication: VotingApplication {
     private final class Process {

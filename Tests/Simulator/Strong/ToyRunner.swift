@@ -2,8 +2,8 @@
 ///
 /// Each entry names the digest of the history on which it was made. A snapshot has one chunk per register, so like a
 /// real one it contains later changes than its head.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 /// A list of numbers is the encoding of everything here.
 enum ToyCoding {

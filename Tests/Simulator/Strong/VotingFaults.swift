@@ -1,6 +1,6 @@
 /// Injects the faults of a `VotingPlan`.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 final class VotingFaults {
     private unowned let world: VotingWorld

@@ -1,6 +1,6 @@
 /// Watches the logs of all simulated nodes: committed entries agree, and every later owner has them.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 public final class VotingJudge {
     private final class History {

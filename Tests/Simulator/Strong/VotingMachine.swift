@@ -1,7 +1,7 @@
 /// One simulated node: the real protocol and the real files, with delays on the queues between their threads.
-import Base
-import Consensus
-import Storage
+import A2Base
+import A2Consensus
+import A2Storage
 
 public final class VotingMachine {
     public let node: UInt8

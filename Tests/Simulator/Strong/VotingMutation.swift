@@ -1,6 +1,6 @@
 /// The rules of the protocol that a mutation test leaves out, each with the kind of run that shows the harm soonest.
-import Consensus
-import Storage
+import A2Consensus
+import A2Storage
 
 public enum VotingMutation: String, CaseIterable, Sendable {
     case q1, promise, ack, resume, ownlog, longest, slotwise, barrier, blind, joint, overlap, oldvoters, wiped

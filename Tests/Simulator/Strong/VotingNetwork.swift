@@ -2,8 +2,8 @@
 ///
 /// A link is FIFO, as TCP is. The protocol's own messages may also vanish from it, which is harsher than TCP. A lost
 /// parcel ends the connection, because the origins rely on hearing of that.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 final class VotingNetwork {
     private final class Connection {

@@ -1,7 +1,7 @@
 /// The layout, the timing and the faults of one simulated run of strong keyspaces.
-import Base
-import Consensus
-import Storage
+import A2Base
+import A2Consensus
+import A2Storage
 
 public struct VotingPlan: Sendable {
     /// The nodes of each region, and the commit scope.

@@ -1,6 +1,6 @@
 /// Simulates the strong keyspaces of a cluster from one seed: protocol, files and links, under an application.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 /// The runners, origins and clients of all nodes.
 public protocol VotingApplication: AnyObject {

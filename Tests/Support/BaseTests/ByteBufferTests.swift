@@ -1,5 +1,5 @@
 /// A large buffer grows in place, or by a copy once its start has been consumed.
-import Base
+import A2Base
 import Testing
 
 @Suite struct ByteBufferTests {

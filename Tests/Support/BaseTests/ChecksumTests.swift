@@ -1,6 +1,6 @@
 /// CRC32C by instruction and by tables, and CRC16 as Redis Cluster has it.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 import Testing
 
 @Suite struct ChecksumTests {

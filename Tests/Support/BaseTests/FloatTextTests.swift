@@ -1,5 +1,5 @@
 /// Float text against tables that C's strtold and "%.17Lf" (trailing zeros stripped) made.
-import Base
+import A2Base
 import Testing
 
 @Suite struct FloatTextTests {

@@ -1,6 +1,6 @@
 /// Glob patterns: Redis' rules, agreement with the definition, and a bound on what they cost.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 import Testing
 
 @Suite struct GlobPatternTests {

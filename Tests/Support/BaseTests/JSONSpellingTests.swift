@@ -1,5 +1,5 @@
 /// Text in JSON and bytes in base64, which every document of a2 is written with.
-import Base
+import A2Base
 import Testing
 
 @Suite struct JSONSpellingTests {

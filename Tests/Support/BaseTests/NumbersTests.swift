@@ -1,5 +1,5 @@
 /// Numbers in text, hash slots and varints.
-import Base
+import A2Base
 import Testing
 
 @Suite struct NumbersTests {

@@ -1,7 +1,7 @@
 /// The published vectors of SHA-1, SHA-256, HMAC-SHA-256 and PBKDF2.
 import Testing
 
-@testable import Base
+@testable import A2Base
 
 private func hexadecimal(_ bytes: [UInt8]) -> String {
     bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()

@@ -1,9 +1,9 @@
 /// Spans carved out of huge pages: none overlap, none is lost, what was freed is used again.
-import Base
+import A2Base
 import Glibc
 import Testing
 
-@testable import OS
+@testable import A2OS
 
 @Suite struct HugePagesTests {
     @Test("Span sizes grow by a quarter or less, and every list holds what it promises")

@@ -1,5 +1,5 @@
 /// The lock: no increment lost, no sleeper forgotten.
-import OS
+import A2OS
 import Synchronization
 import Testing
 

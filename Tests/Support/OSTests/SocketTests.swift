@@ -1,7 +1,7 @@
 /// Sockets, the poller and wake-ups, over the loopback.
-import Base
+import A2Base
+import A2OS
 import Glibc
-import OS
 import Testing
 
 @Suite struct SocketTests {

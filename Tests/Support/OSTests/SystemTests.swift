@@ -1,9 +1,9 @@
 /// The clock, files, threads, what systemd is told, and what the process knows of itself.
-import Base
+import A2Base
 import Glibc
 import Testing
 
-@testable import OS
+@testable import A2OS
 
 @Suite struct SystemTests {
     @Test("Ticks agree with the clock")

@@ -1,7 +1,7 @@
 /// How the command line reads: subcommands, verbs, flags and their values, and what is said of mistakes.
 import Testing
 
-@testable import Options
+@testable import A2Options
 
 @Suite struct ArgumentsTests {
     /// A tool with everything a table can say.

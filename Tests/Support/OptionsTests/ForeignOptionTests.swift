@@ -1,7 +1,7 @@
 /// The options of the earlier systems: their table, their precedence, and what they must not change.
 import Testing
 
-@testable import Options
+@testable import A2Options
 
 @Suite struct ForeignOptionTests {
     private func load(

@@ -1,8 +1,8 @@
 /// The readers of TOML and JSON.
-import Base
+import A2Base
 import Testing
 
-@testable import Options
+@testable import A2Options
 
 @Suite struct ReaderTests {
     /// One line for each leaf: its path and its value.

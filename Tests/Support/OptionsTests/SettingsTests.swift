@@ -1,8 +1,8 @@
 /// Where settings come from, which source wins, and what is refused in which words.
-import Base
+import A2Base
 import Testing
 
-@testable import Options
+@testable import A2Options
 
 @Suite struct SettingsTests {
     private func load(

@@ -1,9 +1,9 @@
 /// The rules by which `a2 bench chaos` judges data, and the whole tool on real nodes. Faults run in .ci/nightly.
-import RESP
-import TestSupport
+import A2RESP
+import A2TestSupport
 import Testing
 
-@testable import Bench
+@testable import A2Bench
 
 @Suite struct ChaosLedgerTests {
     private let entries: [Int: ExpectedEffect] = [1: .present, 2: .removed, 3: .refused, 4: .unknown]

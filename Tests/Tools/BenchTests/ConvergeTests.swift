@@ -1,10 +1,8 @@
 /// `a2 bench converge` over real nodes that agree, and over scripted ones that do not.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
-
-@testable import Bench
 
 @Suite(.blocking) struct ConvergeTests {
     private func converge(_ words: [String]) throws -> (exit: ChildProcess.Exit, output: String, report: [String: Any])

@@ -1,10 +1,11 @@
 /// The histogram against exact percentiles, and against HdrHistogram's own bytes.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
-@testable import Bench
+@testable import A2Bench
+@testable import A2LoadGenerator
 
 @Suite struct HistogramTests {
     private func histogram(_ values: [Int64]) -> Histogram {

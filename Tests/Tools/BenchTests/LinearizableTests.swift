@@ -1,9 +1,10 @@
 /// The search for an order, on histories with a known verdict, and `a2 bench linearizable` on real nodes.
-import Base
-import TestSupport
+import A2Base
+import A2TestSupport
 import Testing
 
-@testable import Bench
+@testable import A2Bench
+@testable import A2Linearizability
 
 private func call(_ client: Int, _ operation: Operation, _ start: Int64, _ end: Int64, _ reply: Int64...) -> Call {
     Call(client: client, operation: operation, startNanoseconds: start, outcome: .replied(reply, atNanoseconds: end))

@@ -1,13 +1,14 @@
 /// The loop that sends, against servers whose behaviour is known: what it measures must be what happened.
-import Base
-import Client
+import A2Base
+import A2OS
+import A2RESPClient
+import A2TestSupport
 import Foundation
-import OS
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Bench
+@testable import A2Bench
+@testable import A2LoadGenerator
 
 @Suite(.blocking, .serialized) struct LoopTests {
     private func plan(_ port: Int, _ test: String = "ping_mbulk", _ change: (inout LoadPlan) -> Void) throws -> LoadPlan

@@ -1,11 +1,11 @@
 /// `a2 bench` as a process, against redis-server and real nodes.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Bench
+@testable import A2Bench
 
 @Suite(.blocking) struct ProcessTests {
     private func bench(_ words: String..., seconds: Double = 60) throws -> (exit: ChildProcess.Exit, output: String) {

@@ -1,8 +1,8 @@
 /// Where replies end, however they are cut.
-import Base
+import A2Base
 import Testing
 
-@testable import Bench
+@testable import A2LoadGenerator
 
 @Suite struct ScannerTests {
     private struct Seen: Equatable {

@@ -1,9 +1,9 @@
 /// A server that does what a test wants: one thread, replies made by a closure, which may also take its time.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
 import Glibc
 import Synchronization
-import TestSupport
 
 final class ScriptedServer: Sendable {
     typealias Handler = @Sendable ([String]) -> String

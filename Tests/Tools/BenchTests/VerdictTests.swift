@@ -1,10 +1,11 @@
 /// What is judged: conditions, comparisons, options that make no sense, recordings.
-import Base
-import Client
-import TestSupport
+import A2Base
+import A2RESPClient
+import A2TestSupport
 import Testing
 
-@testable import Bench
+@testable import A2Bench
+@testable import A2LoadGenerator
 
 @Suite struct VerdictTests {
     // MARK: Conditions

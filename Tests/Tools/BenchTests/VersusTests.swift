@@ -1,9 +1,9 @@
+import A2TestSupport
 /// `a2 bench versus`: its verdict out of given rounds, and its rounds on two servers.
 import Foundation
-import TestSupport
 import Testing
 
-@testable import Bench
+@testable import A2Bench
 
 @Suite struct VersusTests {
     @Test("A load that meets both sides of a round is no noise, and scatter is no difference")

@@ -1,10 +1,11 @@
 /// Which requests are sent: keys, mixes, templates, and when.
-import Base
+import A2Base
+import A2Options
 import Foundation
-import Options
 import Testing
 
-@testable import Bench
+@testable import A2Bench
+@testable import A2LoadGenerator
 
 @Suite struct WorkloadTests {
     private func drawn(_ distribution: KeyDistribution, keys: Int, draws: Int, seed: UInt64) -> [Int] {

@@ -1,7 +1,7 @@
 /// The client library against real nodes, through its public interface only.
 import A2Client
+import A2TestSupport
 import Glibc
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct DatabaseTests {

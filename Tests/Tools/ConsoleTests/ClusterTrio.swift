@@ -1,12 +1,12 @@
 /// Three real nodes, and the console's views of them: within the test's own process, or by the program.
-import Base
-import Client
+import A2Base
+import A2RESPClient
+import A2TestSupport
 import Foundation
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 /// Three nodes on the loopback that know each other.
 final class ClusterTrio {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// What scripts see: formats to redis-cli's letter, and statuses that can be trusted.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct CommandModeTests {

@@ -1,6 +1,6 @@
 /// Text that other people chose never reaches a terminal as an escape sequence, in any format or tool.
-import OS
-import TestSupport
+import A2OS
+import A2TestSupport
 import Testing
 
 @Suite struct HostileTextTests {

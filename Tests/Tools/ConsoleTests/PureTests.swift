@@ -1,10 +1,10 @@
+import A2Options
+import A2RESP
 /// The parts of the console that are functions of what they are given.
-import Client
-import Options
-import RESP
+import A2RESPClient
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite struct PureTests {
     private func words(_ line: String) -> [[UInt8]] { line.split(separator: " ").map { Array($0.utf8) } }

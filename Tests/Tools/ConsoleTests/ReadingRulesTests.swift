@@ -1,9 +1,9 @@
+import A2RESP
 /// The rules behind `:memory`, `:edit`, `:more`, `:past` and redirections, without a server.
-import Client
-import RESP
+import A2RESPClient
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite struct ReadingRulesTests {
     @Test("Ids and crowds of names become stars, and every key counts once")

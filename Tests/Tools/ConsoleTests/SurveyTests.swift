@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The lists, of a2, of Redis and of a Redis Cluster; and that other servers get nothing which they do not know.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct SurveyTests {

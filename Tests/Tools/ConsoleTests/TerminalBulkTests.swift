@@ -1,10 +1,10 @@
+import A2TestSupport
 /// Much at once on a terminal: long pastes, long replies, and Ctrl-C in the middle of either.
 import Foundation
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite(.blocking) struct TerminalBulkTests {
     private static let lineCount = 10_000

@@ -1,8 +1,8 @@
 /// The views on a terminal, of three real nodes: what a person sees while links are cut, healed and data goes bad.
-import TestSupport
+import A2TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite(.blocking) struct TerminalClusterTests {
     private func stage(_ trio: ClusterTrio, columns: Int = 100) throws -> TerminalStage {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The line while it is typed, judged by the cells of the screen.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct TerminalLineTests {

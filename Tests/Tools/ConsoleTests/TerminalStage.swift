@@ -1,5 +1,5 @@
 /// A console on a terminal, with a home of its own, talking to one server.
-import TestSupport
+import A2TestSupport
 
 final class TerminalStage {
     let server: ServerProcess?

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// The console on a terminal, as a person meets it.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct TerminalTests {

@@ -1,6 +1,6 @@
+import A2TestSupport
 /// Values on a terminal: tables, long replies, `:show`, `:edit`, `:watch`.
 import Foundation
-import TestSupport
 import Testing
 
 @Suite(.blocking) struct TerminalValueTests {

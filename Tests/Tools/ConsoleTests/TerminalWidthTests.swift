@@ -1,9 +1,9 @@
+import A2TestSupport
 /// Every view as JSON, and the views and the bench on terminals of four widths.
 import Foundation
-import TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite(.blocking) struct TerminalWidthTests {
     static let widths = [60, 80, 120, 200]

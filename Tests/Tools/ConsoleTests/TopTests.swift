@@ -1,8 +1,8 @@
 /// The figures and incidents of `:top`, its drill-down, and what the prompt completes and explains.
-import TestSupport
+import A2TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite struct TopFigureTests {
     @Test("Rates and percentiles are those of the last seconds, and start anew when the node does")

@@ -1,9 +1,9 @@
 /// In flight or diverged: the rule, and what the pieces of text and numbers are made of.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite struct ViewAgreementTests {
     private func look(_ fingerprints: [String?], _ versions: [[Stamp]]) -> AgreementLook {

@@ -1,13 +1,13 @@
 /// Three real nodes, seen with nothing but the console: who lags, by how much, and which key has diverged.
-import Base
-import Client
+import A2Base
+import A2Options
+import A2RESPClient
+import A2TestSupport
 import Foundation
-import Options
 import Synchronization
-import TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] ?? [] }
 

@@ -1,9 +1,9 @@
 /// Clusters made by hand, for what the views make of them.
-import Base
-import RESP
+import A2Base
+import A2RESP
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 enum ViewFixtures {
     static func node(

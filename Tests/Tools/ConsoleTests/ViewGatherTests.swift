@@ -1,11 +1,11 @@
 /// Gathering from nodes that answer late, wrongly or not at all: a row that says so, and never a hang.
-import Base
-import Client
-import RESP
-import TestSupport
+import A2Base
+import A2RESP
+import A2RESPClient
+import A2TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite(.blocking) struct ViewGatherTests {
     private let limits = ClusterLimits(

@@ -1,11 +1,11 @@
 /// Every view of three real nodes after the events in the life of a cluster, and when it is interrupted.
-import Client
+import A2RESPClient
+import A2TestSupport
 import Foundation
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite(.blocking) struct ViewLifecycleTests {
     private func crash(_ node: ServerProcess) {

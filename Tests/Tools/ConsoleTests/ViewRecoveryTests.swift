@@ -1,10 +1,10 @@
 /// The views after a node has crashed, moved or left, and when they could not do all that was asked.
-import Base
-import Client
-import TestSupport
+import A2Base
+import A2RESPClient
+import A2TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 private struct ScriptedPeer {
     var id: Int

@@ -1,10 +1,10 @@
 /// Views through one node: the console reaches one client port of three.
-import Client
+import A2RESPClient
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite(.blocking) struct ViewRelayTests {
     private func nodes(_ members: [String: Any], _ field: String) -> [String?] {

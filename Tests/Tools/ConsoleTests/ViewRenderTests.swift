@@ -1,10 +1,10 @@
 /// What each view prints, at several widths, to the letter.
 ///
 /// To change what a view prints on purpose, look at the difference and copy it here.
-import Base
+import A2Base
 import Testing
 
-@testable import Console
+@testable import A2Console
 
 @Suite struct ViewRenderTests {
     @Test("Nodes at 120") func nodes120() {

@@ -1,8 +1,8 @@
 /// A server that answers as a test wants: also late, wrongly, or not at all.
-import Base
+import A2Base
+import A2TestSupport
 import Glibc
 import Synchronization
-import TestSupport
 
 final class ViewScriptedNode: Sendable {
     enum Answer: Sendable {

@@ -1,14 +1,13 @@
+import A2Backlog
 /// `a2 inspect` as a program: on running nodes, on logs written here, damaged and not.
-import Base
-import CRDT
-import Engine
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2PeerWire
+import A2Storage
+import A2TestSupport
 import Foundation
-import Replication
-import Storage
-import TestSupport
 import Testing
-
-@testable import Offline
 
 private func run(_ words: String...) throws -> (status: Int32, output: String) {
     let result = try ChildProcess.run(try TestEnvironment.a2Binary(), ["inspect"] + words)

@@ -1,9 +1,9 @@
+import A2RESP
 /// What `a2 inspect node` says of peers, from replies made by hand.
-import Client
-import RESP
+import A2RESPClient
 import Testing
 
-@testable import Offline
+@testable import A2Admin
 
 @Suite struct NodePageTests {
     private func peer(_ id: Int64, lag: Int64?, _ link: String, _ reason: String? = nil) -> ReplyValue {

@@ -1,14 +1,14 @@
 /// Dumps: what is written is read, everything else is stepped over, damage is told, and lengths that lie cost nothing.
-import Base
-import CRDT
-import Commands
+import A2Base
+import A2CRDT
+import A2Commands
+import A2NodeState
+import A2RDB
+import A2TestSupport
 import Foundation
-import NodeState
-import RDB
-import TestSupport
 import Testing
 
-@testable import Offline
+@testable import A2DataTools
 
 private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 

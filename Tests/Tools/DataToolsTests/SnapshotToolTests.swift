@@ -1,7 +1,7 @@
 /// `a2 snapshot` as a program: against a running node, a real redis-server in both directions, and its exit statuses.
-import Base
+import A2Base
+import A2TestSupport
 import Foundation
-import TestSupport
 import Testing
 
 private struct Snapshots {

@@ -1,11 +1,12 @@
 /// States as JSON and back: the same bytes, whatever the keys and values are made of.
-import Base
-import CRDT
-import Engine
-import TestSupport
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2TestSupport
 import Testing
 
-@testable import Offline
+@testable import A2DataTools
+@testable import A2ToolSupport
 
 /// Makes states with every part there is.
 struct RandomStates {

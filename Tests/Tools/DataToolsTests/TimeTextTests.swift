@@ -1,9 +1,9 @@
 /// The times that --until and --from take.
 
-import Options
+import A2Options
 import Testing
 
-@testable import Offline
+@testable import A2ToolSupport
 
 @Suite struct TimeTextTests {
     /// 2026-03-01T02:14:07.113Z.

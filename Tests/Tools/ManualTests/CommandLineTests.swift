@@ -1,16 +1,16 @@
 /// The command line, and the generated completions and manual pages that are checked in.
-import Commands
+import A2Commands
+import A2NodeState
+import A2TestSupport
 import Glibc
-import NodeState
-import TestSupport
 import Testing
 
-@testable import Manual
-@testable import Options
+@testable import A2Manual
+@testable import A2Options
 
 /// One at a time and in this order: the first test may rewrite what the next ones read.
 @Suite(.serialized) struct CommandLineTests {
-    private static let root = #filePath.split(separator: "/").dropLast(3).reduce("") { $0 + "/" + $1 }
+    private static let root = TestEnvironment.packageRoot
 
     private static let generated =
         ["completions/a2.bash", "completions/_a2", "completions/a2.fish"]
@@ -101,15 +101,20 @@ import Testing
         for command in Subcommand.visible { #expect(main.contains("case \"\(command.name)\":"), "\(command.name)") }
     }
 
-    private static let sources = ["console": "Console", "bench": "Bench", "snapshot": "Offline", "inspect": "Offline"]
+    private static let sources = [
+        "console": "Console", "bench": "Bench", "snapshot": "ToolSupport DataTools Admin",
+        "inspect": "ToolSupport DataTools Admin",
+    ]
 
     /// A flag nobody asks for would be parsed and ignored.
     @Test("Every flag of a tool that is shown is named in the tool's source")
     func honoured() throws {
         for tool in Self.tools where !tool.isHidden {
-            let module = try #require(Self.sources[tool.name])
+            let modules = try #require(Self.sources[tool.name])
             let text = try #require(
-                printed("cat $(find '\(Self.root)/Sources/\(module)' '\(Self.root)/Sources/Client' -name '*.swift')"))
+                printed(
+                    "cd '\(Self.root)/Sources/Tools' && cat $(find \(modules) ../Protocols/RESPClient -name '*.swift')")
+            )
             for command in [tool] + tool.visibleVerbs {
                 for flag in command.allFlags where flag.name != "help" {
                     // By its name, or by the case of an enumeration that is made of names.

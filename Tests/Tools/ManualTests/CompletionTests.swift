@@ -1,14 +1,14 @@
+import A2TestSupport
 /// Completions, driven in the shells themselves: of the checked-in files, and of all tools that have a table, those
 /// still hidden too.
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Manual
-@testable import Options
+@testable import A2Manual
+@testable import A2Options
 
 @Suite(.blocking) struct CompletionTests {
-    private static let root = #filePath.split(separator: "/").dropLast(3).reduce("") { $0 + "/" + $1 }
+    private static let root = TestEnvironment.packageRoot
     private static let all = Subcommand.all.map(CompletedCommand.init)
 
     /// What a command prints, nil when it is not on this machine.

@@ -1,10 +1,10 @@
+import A2TestSupport
 /// The unit that systemd is to run a2 with.
 import Glibc
-import TestSupport
 import Testing
 
-@testable import Manual
-@testable import Options
+@testable import A2Manual
+@testable import A2Options
 
 @Suite struct ServiceUnitTests {
     private func unit(_ words: [String], executable: String = "/bin/sh") throws -> String {

@@ -9,7 +9,7 @@
 ///
 /// A message that ends with a large entry, chunk or parcel is sent in pieces, each in an envelope of its own. The first
 /// has the length of those bytes and the message without them, and the others have the bytes.
-import Base
+import A2Base
 
 enum DirectMessageKind: UInt8 {
     case ping = 1

@@ -3,7 +3,7 @@
 /// Copying and checksumming an entry of 512 MB at once, for each follower, would stop the heartbeats for longer than
 /// the election timeout. So a message stays a reference until the link has room for its next piece, and the receiver
 /// collects the pieces in the array that the message will hold.
-import Base
+import A2Base
 
 public struct MessageSender {
     private var waiting = Fifo<DirectMessage>()

@@ -10,7 +10,7 @@
 ///
 /// Numbers without a size are varints. Bytes and text have a length prefix. No node has the id 0, and an empty list of
 /// nodes means AUTO.
-import Base
+import A2Base
 
 extension ByteBuffer {
     mutating func append(flag: Bool) { append(UInt8(flag ? 1 : 0)) }

@@ -2,7 +2,7 @@
 ///
 /// The driver (the voting thread, or the simulator) works in turns: `begin`, any number of inputs, then `finish`, whose
 /// output it carries out. Everything that happens in one turn shares its messages and its disk write.
-import Base
+import A2Base
 
 public final class ConsensusNode {
     /// A keyspace whose folder the disk is opening.

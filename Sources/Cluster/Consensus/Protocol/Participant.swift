@@ -1,5 +1,5 @@
 /// One node's part in one keyspace: its role, the acceptor's side of W-Paxos, and the dispatch to the other parts.
-import Base
+import A2Base
 
 /// The state of a node while it owns a keyspace.
 final class Tenure {

@@ -1,5 +1,5 @@
 /// The state that all keyspaces of a node share: the time, the links, the members and the output.
-import Base
+import A2Base
 
 /// The effects of a turn, for the driver to carry out.
 public struct ConsensusOutput: Sendable {

@@ -7,10 +7,13 @@
 ///
 /// A large collection takes one more step: the sums of ranges of its cells, and the states of the ranges that differ.
 /// Each step needs a `PartitionSurvey`, which `SurveyScheduler` runs in slices.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 /// A range costs four bytes, and its cells if it differs.
 private let cellsPerRange = 64

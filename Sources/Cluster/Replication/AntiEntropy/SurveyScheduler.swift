@@ -3,9 +3,10 @@
 /// Fingerprinting a large database takes seconds, on the thread that also applies frames and sends heartbeats. So the
 /// work is done in slices, one for each turn of that thread. The periodic round is also paced to about 1% of a core. It
 /// pauses only between partitions, because a write to the partition would invalidate a paused survey.
-import Base
-import Engine
-import Replication
+import A2Base
+import A2Keyspace
+import A2Membership
+import A2PeerWire
 
 struct SurveyScheduler {
     /// The use of the finished survey.

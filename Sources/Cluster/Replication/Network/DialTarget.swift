@@ -1,6 +1,6 @@
 /// An address that is dialled: a seed from the configuration, or a member learned from others.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 struct DialTarget {
     enum State: Equatable {

@@ -3,10 +3,11 @@
 /// The peer thread can wait a minute for a script's partition, which must not cause an election. So it only dials and
 /// authenticates these links, on the peer port and like any other. The member with the lower node id dials, once it
 /// wants direct links and its ordinary link shows that the other is up.
-import Base
-import Consensus
-import NodeState
-import Replication
+import A2Base
+import A2Consensus
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 /// From the thread that uses the direct links.
 public enum DirectLinkNotice: Equatable, Sendable {

@@ -2,9 +2,11 @@
 ///
 /// The table precedes the frames on every link, so a node learns of a new level before it receives anything written at
 /// it. It persists the level before it writes at it, so an older binary never starts on data that it cannot read.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 final class FormatLevelKeeper: PeerProtocol {
     let network: PeerNetwork

@@ -1,6 +1,7 @@
 /// This node's membership phase, and the removal notices that it has received.
-import Base
-import Replication
+import A2Base
+import A2Membership
+import A2PeerWire
 
 /// A member's notice that this node is no longer a member.
 struct RemovalNotice {

@@ -1,6 +1,7 @@
+import A2Base
 /// An I/O request from the replication state machine to its host, which owns the sockets.
-import Base
-import Replication
+import A2Execution
+import A2PeerWire
 
 public enum PeerAction: Sendable {
     /// The host answers with `dialled` or `dialFailed` for that target.

@@ -14,8 +14,8 @@
 ///
 /// A lane also holds back data that must be durable first. States and version reports reveal this node's latest writes;
 /// if a crash must not lose what peers have seen, the lane pauses until the log is durable that far.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 /// One lane, in both directions.
 final class LaneBuffer {

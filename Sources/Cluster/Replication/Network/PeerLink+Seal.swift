@@ -1,7 +1,7 @@
 /// Between a link's messages and its connection, where the cluster has a secret: both ends prove that they know it, and
 /// from then on every byte is sealed, unless TLS protects it.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 final class SealedConnection {
     enum State {

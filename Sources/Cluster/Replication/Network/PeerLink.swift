@@ -2,8 +2,9 @@
 ///
 /// The node that dialled is the upstream: its frames flow to the acceptor, whose acknowledgements flow back. The peer
 /// thread only moves the bytes.
-import Base
-import Replication
+import A2Base
+import A2Membership
+import A2PeerWire
 
 final class PeerLink {
     /// The host's number for the connection, never reused.

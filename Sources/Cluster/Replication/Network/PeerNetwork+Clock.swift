@@ -3,9 +3,10 @@
 /// A hybrid logical clock never goes back below a stamp that it has observed, and passes it on to its peers. So one
 /// limit applies to every stamp from a peer, in any message. Frames and states beyond it are checked where they are
 /// decoded, and wait until their time has come. All other messages pass through `believed` first.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension PeerNetwork {
     func isTooFarAhead(_ stamp: Stamp, _ now: Moment) -> Bool {

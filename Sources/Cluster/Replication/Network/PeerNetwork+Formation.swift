@@ -1,7 +1,9 @@
+import A2Base
 /// The network's part in founding and joining a cluster: introductions between nodes that do not share one.
-import Base
-import NodeState
-import Replication
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension PeerNetwork {
     /// Restores the membership that the disk has. `hasLostData`: the log is gone, and the partitions are empty.

@@ -1,8 +1,10 @@
 /// The handshake of a link: both ends prove the secret, state who they are and check that they belong together.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension PeerNetwork {
     /// This node's identity in handshakes. Its replica may have changed since startup.

@@ -1,8 +1,9 @@
 /// Runs the failure detector. Health is reported and determines which peers are dialled. It affects membership only
 /// with --stability-timeout, which expels a member that has been dead for that long.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension PeerNetwork {
     func runDetector(_ now: Moment) {

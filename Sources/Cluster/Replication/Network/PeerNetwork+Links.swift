@@ -1,8 +1,9 @@
 /// The life of a link from dial to close, and the decoding of its messages.
-import Base
-import Commands
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension PeerNetwork {
     func addTarget(_ address: PeerAddress) {

@@ -2,9 +2,10 @@
 ///
 /// The table is sent on every link as soon as it changes, before any heartbeat derived from it. A peer that learns of
 /// progress made after a join therefore already knows the joiner.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension PeerNetwork {
     /// Admits a peer that has passed the handshake.

@@ -4,9 +4,10 @@
 /// leaves for good only once several members say so and none counts it any more. Until then it accepts writes as long
 /// as a member that counts it receives them. Without one it rejects writes while it is refused, since no peer would
 /// accept them.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension PeerNetwork {
     /// Filters out the rows of a member's table that remove this node. That member's removals of other nodes are

@@ -3,9 +3,12 @@
 /// It is a state machine without sockets, clocks or threads. Its driver (the peer thread, or the simulator) opens
 /// connections when an action asks for it, and moves the bytes. The network handles membership and health messages
 /// itself, and passes every other message to the `PeerProtocol` that owns its kind.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2PeerWire
 import Synchronization
 
 /// The target size of a link's output, unless the limit is lower. More would just wait here instead of in the backlog.

@@ -1,7 +1,8 @@
 /// The interface between `PeerNetwork` and the protocols that run on its links.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 /// A protocol owns some kinds of messages, its timers and its outbox.
 protocol PeerProtocol: AnyObject {

@@ -3,9 +3,9 @@
 /// On a link that this node accepted, the holding is a filter and a question: the peer sends only frames of the held
 /// partitions, and answers with their version vectors. On a link that it dialled, the holding is news, and precedes
 /// every later heartbeat. No peer relays it.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2NodeState
+import A2PeerWire
 
 struct HoldingExchange {
     let network: PeerNetwork

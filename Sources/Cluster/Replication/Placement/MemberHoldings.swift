@@ -1,8 +1,8 @@
 /// The holdings of this node and the other members, as the peer thread knows them.
 ///
 /// `Moves` and `HoldingExchange` maintain them. The replicator reads them, and notes the states that it joins and sends.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 struct MemberHoldings {
     /// The holding that this node acts on and announces.

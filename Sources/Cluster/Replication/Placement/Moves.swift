@@ -2,10 +2,13 @@
 ///
 /// A change of phase is logged first. The node acts on it and announces it only when it is durable, because peers rely
 /// on it. Without `copies` nothing moves, and holdings only number the questions after a departure.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 final class Moves<Locking: PartitionLocking>: PeerProtocol {
     /// Why the partitions on the disk may be incomplete or outdated.

@@ -3,9 +3,10 @@
 ///
 /// Nodes may follow different plans for a while. That costs spare copies but no data, because a holder drops a
 /// partition only after others have confirmed it.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 private let reviewMilliseconds: Int64 = 100
 

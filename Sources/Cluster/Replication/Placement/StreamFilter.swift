@@ -1,7 +1,8 @@
+import A2Backlog
 /// Filters a link's stream by the partitions that its downstream holds.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2NodeState
+import A2PeerWire
 
 struct StreamFilter {
     private(set) var number: UInt64 = 0

@@ -4,9 +4,12 @@
 /// it has the writes of enough answers; see `QuorumTally`. They usually arrive as frames, and are otherwise fetched as a
 /// state. The command then runs on local data as any other does, so this serves all types, transactions and scripts.
 /// Commands are not ordered with each other: this is not linearizable.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2PeerWire
 import Synchronization
 
 /// How long frames get to close a lead before the partition's state is requested.

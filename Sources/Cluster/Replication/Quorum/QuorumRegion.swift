@@ -1,6 +1,7 @@
 /// The members among which this node forms quorums: those of its region.
-import Base
-import Replication
+import A2Base
+import A2Membership
+import A2PeerWire
 
 /// The quorums from before a departure. Silent and departed nodes may have formed one, and may still do so.
 struct FormerQuorum {

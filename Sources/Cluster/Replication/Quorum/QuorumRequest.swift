@@ -1,7 +1,7 @@
 /// The request that a command with the consistency `quorum` sends to the peer thread, before and after it runs.
-import Base
-import Commands
-import NodeState
+import A2Base
+import A2Commands
+import A2NodeState
 
 /// The partitions that a command may read, and whether it may write to them.
 public struct QuorumScope: Equatable, Sendable {

@@ -1,6 +1,7 @@
 /// One question to the holders of some partitions, shared by all commands that were waiting when it was first sent.
-import Base
-import Replication
+import A2Base
+import A2Membership
+import A2PeerWire
 
 final class QuorumRound {
     struct Holder {

@@ -3,7 +3,7 @@
 /// A quorum write is on `majority` confirmed holders. So a reader has met one of them if fewer than `majority` holders
 /// are silent. A holder that has lost its disk is no longer among them, but it is not complete either until it has the
 /// write again; hence the second condition, on complete holders.
-import Base
+import A2Base
 
 public struct QuorumTally: Equatable, Sendable {
     private let copies: Int

@@ -1,9 +1,12 @@
-/// The quota protocol: carries offers, requests and answers, and writes the transfers. `Engine/Quotas/QuotaSharing` decides.
-import Base
-import CRDT
-import Engine
-import NodeState
-import Replication
+/// The quota protocol: carries offers, requests and answers, and writes the transfers. `Keyspace/Quotas/QuotaSharing` decides.
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 import Synchronization
 
 private let tickMilliseconds: Int64 = 125

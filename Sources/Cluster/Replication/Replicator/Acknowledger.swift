@@ -1,7 +1,9 @@
 /// Acknowledgements: sends how far each peer's backlog has been applied here, and records the peers' for WAIT.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 struct Acknowledger {
     private let network: PeerNetwork

@@ -3,7 +3,7 @@
 /// A node with a log announces only durable progress, because a peer that learns that a member has applied something
 /// drops the history needed to send it again. Each reading is stored with the log buffer's end position at that time,
 /// and takes effect once the log is durable up to there.
-import Base
+import A2Base
 
 struct DurableProgress<Reading> {
     private var waiting: [(position: UInt64, reading: Reading)] = []

@@ -1,6 +1,7 @@
+import A2Backlog
 /// A large frame is split over several `frames` messages, so that heartbeats and state transfer can be interleaved.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 /// A large frame whose header has been sent. The link retains its records even if the backlog drops them.
 struct OutgoingFrame {

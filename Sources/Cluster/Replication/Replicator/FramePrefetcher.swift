@@ -1,8 +1,9 @@
+import A2Base
+import A2CRDT
 /// Prefetches the keys of a peer's next frames, so that their cache misses overlap as those of a client's pipeline do.
-import Base
-import CRDT
-import Engine
-import Replication
+import A2Execution
+import A2Keyspace
+import A2PeerWire
 
 struct FramePrefetcher {
     /// The bytes of the stream that follow the frames prefetched so far.

@@ -8,9 +8,9 @@
 ///
 /// The buffer is bounded. A frame that does not fit is dropped, and its partition is fetched from its origin as a
 /// state.
-import Base
-import CRDT
-import Replication
+import A2Base
+import A2CRDT
+import A2PeerWire
 
 struct HeldFrames {
     private struct Frame {

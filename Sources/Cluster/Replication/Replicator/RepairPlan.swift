@@ -2,7 +2,7 @@
 ///
 /// At most one request per partition is outstanding, and a few per link. A need is requested again until the local
 /// version vector covers the holder's; a frame dropped meanwhile renews it.
-import Base
+import A2Base
 
 struct RepairPlan {
     struct Need {

@@ -1,7 +1,9 @@
+import A2Backlog
+import A2Base
 /// Whether this node's own clock can be trusted with stamps. While it leads the peers' clocks, writes are rejected.
-import Base
-import NodeState
-import Replication
+import A2Execution
+import A2Membership
+import A2NodeState
 import Synchronization
 
 extension Replicator {

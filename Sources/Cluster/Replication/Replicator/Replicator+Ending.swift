@@ -2,9 +2,11 @@
 ///
 /// A link carries only part of the backlog at a time, and a peer requests large values itself, so the links keep
 /// working until each peer has acknowledged. A diskless node would lose whatever it had not sent.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 struct HandOver {
     /// The end of the backlog after the last client write.

@@ -2,10 +2,13 @@
 ///
 /// Until the node has a member's data it replies LOADING, as Redis does while it loads. Reporting a key as missing
 /// would be wrong, and one PFADD would replace a value that the node has not seen.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 struct Loading {
     enum Phase: Equatable {

@@ -1,7 +1,10 @@
 /// The replicas that the stable cut waits for, as members join and depart, and this node's own departure.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension Replicator {
     /// The replicas that each peer has announced as counted.

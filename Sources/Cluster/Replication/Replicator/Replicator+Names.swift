@@ -1,8 +1,11 @@
 /// A node's four generations (replica ids): which one it takes if it may have lost writes, and when an old one can be
 /// reused.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension Replicator {
     /// An unused generation, or else a freed one. A freed one needs a peer to have supplied all writes made under it.

@@ -1,8 +1,10 @@
+import A2Base
 /// The downstream side of a link: receives a peer's frames and heartbeats.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension Replicator {
     /// Call after the handshake. The peer's stream follows.

@@ -5,16 +5,13 @@
 /// If some have not answered after five seconds, a node that may have written before continues as its next generation.
 /// A node whose disk has everything that it ever sent keeps its id and does not wait for unreachable peers. A copied
 /// directory waits for all peers, because it cannot know which generations were used since the copy was made.
-import Base
-import Engine
-import NodeState
-import Replication
-
-extension WriteGate {
-    /// Closed before the first client is served, if there are peers to ask.
-    public static let recovering = WriteGate(
-        "LOADING a2 is recovering this node's earlier writes from its peers; retry in a few seconds")
-}
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension Replicator {
     /// Whether every write ever made under this replica id is here. Until then, even a clean stop must not mark the

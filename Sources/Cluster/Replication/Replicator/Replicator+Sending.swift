@@ -1,8 +1,11 @@
+import A2Backlog
+import A2Base
 /// The upstream side of a link: sends backlog frames and heartbeats to a peer, and the states that it requests.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 import Synchronization
 
 private let framesMessageBytesMax = 64 * 1024

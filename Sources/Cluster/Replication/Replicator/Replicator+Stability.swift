@@ -1,8 +1,11 @@
 /// Causal stability: fences, heartbeats, and the cuts derived from them.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 extension Replicator {
     /// Leaves standalone mode at the first peer: writes that only this node has are no longer stable.

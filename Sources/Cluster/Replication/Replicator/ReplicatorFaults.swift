@@ -1,6 +1,7 @@
+import A2Base
 /// Fault injection for debug builds: each flag disables one replication rule, so that tests can show it is needed.
-import Base
-import Replication
+import A2Execution
+import A2PeerWire
 
 public struct ReplicatorFaults: OptionSet, Sendable {
     public let rawValue: UInt64

@@ -5,8 +5,8 @@
 /// frames, the fences that they have applied and the cut that they computed. The stable cut is the lowest fence that
 /// any member has applied of any other. The settle cut, up to which history is compacted, is the lowest announced cut:
 /// the author of any later frame had seen everything up to it. Neither cut ever goes back.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct Stability: Sendable {
     private struct Member: Sendable {

@@ -1,7 +1,10 @@
 /// Publishes the replication status a few times a second, for INFO, ROLE and A2.PEERS.
-import Base
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 private let reportMilliseconds: Int64 = 100
 

@@ -1,12 +1,14 @@
+import A2Base
+import A2Commands
 /// The network and the protocols on it: everything that runs on the peer thread.
 ///
 /// The driver passes connection events to `network`, calls `turn` when time has passed or frames were written, and
 /// carries out the network's actions. New protocols are created and registered here.
-import Base
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 public final class PeerStack<Locking: PartitionLocking> {
     public let network: PeerNetwork

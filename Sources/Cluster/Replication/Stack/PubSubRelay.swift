@@ -3,9 +3,10 @@
 /// Both travel on the sender's own link. A subscription is sent before any later frame, so a client that subscribes and
 /// then pushes a request receives the answer from another node. A message is sent after every earlier frame, and its
 /// receiver holds it until those are applied. Nothing is relayed, logged or resent.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 import Synchronization
 
 /// Published messages that wait for earlier frames, oldest first.

@@ -8,7 +8,7 @@
 ///
 /// Records, states and deferred removes all use this encoding. The short form refers to the `bookmark` of the buffer or
 /// reader. The first place of a frame, of a state's head and of each slice has the long form.
-import Base
+import A2Base
 
 public struct CellPlace {
     public enum Part: UInt8, Sendable {

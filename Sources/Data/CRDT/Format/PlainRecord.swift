@@ -2,7 +2,7 @@
 ///
 /// It is decoded without allocating, encoded, and applied to a key by `KeyHandle.apply`. Decoding must give the same
 /// result as `RecordCodec.decode`, which handles all other shapes and invalid input.
-import Base
+import A2Base
 
 public struct PlainRecord {
     public struct Reset {

@@ -20,7 +20,7 @@
 ///     amount   = 0 and a zigzag integer, or 1 and sixteen bytes of 10⁻¹⁷ units
 ///
 /// Most records are a `PlainRecord`, or of a few other shapes that the Engine writes without building a `Delta`.
-import Base
+import A2Base
 
 public enum Record: Equatable, Sendable {
     case key(DatabaseKey, Delta)

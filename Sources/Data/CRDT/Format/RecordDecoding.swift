@@ -1,6 +1,6 @@
 /// Record decoding. The input comes from disk or network and is untrusted: decoding always terminates, allocates at
 /// most a small multiple of the input size, and returns only records that can be merged.
-import Base
+import A2Base
 
 extension RecordCodec {
     /// Decodes the next record. Invalid input returns nil and fails the reader.

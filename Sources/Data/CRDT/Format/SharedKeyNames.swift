@@ -1,5 +1,5 @@
 /// Lets the cells of a collection share one copy of a long key name, wherever many `DatabaseKey`s are kept together.
-import Base
+import A2Base
 
 public struct SharedKeyNames: Sendable {
     /// The cells of one key are mostly consecutive, so a few names are enough.

@@ -12,7 +12,7 @@
 ///
 /// A state is meaningful only with its causal context (version vector and settle cut), which the container carries.
 /// Decoding checks order and bounds, so the result is safe to merge into.
-import Base
+import A2Base
 
 extension KeyState {
     public func encode(to out: inout ByteBuffer) {

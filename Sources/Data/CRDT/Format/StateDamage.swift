@@ -1,5 +1,5 @@
 /// Deliberate corruption of a state, for testing that anti-entropy detects it.
-import Base
+import A2Base
 
 extension KeyState {
     /// Changes the visible value but not the stamps. Returns false if there is no visible value.

@@ -1,7 +1,7 @@
 /// Builds key states from their parts, for tools that parse them from text and for the Engine's compact forms.
 ///
 /// Nothing is validated here. To validate untrusted parts, encode the state and decode it again.
-import Base
+import A2Base
 
 extension KeyState {
     public init(modified: Stamp, cell: Cell, lifetime: Lifetime) {

@@ -1,5 +1,5 @@
 /// Resolves a conflict between several types under one key. The server and the snapshot tools share this rule.
-import Base
+import A2Base
 
 public struct Contender: Sendable {
     let type: ValueType

@@ -3,7 +3,7 @@
 /// Frames of different origins arrive in any order, so a remove can refer to a write that is still in flight.
 /// `Deferred` holds the stamps of single lifetime marks, and `PendingClears` the contexts of clears. On a node with one
 /// slow link both hold an entry for most frames from the faster links, so the merge path must never scan all entries.
-import Base
+import A2Base
 
 /// Lifetime marks that were replaced before they arrived.
 public struct Deferred: Sendable {

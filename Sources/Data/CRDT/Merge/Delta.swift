@@ -1,7 +1,7 @@
 /// The net effect of one frame on one key, relative to the state before the frame, and how a replica merges it.
 ///
 /// The author and its peers apply a delta with the same `merge`.
-import Base
+import A2Base
 
 public struct Delta: Equatable, Sendable {
     public struct NewBase: Equatable, Sendable {

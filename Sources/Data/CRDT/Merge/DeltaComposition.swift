@@ -2,7 +2,7 @@
 ///
 /// Each operation is composed onto the frame's earlier changes to the key, so a MULTI produces one record per key: its
 /// net effect. The caller validates arguments and types.
-import Base
+import A2Base
 
 public enum KeyOperation: Equatable, Sendable {
     public enum Expiry: Equatable, Sendable {

@@ -5,7 +5,7 @@
 ///
 /// The cell drops its epoch at the settle cut, and nodes settle at different times. A PFADD may therefore carry no
 /// epoch although its author had seen the DEL; the causal context of its frame or state identifies that case.
-import Base
+import A2Base
 
 extension Cell {
     /// Whether a DEL of the cell begins an epoch.

@@ -1,5 +1,5 @@
 /// The causal context of a record: its frame's stamp and the writes that the author had seen.
-import Base
+import A2Base
 
 public struct FrameContext: Sendable {
     /// The frame's own stamp: the dot of everything its records add.

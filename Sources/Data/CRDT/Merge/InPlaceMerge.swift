@@ -2,7 +2,7 @@
 ///
 /// The ordinary `merge` changes the state. This file identifies the records for which that is cheap, and updates a
 /// cached copy of the visible value.
-import Base
+import A2Base
 
 extension KeyState {
     /// Whether merging the record leaves the bases, the increments and the earlier patches as they are.

@@ -2,7 +2,7 @@
 ///
 /// The cuts are minima over all members, so they stop advancing while one is unreachable. The rules that free memory
 /// during that time need per-member progress.
-import Base
+import A2Base
 
 public struct MemberProgress: Sendable {
     private var members: [(replica: Replica, applied: VersionVector)]

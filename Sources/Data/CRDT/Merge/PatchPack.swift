@@ -8,7 +8,7 @@
 /// - A patch that the author had not seen is ordered before or after it, never inside.
 ///
 /// `PatchPacker` chooses ranges in which only an unreachable member can cause the last two cases.
-import Base
+import A2Base
 
 public struct PatchPack: Equatable, Sendable {
     public var first: Stamp

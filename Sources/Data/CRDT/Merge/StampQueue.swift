@@ -1,7 +1,7 @@
 /// Items that each wait for a version vector to cover one stamp.
 ///
 /// Each replica has a binary min-heap, so finding the items that are due does not depend on how many others wait.
-import Base
+import A2Base
 
 public struct StampQueue<Item: Sendable>: Sendable {
     private struct Heap {

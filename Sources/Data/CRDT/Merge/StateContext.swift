@@ -1,5 +1,5 @@
 /// The causal context of a state. The receiver needs it to distinguish removed writes from unseen ones.
-import Base
+import A2Base
 
 public struct StateContext: Sendable {
     /// For each replica the highest stamp applied.

@@ -11,7 +11,7 @@
 ///
 /// A transfer is one frame that lowers one counter and raises another, so a rate's counters sum to 0 on every node.
 /// Only its owner lowers a counter, so an owner never overestimates its share, whichever frames are still in flight.
-import Base
+import A2Base
 
 public struct QuotaOwner: Equatable, Sendable {
     public let node: UInt8

@@ -1,5 +1,5 @@
 /// A node's report to its peers about a quota that is running short somewhere. Advisory: it cannot violate a limit.
-import Base
+import A2Base
 
 public struct QuotaOffer: Equatable, Sendable {
     /// Tokens that the sender can spare.

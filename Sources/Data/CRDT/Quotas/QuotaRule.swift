@@ -1,7 +1,7 @@
 /// A quota's limit, stored in the only cell of a key of type `quota`. Of concurrent rules the last writer wins.
 ///
 ///     "sliding 100 60000 0 strict"     kind, limit, window in milliseconds, burst, mode
-import Base
+import A2Base
 
 public struct QuotaRule: Equatable, Sendable {
     public enum Kind: String, Sendable, CaseIterable {

@@ -7,7 +7,7 @@
 ///     10, writer (2)                      `IdempotenceCounts`
 ///
 /// The records replicate with their entries, so a region recognizes a retry once it has received the first XADD.
-import Base
+import A2Base
 
 public struct IdempotentAdd {
     public let producer: [UInt8]

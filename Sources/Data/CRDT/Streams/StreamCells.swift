@@ -13,7 +13,7 @@
 /// A *lane* holds the entries added by one replica; every node receives them in id order. Cumulative data has one cell
 /// per writer, and readers merge those. XACK removes cell 5 and XCLAIM writes cell 6, so an acknowledgement wins over a
 /// concurrent claim. Decoding accepts any bytes, so that a peer cannot crash this node.
-import Base
+import A2Base
 
 public enum StreamName: UInt8 {
     case ledger = 1

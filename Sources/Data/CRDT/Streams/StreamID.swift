@@ -1,5 +1,5 @@
 /// The ids of stream entries, and sets of them.
-import Base
+import A2Base
 
 public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible {
     public var milliseconds: UInt64

@@ -4,7 +4,7 @@
 /// differently and nodes would disagree in the last digit, so sums are integers in units of 10⁻¹⁷, the last digit that
 /// INCRBYFLOAT prints. The author of an INCRBYFLOAT computes in `LongDouble` as Redis does and replicates the exact
 /// difference between the two printed values. Arithmetic wraps: only the total must fit.
-import Base
+import A2Base
 
 public struct Amount: Equatable, Sendable {
     public var units: Int128

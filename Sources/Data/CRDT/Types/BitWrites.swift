@@ -1,6 +1,6 @@
 /// The net effect of SETBITs and SETRANGEs: which bits they write, and with which values. It takes memory only for the parts
 /// of a value that they touch.
-import Base
+import A2Base
 
 struct BitWrites {
     private static let pageBytes = 64

@@ -3,7 +3,7 @@
 /// The visible value depends only on the live parts: the base with the highest rank, then its patches and all live
 /// increments in stamp order (`ShownText`). Losing bases remain until the key settles (its history is compacted once
 /// causally stable), because a remove of the winner may not have observed them.
-import Base
+import A2Base
 
 /// The value of one SET.
 public struct CellBase: Equatable, Sendable {

@@ -1,7 +1,7 @@
 /// A key's lifetime marks without a heap allocation, and their encoding inside an entry.
 ///
 ///     marks = count(1), then flags(1) dot(8) [deadline(8) life(8)]
-import Base
+import A2Base
 
 public struct CompactLifetime: LifetimeRules {
     /// A birth, an EXPIRE and a kept deadline for each of six regions.

@@ -6,7 +6,7 @@
 ///              1vvvvvnn for n + 1 registers that hold v + 1
 ///
 /// Registers only increase, so concurrent adds commute. Equal registers have equal bytes, whatever the order of adds.
-import Base
+import A2Base
 
 public enum HyperLogLog {
     public static let registerCount = 16384

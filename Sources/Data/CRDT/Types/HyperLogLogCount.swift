@@ -1,5 +1,5 @@
 /// HyperLogLog hashing and cardinality estimation.
-import Base
+import A2Base
 
 extension HyperLogLog {
     /// The register for an element, and its minimum value once the element is added.

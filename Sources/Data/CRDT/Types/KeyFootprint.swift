@@ -1,5 +1,5 @@
 /// The memory usage of a key's state, estimated from its array capacities without querying the allocator.
-import Base
+import A2Base
 
 extension KeyState {
     public var footprintBytes: Int {

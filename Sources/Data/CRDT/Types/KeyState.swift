@@ -1,7 +1,7 @@
 /// The general state of one cell, a string or a collection element: its value with history, and its expiry.
 ///
 /// Plain settled values use a compact form instead. A deleted key leaves no tombstone.
-import Base
+import A2Base
 
 public struct KeyState: Equatable, Sendable {
     /// At least the stamp of the last record applied to the key. A node that has applied everything up to it is

@@ -3,7 +3,7 @@
 ///
 /// A frame leaves at most one mark on a key, under the frame's stamp. The mark may have several roles, which later
 /// frames remove individually. `LifetimeRules` interprets a set of marks.
-import Base
+import A2Base
 
 public struct LifetimeMark: Equatable, Sendable {
     public struct Flags: OptionSet, Hashable, Sendable {

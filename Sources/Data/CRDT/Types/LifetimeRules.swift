@@ -7,7 +7,7 @@
 ///
 /// The result is the expiry horizon: writes stamped before it are invisible. The rules are shared by two kinds of
 /// storage, `Lifetime` on the heap and `CompactLifetime` inside an entry.
-import Base
+import A2Base
 
 public protocol LifetimeRules {
     /// The marks are in the order of their dots.

@@ -1,5 +1,5 @@
 /// A cell's patches, in stamp order. None settles while a member is unreachable, so an insert must not scan them all.
-import Base
+import A2Base
 
 extension Cell {
     /// The position of the first patch that is not earlier than `stamp`.

@@ -1,6 +1,6 @@
 /// Patches are stamped partial updates (APPEND, SETRANGE, SETBIT, PFADD), so concurrent ones all survive. LSET is also
 /// a patch, so that it does not revive an element that another region has popped.
-import Base
+import A2Base
 
 /// The raw values are part of the record format.
 public enum PatchKind: UInt8, Sendable {

@@ -2,7 +2,7 @@
 ///
 /// The mark stays with the score until the cell settles. The latest concurrent score decides: if it is marked, the
 /// highest or lowest of them all wins. Otherwise it wins itself, so a plain ZADD can still correct a score.
-import Base
+import A2Base
 
 public enum ScoreMark: UInt8, Sendable {
     case highest = 1

@@ -3,7 +3,7 @@
 ///
 /// Increments between two patches commute. A run is ordered by its start; its author starts a new one after seeing a
 /// patch.
-import Base
+import A2Base
 
 struct ShownText {
     private var text: [UInt8]?

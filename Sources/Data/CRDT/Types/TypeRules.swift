@@ -2,7 +2,7 @@
 ///
 /// Every type except the string is a collection of cells, which merge, replicate, expire and are stored in the same way. A
 /// new type therefore needs a case, a row, and commands that encode its values as cells.
-import Base
+import A2Base
 
 /// The raw value is the type's tag in records and states. Tags go up to 255.
 public enum ValueType: UInt8, Sendable, CaseIterable {

@@ -1,5 +1,5 @@
 /// A key's value as clients see it.
-import Base
+import A2Base
 
 public enum VisibleValue: Equatable, Sendable {
     case string([UInt8])

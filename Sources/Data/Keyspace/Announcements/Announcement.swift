@@ -2,8 +2,8 @@
 ///
 /// Announcements accumulate in the execution context. The executor delivers them after the commit, while it still holds
 /// the partition lock, so listeners see the writes of a key in order.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Synchronization
 
 public enum Announcement {

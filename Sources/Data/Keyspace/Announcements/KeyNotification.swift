@@ -1,6 +1,6 @@
 /// Keyspace notifications. Commands emit their own events; those of a peer's frame are derived from its records.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension ExecutionContext {
     @inline(__always)

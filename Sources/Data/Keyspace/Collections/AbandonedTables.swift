@@ -1,8 +1,8 @@
 /// Frees the memory of deleted collections.
 ///
 /// A large table is detached at once and its entries are freed in slices, so that no client waits for a million of them.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct AbandonedTables {
     fileprivate struct Item {

@@ -1,6 +1,6 @@
 /// Iteration over all cells of a partition, for digests, state transfer and removes, which do not deal in collections.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Partition {
     /// Visits the cells, including collection elements, from a position to the end of its bucket. Returns the next

@@ -2,8 +2,8 @@
 ///
 /// A queue is cleared each time it runs empty. A node holding many jobs that the clearing node had not seen would
 /// otherwise scan them all for every job. The first clear that leaves many cells builds the index.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct ClearIndex {
     /// Hashes of cells with one plain value. An item is stale if its cell's stamp has changed.

@@ -5,9 +5,9 @@
 /// first element and removed with the last.
 ///
 /// For its deadline see `CollectionLifetime`.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct Collection: ~Copyable {
     /// Must be the first field: see `Partition.collection(of:)`.

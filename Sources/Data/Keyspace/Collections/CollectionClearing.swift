@@ -3,8 +3,8 @@
 /// The whole table is replaced. Unobserved cells and cells with history move to the new table first: a removed counter
 /// must remember how much was removed, because its run may continue in a third region. A collection with a `ClearIndex`
 /// keeps its table and loses individual cells.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Partition {
     mutating func mergeClear(

@@ -2,8 +2,8 @@
 ///
 /// Elements are cells, and have the same handles as keys. A frame has one record per cell, so every operation that may write
 /// several elements opens a draft. A single write goes straight into the frame.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum CollectionAccess {
     case missing

@@ -7,8 +7,8 @@
 /// The expiry horizon usually hides all elements or none. If it hides only some, a reader first flags those as gone.
 /// The flags last until the collection next changes, since a peer's frame can move the horizon back. A client's write
 /// or the sweep then removes the elements with a frame.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension UnsafeMutablePointer<Collection> {
     @inline(__always)

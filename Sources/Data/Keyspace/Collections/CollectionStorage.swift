@@ -2,8 +2,8 @@
 ///
 /// A cell is either packed into a block, or loose: an entry in the table. The cell with the lifetime marks is always loose. It
 /// has no name, and a hash of its own.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct CollectionStorage: ~Copyable {
     /// The first field, so that its address is the collection's: see `Partition.collection(of:)`.

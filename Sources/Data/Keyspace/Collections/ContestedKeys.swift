@@ -8,8 +8,8 @@
 /// Settling gives a cell the stamp of its last record, which may be an EXPIRE or a remove, and nodes settle at
 /// different times. Such a cell therefore stays unsettled while its key has another type. A cell that settled before
 /// the other type arrived is older than that type by either stamp.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension CollectionList {
     /// Once a minute, queues the cells that a contest keeps unsettled again, since the contest may have ended.

@@ -4,8 +4,8 @@
 /// The order is derived from the cells and appears in no record or state. An element is removed from it before its cell
 /// changes, and reinserted when the frame ends or a command needs the order. So the order never points at a freed
 /// entry, whether a client, a peer's frame, settling or a rollback changes the cell.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct ElementOrder: ~Copyable {
     var tree = OrderedTree()

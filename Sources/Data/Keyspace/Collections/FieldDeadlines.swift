@@ -2,8 +2,8 @@
 ///
 /// A field is a cell and expires like a key. But readers count a hash's fields, so expired ones must be flagged first.
 /// The hash keeps its fields ordered by deadline for that.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension UnsafeMutablePointer<Collection> {
     /// Creates the deadline order when the first field, the one with this hash, gets a deadline.

@@ -1,6 +1,6 @@
 /// Access to the collections under a key. If the key holds several types, `Contender` decides which is visible.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension KeyHandle {
     /// Of a key, not of an element.

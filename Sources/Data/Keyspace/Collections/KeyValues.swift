@@ -1,8 +1,8 @@
 /// The values stored under one key name: at most a string and one collection of each type.
 ///
 /// There is usually one. Concurrent writes of different types leave several: see `ContestedKeys`.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct KeyValues {
     /// The database's.

@@ -2,8 +2,8 @@
 ///
 /// The first conflict scans the collection once. After that a write costs one insert, even if it removes the latest
 /// element.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// A binary heap. A stamp in it may be too high: the reader checks the first against its cell.
 struct LatestWrites {

@@ -6,8 +6,8 @@
 ///
 /// An element pushed to an end has one step. An inserted element gets the shortest name between its neighbours'. Of two
 /// concurrent inserts at the same position, the later is nearer to that position.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum ListName {
     static let before: UInt8 = 1

@@ -1,6 +1,6 @@
 /// Positional reads and writes of lists and sorted sets.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum ListEnd: Sendable {
     case left, right

@@ -2,8 +2,8 @@
 ///
 /// It finds an element by position, or the position of an element, in logarithmic time. Items compare by `rank`, then
 /// by name. The tree points at the entries of the collection's table and does not own them.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 struct OrderedItem {
     let rank: UInt64

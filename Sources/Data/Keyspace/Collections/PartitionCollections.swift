@@ -1,6 +1,6 @@
 /// A partition's collections: lookup, creation, and the bookkeeping after a frame has changed them.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// Per-partition bookkeeping for collections.
 struct CollectionList {

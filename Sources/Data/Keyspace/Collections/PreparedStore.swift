@@ -2,9 +2,9 @@
 ///
 /// It holds the destination's cells and the frame's records. The command installs both in one step, so the write is
 /// atomic for readers, the log and peers. If a source has changed meanwhile, the command computes the result itself.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 public final class PreparedStore {
     /// No client has this id.

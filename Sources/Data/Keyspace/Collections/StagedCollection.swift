@@ -2,8 +2,8 @@
 ///
 /// It is invisible to readers, snapshots and peers until it atomically replaces a key's cells. Every method needs the
 /// partition locked.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 final class StagedCollection {
     private let partition: UnsafeMutablePointer<Partition>

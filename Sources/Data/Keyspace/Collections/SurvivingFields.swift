@@ -2,8 +2,8 @@
 ///
 /// A write from a node that had not seen a field's deadline outlives that deadline, and may have a later one. The hash's order
 /// has each field at its first deadline only, so these fields are tracked here. They are rare, and leave when they settle.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct SurvivingFields {
     private var hashes: Set<UInt64> = []

@@ -2,7 +2,7 @@
 ///
 /// Each node computes this from the element's stamp and the time, without messages. The first turn (time slice) belongs
 /// to the writer; the nodes then take turns round-robin.
-import Base
+import A2Base
 
 public struct Turns: Sendable {
     /// The nodes that serve the queue, in ascending order, including this one.

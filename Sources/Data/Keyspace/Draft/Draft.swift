@@ -8,8 +8,8 @@
 ///
 /// A drafted entry stores the key's number in the draft in place of its stamp. A deleted key keeps its old entry in the
 /// slot, flagged as gone.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// A key that the frame has written.
 struct DraftedKey {

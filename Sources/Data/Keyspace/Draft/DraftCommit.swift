@@ -2,9 +2,9 @@
 ///
 /// If the drafted entry is already the key's final state, it stays and gets the frame's stamp. Otherwise the old entry
 /// is restored and the net effect is applied to it as a single write.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 extension PartitionDraft {
     /// Writes the records that wait for the end of a frame: this partition's part of the draft, then the lifetime marks of

@@ -2,8 +2,8 @@
 ///
 /// The old table is freed at commit. Cells with unsettled history then get their own records, because a clear of the
 /// whole does not say how much of a counter's run it had seen.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct DraftedFlush {
     let database: Int

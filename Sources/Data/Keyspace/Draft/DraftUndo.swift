@@ -2,8 +2,8 @@
 ///
 /// The clock is not rolled back, because stamps must stay unique, and tables and blocks do not shrink. Watches, records
 /// and version vectors are updated only at commit, so they need no rollback.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension PartitionDraft {
     func undo() {

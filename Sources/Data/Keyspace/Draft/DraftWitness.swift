@@ -1,7 +1,7 @@
 /// A debug copy of a partition's state before a frame, for comparison after a rollback.
 #if DEBUG
-    import Base
-    import CRDT
+    import A2Base
+    import A2CRDT
 
     public struct DraftWitness: Equatable {
         /// Without the time of the last access, which a read may have changed.

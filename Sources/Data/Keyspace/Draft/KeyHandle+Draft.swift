@@ -1,7 +1,7 @@
 /// Writes in a draft: the frame's own entry is changed in place, and the draft tracks the net effect.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 extension KeyHandle {
     /// Whether writes go into the draft instead of producing a record immediately.

@@ -1,8 +1,8 @@
 /// One partition's part of the draft: the keys, cells and flushes that the current frame has written there.
 ///
 /// `DraftCommit`, `DraftUndo` and `DraftFlush` have its operations.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// The net effect of a draft on one partition.
 public enum DraftKind {

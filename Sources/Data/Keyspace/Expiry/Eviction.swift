@@ -1,6 +1,6 @@
 /// Chooses keys to evict at the memory limit.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum EvictionPolicy: Int, Sendable, CaseIterable {
     case noEviction

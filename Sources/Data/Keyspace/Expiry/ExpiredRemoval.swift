@@ -6,8 +6,8 @@
 /// maxmemory any expired key may be removed.
 ///
 /// Removal takes two steps under one partition lock: a scan selects cells, then `removeSelected` drafts their frames.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum ExpiredSelection: Sendable {
     /// Young keys whose grace period has ended. The sweep removes these.

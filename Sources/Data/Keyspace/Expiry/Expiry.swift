@@ -1,6 +1,6 @@
 /// The partition's part in expiry: it counts the deadlines of the entries in its tables, and runs the sweep.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Partition {
     @inline(__always)

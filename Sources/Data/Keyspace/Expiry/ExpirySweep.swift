@@ -4,8 +4,8 @@
 /// that are expired and causally stable. Each partition tracks its earliest deadline and the yield of its last sweep,
 /// so idle partitions cost nothing and a mass expiry does not stall clients. While a member is unreachable nothing
 /// becomes stable, and the sweep selects keys for `ExpiredRemoval`.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 final class ExpirySweep {
     /// The sweep's cursor: a database and a hash position.

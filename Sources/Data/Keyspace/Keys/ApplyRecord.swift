@@ -9,9 +9,9 @@
 /// The entry is changed in place, with no other allocation. A standalone node keeps plain values, because its writes
 /// are stable at once. With peers an increment turns a number into a compact counter. Other cases take the general
 /// path, `KeyState.merge`; both paths produce the same state.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 /// The writes in the partition that a record's author had observed.
 protocol Observation {

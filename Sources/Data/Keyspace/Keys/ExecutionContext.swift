@@ -1,7 +1,7 @@
 /// Per-loop execution state: the time, a random generator, scratch buffers and counters. It is passed to whichever
 /// partition is being worked on, so that partitions stay small and the buffers stay in cache.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct ExecutionContext: ~Copyable {
     /// Unix milliseconds, read once per loop iteration, so it is the same for every command of a batch.

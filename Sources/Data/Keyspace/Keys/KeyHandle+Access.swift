@@ -1,5 +1,5 @@
 /// A key's last access, which OBJECT reads, RESTORE sets and RENAME preserves.
-import Base
+import A2Base
 
 extension KeyHandle {
     /// Makes the key as recently used as the one that `accessWord` was read from.

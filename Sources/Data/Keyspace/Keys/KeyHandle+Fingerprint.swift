@@ -1,6 +1,6 @@
 /// A key's fingerprint covers its database, name, visible value and deadline, but not its encoding or history.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension KeyHandle {
     /// Corrupts the visible value without replicating the change. Returns false for a missing key.

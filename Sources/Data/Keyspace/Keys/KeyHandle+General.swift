@@ -2,8 +2,8 @@
 ///
 /// Operations are composed into one `Delta` against the key's state, which is then applied with the same merge that
 /// peers use.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension KeyHandle {
     /// The whole state of the cell in general form, whether it has expired or not.

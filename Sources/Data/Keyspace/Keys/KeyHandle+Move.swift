@@ -1,5 +1,5 @@
 /// COPY and RENAME: the source's visible state, written anew under the destination's name.
-import Base
+import A2Base
 
 extension KeyHandle {
     /// Writes this key's value and deadline to `destination`, replacing whatever is there. The key exists.

@@ -1,9 +1,9 @@
 /// Partial updates of a string: APPEND, SETRANGE, SETBIT, BITFIELD, PFADD.
 ///
 /// Each is a patch, so concurrent changes of disjoint parts in two regions both survive.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 extension KeyHandle {
     /// APPEND. Returns the new length; the caller has checked the limit.

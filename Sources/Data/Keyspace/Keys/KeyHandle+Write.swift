@@ -2,9 +2,9 @@
 ///
 /// SET, DEL and INCR build a `PlainRecord`, apply it with the same function that peers use, and append it to the frame.
 /// Other cases take the general path, `compose`. If several writes share a frame, they go into the draft.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 /// The value for a SET.
 public enum NewValue {

@@ -1,6 +1,6 @@
 /// Builds the plain record of a local write from the entry that it changes: counter runs, resets and lifetime marks.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension PlainRecord {
     /// Adds a reset for each replica's latest run, to identify the increments that the clear removes. Returns false if

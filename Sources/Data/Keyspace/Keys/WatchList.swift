@@ -2,8 +2,8 @@
 ///
 /// It is nearly always empty, so a write pays for one test. Otherwise watches are found by key hash, so a client that
 /// watches many keys does not slow other clients' writes.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct WatchList {
     private struct Watch {

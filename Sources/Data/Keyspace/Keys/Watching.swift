@@ -1,6 +1,6 @@
 /// The per-partition part of WATCH.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Partition {
     public mutating func watch(client: UInt64, database: Int, key: ByteView, _ context: inout ExecutionContext) {

@@ -2,7 +2,7 @@
 ///
 /// The blocks occupy consecutive slots of an array with room at both ends. Adding or removing a cell, and finding one by
 /// position, take logarithmic time. Adding or removing a block in the middle is linear in the number of blocks.
-import CIntrinsics
+import A2CIntrinsics
 
 struct BlockDirectory {
     private struct Item {

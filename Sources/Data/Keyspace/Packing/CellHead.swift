@@ -7,9 +7,9 @@
 ///              [difference of lengths(8)] difference of counters, or that(5) and the difference of milliseconds
 ///     tag    = 3(2 bits), then a bit for each field that differs
 ///     number = 7 bits a byte; of several bytes, the first and the last have the high bit
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct CellHead {
     var stamp: UInt64 = 0

@@ -3,8 +3,8 @@
 /// A write that needs a `KeyHandle` unpacks its cell first, so drafts, rollback, the general merge and settling see only
 /// entries. The end of the frame packs the cells that are plain again. Counters, general states, fields with a deadline and
 /// large values stay loose.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension UnsafeMutablePointer<Collection> {
     @inline(__always)

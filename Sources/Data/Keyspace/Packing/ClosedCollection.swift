@@ -8,9 +8,9 @@
 /// unpacks no cell, and the partition closes it again when they end.
 ///
 /// The entry of every collection comes from `BlockMemory`, and moves only when a frame ends.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct ClosedCollection {
     let owner: Entry

@@ -2,9 +2,9 @@
 ///
 /// Opening and closing it would cost more than the command itself. Like `PackedElement`, it has no merge rule of its own, and
 /// it leaves the same bytes as the way through a `Collection`. Valid until the next write to the partition.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 public struct ClosedHash {
     private let key: KeyHandle

@@ -1,8 +1,8 @@
 /// Prefetches elements of a large hash, set or sorted set, so that the cache misses of a pipeline's commands overlap.
 ///
 /// A search has two dependent misses, so there are two steps. Valid while the partition is locked and unchanged.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct ElementPrefetcher {
     private let collection: UnsafeMutablePointer<Collection>

@@ -2,9 +2,9 @@
 ///
 /// The loose cells are in the collection's `OrderedTree` and the packed ones in its blocks, each in order, so positions come
 /// from merging the two. Usually one of them is empty.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct ElementRanks {
     private let collection: UnsafeMutablePointer<Collection>

@@ -3,8 +3,8 @@
 ///     templates = (length(1) count of parts(1) name …) …      names and values keep the length prefix that they have in a cell
 ///
 /// An entry with other fields than the first few lists is stored whole.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 struct FieldTemplates {
     private var bytes = UnsafeMutableBufferPointer<UInt8>(start: nil, count: 0)

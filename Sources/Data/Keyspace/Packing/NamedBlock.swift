@@ -3,9 +3,9 @@
 ///     block = length(4) count, spare room, stamp count and whether cells have values(4), one to four stamps, cells
 ///
 /// `NamedBytes` reads and encodes the cells.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct NamedBlock {
     private var address: UnsafeMutableRawPointer

@@ -6,9 +6,9 @@
 ///             name(5 bits)   0 to 22: its length · 23 to 30: an integer of 1 to 8 bytes · 31: the length follows
 ///     value = 0 to 223: its length · 224 to 231: digits as an integer of 1 to 8 bytes · 232 to 239: the same for a counter
 ///             240 and up: the high bits of a length of two bytes
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct NamedBytes {
     /// Offsets count from the place of the first stamp. That stamp is never read there, because an entry may omit it.

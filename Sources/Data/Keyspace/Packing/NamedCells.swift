@@ -3,9 +3,9 @@
 /// A small collection is one block: a hash or set in the order of arrival, a sorted set in the order of its scores. A large
 /// hash or set has a block for each bucket, and grows and shrinks by linear hashing (Litwin, 1980). The bucket's number is
 /// the reversed prefix of the hash, so a bucket is a range of hashes as in `Table`, and one SCAN cursor serves both.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct NamedCells {
     private(set) var small: NamedBlock?

@@ -2,9 +2,9 @@
 ///
 /// Only plain cells are packed: a name, a value and one stamp, settled or not. No record, state or digest reveals the form,
 /// so nodes with different limits work together.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 /// The size limits of blocks.
 public enum Packing: UInt8, CaseIterable, Sendable {

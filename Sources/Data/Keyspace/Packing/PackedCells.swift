@@ -1,7 +1,7 @@
 /// The packed cells of one collection, in the layout of its type. This and the layouts know nothing of partitions or merging.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct PackedCells: ~Copyable {
     enum Layout: UInt8 {

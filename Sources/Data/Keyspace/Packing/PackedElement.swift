@@ -3,8 +3,8 @@
 ///
 /// It has no merge rule of its own: it asks `PlainRecord.replaces`, as `KeyHandle.apply` does. In every other case the caller
 /// unpacks the cell and uses a `KeyHandle`.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct PackedElement {
     private let collection: UnsafeMutablePointer<Collection>

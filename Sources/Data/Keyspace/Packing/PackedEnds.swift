@@ -1,7 +1,7 @@
 /// Pushes and pops of a list whose elements are all packed. They write the same records as `PackedElement`, without searching
 /// for a name between two neighbours, or for the cell of a name.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct PackedEnds {
     private let collection: UnsafeMutablePointer<Collection>

@@ -3,9 +3,9 @@
 ///     block = header, free space, body link body … link body, free space
 ///
 /// The header has the heads of the first and last cell, and links read in both directions, so both ends cost no scan.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct SequenceBlock {
     private struct Header {

@@ -6,8 +6,8 @@
 ///
 /// The other types keep their stamps. Those of lists, streams and sorted sets decide `Turns`, which all nodes must compute
 /// alike, and the fields of a hash are large beside a stamp of three to five bytes.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct StampSharing {
     private struct Item {

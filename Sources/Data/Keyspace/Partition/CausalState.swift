@@ -2,8 +2,8 @@
 ///
 /// The cuts are the node's. Replication computes them from the members' announcements and passes them down. On a standalone
 /// node every write is stable at once.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct CausalState: ~Copyable {
     /// The author of local writes.

@@ -3,8 +3,8 @@
 /// A frame carries only the entries that changed since its origin's previous frame in the partition, or the full vector
 /// if there is none to build on. Frames of one origin apply in order, so the receiver always has the previous vector.
 /// If nothing arrived between two local frames, the delta is empty.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct Dependencies {
     struct Origin {

@@ -2,8 +2,8 @@
 ///
 /// Nearly all records are plain. Without a conflict these are applied straight from their bytes, by the rule that their
 /// author used (`ApplyRecord`). All others are decoded and merged in general form. Both paths leave the same state.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct FrameMerger {
     let frame: FrameContext

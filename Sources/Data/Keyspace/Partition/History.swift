@@ -1,6 +1,6 @@
 /// Counts the merge metadata that a partition holds besides keys and values. All are zero on an idle cluster.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct History: Equatable, Sendable {
     /// Strings in general form that will settle.

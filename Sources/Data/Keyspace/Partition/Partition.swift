@@ -4,9 +4,9 @@
 /// It is the unit of locking. Callers hold the lock; nothing here deals with threads. A write takes a stamp from the
 /// clock, is applied, and leaves its record in the execution context. After the command, Core encodes the records as a
 /// frame, the unit of logging and replication, and closes the draft.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 public struct Partition: ~Copyable {
     public let index: Int

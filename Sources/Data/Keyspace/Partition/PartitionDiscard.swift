@@ -1,6 +1,6 @@
 /// Drops all of a partition's data, when the node abandons its cluster or gives the partition up.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// The progress of a discard. The tables are not moved, because loops prefetch from them. The clock is not reset.
 public struct PartitionDiscard {

@@ -2,8 +2,8 @@
 ///
 /// A frame applies if it directly follows the last one from its origin and everything up to its cut has arrived. All
 /// records are decoded before the first is applied, so a malformed frame changes nothing.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// The result of receiving a frame.
 public enum MergeOutcome: Equatable, Sendable {

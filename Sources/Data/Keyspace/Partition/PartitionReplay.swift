@@ -3,8 +3,8 @@
 /// Peers' frames and local frames are merged by the same rules, except on a standalone node, where local frames are
 /// applied as when they were written and are stable at once. No frame is held for its cut: it was applied at this point
 /// before, so everything up to its cut is present.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Partition {
     /// Loads a state that this node wrote. The partition must be empty.

@@ -1,6 +1,6 @@
 /// Compaction at causal stability: processes the queues of unsettled cells as the settle cut advances.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Partition {
     /// Compacts causally stable history. Each call handles only a share of the compact counters.

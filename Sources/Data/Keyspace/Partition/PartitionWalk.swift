@@ -2,8 +2,8 @@
 ///
 /// A position is a point in the partition's 64-bit hash space. Buckets are in hash order, so exactly the keys before a
 /// position have been visited, even while the table grows, shrinks or is being resized.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// A key returned by a scan. The name is valid until the next write to the partition.
 public struct WalkedKey {

@@ -6,8 +6,8 @@
 /// Patches are packed only if no member can have removed some of them or written between them. The unreachable member
 /// has not seen them, because they are more than ten seconds above the cut. Every connected member has them, and this
 /// node has all of those members' concurrent writes. In a healthy cluster nothing is that far above the cut.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// Tracks the local patches of one key.
 struct PackingProgress {

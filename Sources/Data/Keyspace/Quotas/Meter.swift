@@ -2,7 +2,7 @@
 ///
 /// A token is replenished one period after its use, by this node's monotonic clock. No interval of that length can then
 /// contain two uses of it, so nodes need no synchronized clocks.
-import CRDT
+import A2CRDT
 
 /// One moment on a node's three clocks, in milliseconds.
 public struct QuotaTime: Sendable {

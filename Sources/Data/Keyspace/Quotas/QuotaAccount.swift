@@ -1,8 +1,8 @@
 /// A node's in-memory state for a quota in use. Guarded by the partition lock.
 ///
 /// An account is identified by the key's name and outlives the key, so deleting and recreating a quota refills nothing.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public final class QuotaAccount {
     public let key: DatabaseKey

@@ -1,6 +1,6 @@
 /// Quota state shared between the event loops and the peer thread. There is one per node.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Synchronization
 
 /// The last time at which tokens may have been spent without a meter recording it.

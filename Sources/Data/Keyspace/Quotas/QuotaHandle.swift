@@ -3,8 +3,8 @@
 /// Every node has an equal share of every rate, adjusted by the transfers in the ledger. When a node joins, all shares
 /// shrink: a node that had transferred or spent more is in debt, and the others leave that much unused. The new node
 /// starts only once it has all earlier frames, so it sees all such debts.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 import Synchronization
 
 public struct QuotaHandle {

@@ -3,8 +3,8 @@
 /// The only loss is tokens that are idle in one region while another denies requests. So when a node runs short on a
 /// key, all nodes advertise what they can spare, and the node requests a transfer from one with an offer. If there is
 /// no offer it denies at once and sends nothing.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// All times are on the monotonic clock.
 struct Demand {

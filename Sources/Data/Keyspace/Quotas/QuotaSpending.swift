@@ -1,6 +1,6 @@
 /// Spending and transferring, the two ways for tokens to leave a node. All limit enforcement is in `QuotaHandle`.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension QuotaHandle {
     @inline(__always)

@@ -2,8 +2,8 @@
 ///
 /// An idle node returns what was transferred to it. It then removes its own counter, which is 0, so no share changes
 /// whatever other nodes write concurrently. This runs on the peer thread, because it makes transfers.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension QuotaHandle {
     /// Returns whether the account is still needed.

@@ -1,6 +1,6 @@
 /// A command's handle on a consumer group. All regions share the same group.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct GroupHandle {
     public let stream: StreamHandle

@@ -1,8 +1,8 @@
 /// A command's handle on the records with which a stream recognizes a repeated XADD. `IdempotentAdd` lists the cells.
 ///
 /// No timer removes expired records: they stop counting, and each new record removes a few.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct IdempotenceHandle {
     private let stream: StreamHandle

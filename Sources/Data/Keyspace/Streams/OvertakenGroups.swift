@@ -4,8 +4,8 @@
 /// would keep a deleted stream alive, and its progress would hide the entries of the next one. The node that wrote such
 /// cells therefore removes them when the remove arrives. That is an ordinary write, so nodes converge even if it is
 /// skipped, as it is when the remove arrives by state transfer.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct OvertakenGroups {
     let stream: DatabaseKey

@@ -2,8 +2,8 @@
 ///
 /// The cells are ordered by name, so each lane (one replica's entries) is contiguous, and a reader merges the lanes by
 /// id.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct StreamHandle {
     public let cells: CollectionHandle

@@ -6,8 +6,8 @@
 /// - One of its frames depends on the entry, so its later ids are higher and its earlier entries have arrived. A node
 ///   acknowledges a received entry with an empty frame, a *receipt*, so this takes one round trip.
 /// - Or its fence has passed the entry's id. That takes until its next heartbeat, and needs no receipt.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension StreamHandle {
     /// Whether entries, trimmed ones included, were added by more than one node.

@@ -3,8 +3,8 @@
 /// Segregated free lists over spans from the `PageSource`: no header per allocation, so an entry of 52
 /// bytes costs 56. Freed blocks are reused by the same size class of the same partition. A class without
 /// blocks in use gives its spans back to the source. Guarded by the partition's lock.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 public struct Arena: ~Copyable {
     private let pages: PageSource

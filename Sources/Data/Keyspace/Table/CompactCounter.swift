@@ -7,8 +7,8 @@
 ///     value    shown(8) flags(1) parts(1), parts of 24 bytes, [base's dot(8) base(8)] [settled sum(8)]
 ///     part     start(8, all ones for a reset) last(8) sum(8)
 ///     then, where there are lifetime marks: [the base's deadline(8)] marks (see `CompactLifetime`)
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct CompactCounter {
     struct Part {

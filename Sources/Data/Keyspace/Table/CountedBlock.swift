@@ -2,8 +2,8 @@
 ///
 /// Layout: reference count, length, capacity, then the bytes. The entry holds one reference, and each unsent reply
 /// another. It is written only while the count is one.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 import Synchronization
 
 public struct CountedBlock {

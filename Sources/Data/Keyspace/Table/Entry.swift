@@ -11,8 +11,8 @@
 /// A value is inline bytes, an inline integer, a `CountedBlock` (large), a `CompactCounter` (unsettled increments), a
 /// `MarkedValue` (unsettled EXPIRE), a `GeneralState` (other unsettled history), or a collection that the entry owns.
 /// Guarded by the partition lock.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 public struct Entry {
     public let address: UnsafeMutableRawPointer

@@ -1,6 +1,6 @@
 /// An entry's earliest write and its expiry, in any form. Its latest write is `Entry.stamp`.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Entry {
     /// The deadline in force, Unix milliseconds. Writes that had not seen it may outlive it: see `isExpired`.

@@ -1,8 +1,8 @@
 /// The heap object that holds a key's unsettled history.
 ///
 /// Its size counts as the partition's memory: while a member is unreachable, histories may be most of the data.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 final class GeneralState {
     private(set) var state: KeyState

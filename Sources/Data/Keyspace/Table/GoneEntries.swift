@@ -3,8 +3,8 @@
 /// A draft leaves a deleted key in its slot. The history of a deleted or expired key stays until every member has the
 /// remove, which can take days if one is unreachable. Tables count both, so that DBSIZE, INFO and RANDOMKEY exclude
 /// them.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension Partition {
     /// Visible keys, plus expired ones that have not been flagged yet.

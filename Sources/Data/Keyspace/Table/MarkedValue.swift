@@ -4,9 +4,9 @@
 /// It is equivalent to a `KeyState` whose cell is one SET or empty. The entry's own deadline is the one in force.
 ///
 ///     value = flags(1) where the text begins(1) [the SET's dot(8) [its deadline(8)]] marks text     marks: `CompactLifetime`
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct MarkedValue {
     var modified = Stamp.zero

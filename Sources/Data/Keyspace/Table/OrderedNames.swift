@@ -2,7 +2,7 @@
 ///
 /// It holds every name of the table, and possibly names that have left it: a rollback can bring any of them back.
 /// Readers look each name up, and `prune` removes the absent ones between transactions. It is a B+tree of two levels.
-import Base
+import A2Base
 
 public final class OrderedNames {
     public typealias Name = [UInt8]

@@ -5,8 +5,8 @@
 /// remove, and the peer would keep the removed data. So these stamps are remembered as a range while a member may lack
 /// the remove, and keys in the range are exported as of the remove's stamp. The range has two spans; the older is
 /// dropped once every member has all its removes.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct ResurrectedKeys {
     private struct Span {

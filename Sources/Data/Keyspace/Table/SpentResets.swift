@@ -4,8 +4,8 @@
 /// author can continue it. A reset is *spent* when no part of its run is live. It is dropped once the author has
 /// applied everything that this node had applied to the cell, since the author's next increment then starts a new run.
 /// Otherwise every deleted, evicted or expired counter would keep its entry while any member is unreachable.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct SpentResets {
     struct Reset {

@@ -5,8 +5,8 @@
 /// order for any n. That has three benefits: tables need not grow by doubling; during an incremental resize a key is
 /// either before the boundary (new buckets) or after it (old buckets), so it needs one lookup; and a SCAN cursor is a
 /// position in the hash space that stays valid while the table grows and shrinks.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 struct Bucket {
     let address: UnsafeMutableRawPointer

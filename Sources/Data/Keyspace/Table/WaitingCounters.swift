@@ -3,8 +3,8 @@
 /// A counter is queued once, by hash, when an increment creates it; a flag in its entry records that. When the cut
 /// passes its queued stamp it settles, or is requeued if it was written since. A hot key is thus examined once per
 /// advance of the cut, not once per write.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct WaitingCounters {
     struct Place {
@@ -137,7 +137,7 @@ extension WaitingCounters.Place {
         if type == .string { return nil }
         let table = tables + Int(database)
         return table.pointee.find(keyHash) {
-            $0.valueType == type && Base.keyHash($0.key, seed: table.pointee.hashSeed) == keyHash
+            $0.valueType == type && A2Base.keyHash($0.key, seed: table.pointee.hashSeed) == keyHash
         }?.entry
     }
 
@@ -151,7 +151,7 @@ extension WaitingCounters.Place {
         // The cell of a collection's deadline has no name. Its tag differs from that of an element with an empty name.
         let isDeadline = type != .string && hash == table.pointee.deadlineHash
         return table.pointee.find(hash) {
-            $0.waits && (isDeadline ? $0.keyLength == 0 : Base.keyHash($0.key, seed: table.pointee.hashSeed) == hash)
+            $0.waits && (isDeadline ? $0.keyLength == 0 : A2Base.keyHash($0.key, seed: table.pointee.hashSeed) == hash)
         }
     }
 

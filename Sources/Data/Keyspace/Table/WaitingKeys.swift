@@ -1,6 +1,6 @@
 /// A duplicate-free FIFO queue of keys in general form that wait for the cut.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 struct WaitingKeys {
     private var order: [DatabaseKey] = []

@@ -5,8 +5,8 @@
 /// the log, and the final step's cost is proportional to the difference.
 ///
 /// Client writes between slices are safe: a state that adds nothing to a cell adds nothing to a later version of it.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public final class JoinWalk {
     private enum Phase {

@@ -2,8 +2,8 @@
 ///
 /// If the state removes or overwrites every local cell, as after a COPY, a RENAME or a DEL, the staged cells replace
 /// them at once. Otherwise the differences are joined one by one.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// Where an entry begins in a state.
 struct StatePlace {

@@ -4,8 +4,8 @@
 ///
 /// Version vectors cannot decide here. The state with the later last record wins, and on a tie the one with the larger
 /// fingerprint, so both sides converge.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct KeyStates {
     private let bytes: ByteView

@@ -3,8 +3,8 @@
 /// Each hash slot has one sum, over all databases, of the fingerprints of the keys that still exist at a time in the
 /// near future; a key about to expire would make the result depend on the clock. The sums are computed on demand and
 /// cached until the next write, so they cost writes nothing.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct PartitionDigest: Equatable, Sendable {
     /// A hash of the version vector at which the sums were computed; zero if nothing has been applied.

@@ -1,8 +1,8 @@
 /// Computes the digests that two nodes compare for anti-entropy, in slices so that clients are not blocked.
 ///
 /// Only partitions with equal version vectors are compared, so a survey aborts if a write occurs between two slices.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct PartitionSurvey {
     public enum Subject {

@@ -3,8 +3,8 @@
 /// Joining a gigabyte after its last byte would keep the peer thread from its links for many seconds. Until the last
 /// step the real partition is untouched, so frames, snapshots and exports need no special case. If it has changed
 /// meanwhile, the staged cells are discarded and the caller joins the state as usual.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public final class StagedBase {
     private let staged = UnsafeMutablePointer<Partition>.allocate(capacity: 1)

@@ -2,8 +2,8 @@
 ///
 /// It sums as `PartitionDigest` does, over the keys that exist at a given time, so A2.DIGEST can compare a snapshot
 /// with a node. The sum does not depend on the order of partitions or keys.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct StateDigest: Equatable, Sendable {
     public var sum: UInt128 { totals.sum }

@@ -13,8 +13,8 @@
 /// The receiver's version vector advances only to the head's, which is older than every key. A slice's keys are joined
 /// with the slice's own vector, taken when it was written. Name hashes are salted, so that clients cannot craft
 /// collisions.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct StateExport: Sendable {
     public static let version: UInt8 = 5

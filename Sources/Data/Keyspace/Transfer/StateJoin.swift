@@ -2,8 +2,8 @@
 ///
 /// Every key is joined under both causal contexts, including keys that the sender lacks. Only then does the local
 /// version vector advance, because it must never be ahead of the applied data.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum StateJoinOutcome: Equatable, Sendable {
     case joined(keysChanged: Int)

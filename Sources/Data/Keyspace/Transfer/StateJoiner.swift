@@ -1,7 +1,7 @@
 /// Joins one state into a partition, key by key.
-import Base
-import CIntrinsics
-import CRDT
+import A2Base
+import A2CIntrinsics
+import A2CRDT
 
 struct StateJoiner {
     let head: StateHead

@@ -1,8 +1,8 @@
 /// Loads a state into an empty partition piece by piece, so that its thread can do other work in between.
 ///
 /// Each piece ends with a whole slice. Nothing else may use the partition until `finish`.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct StateLoader {
     private let partition: UnsafeMutablePointer<Partition>

@@ -1,7 +1,7 @@
 /// Decodes the output of `StateExport`. A state is fully validated before use, so a corrupt one changes nothing. For
 /// any input, decoding terminates and takes no more memory than the input.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public enum StateFailure: Error, Equatable {
     case malformed

@@ -1,8 +1,8 @@
 /// A request for a partition's state. It lists what the requester already has, so that this can be omitted.
 ///
 ///     request  = version(1) flags(1: 1 empty) versions fences     versions = count, then 8 bytes each
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct StateRequest: Equatable, Sendable {
     public var versions: VersionVector

@@ -1,6 +1,6 @@
 /// CRC32C, and hexadecimal formatting for error messages.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 @inline(__always)
 func checksum(_ bytes: ByteView, continuing crc: UInt32 = 0) -> UInt32 {

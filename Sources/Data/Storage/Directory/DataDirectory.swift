@@ -10,7 +10,7 @@
 ///
 /// The identity is created last and marks a new directory as complete. After an earlier crash, the next start finishes
 /// it.
-import Base
+import A2Base
 
 public struct DataDirectory<D: Disk>: ~Copyable {
     public enum Use: Sendable {

@@ -3,8 +3,8 @@
 ///
 /// Names are durable only after `syncDirectory`, contents only after `sync`. A failure of either is final: after a
 /// failed sync the kernel marks the pages clean, so a retry would falsely report success.
-import Base
-import OS
+import A2Base
+import A2OS
 
 /// An open file. The code that opened it must close it, once.
 public struct DiskFile: Equatable, Sendable {

@@ -8,8 +8,8 @@
 /// A renewal writes one copy, syncs, writes the other, and syncs. So a crash tears at most one copy, and at rest both
 /// are equal: later corruption of one never restores an earlier lease. The copy with the higher sequence wins. When the
 /// payload outgrows the capacity, or the format level changes, the whole file is replaced.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 public struct Identity: Equatable, Sendable {
     /// How the next start must interpret the end of this process.

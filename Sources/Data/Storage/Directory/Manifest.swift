@@ -2,7 +2,7 @@
 ///
 ///     preamble(16) durablePosition(8) nextNumber(8) beganEmptyUnixMilliseconds(8, or 0) count(4) snapshots crc(4)
 ///     snapshot     number(8) start(8) end(8) createdUnixMilliseconds(8) bytes(8) keys(8)
-import Base
+import A2Base
 
 public struct SnapshotFacts: Equatable, Sendable {
     public var number: UInt64

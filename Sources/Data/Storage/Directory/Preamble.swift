@@ -6,8 +6,8 @@
 ///
 /// The version of an identity file and of a snapshot rises with the format level, so an older binary refuses a whole
 /// data directory before it interprets anything else.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 enum Preamble {
     static let byteCount = 16

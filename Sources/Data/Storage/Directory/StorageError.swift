@@ -1,6 +1,6 @@
 /// An I/O failure or corruption. It is the module's only error type, and names the file, the offset if known, and what
 /// the operator can do.
-import OS
+import A2OS
 
 public struct StorageError: Error, Equatable, Sendable {
     public enum Kind: Equatable, Sendable {

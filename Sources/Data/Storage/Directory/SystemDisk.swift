@@ -1,6 +1,6 @@
 /// The `Disk` that uses the real file system.
-import Base
-import OS
+import A2Base
+import A2OS
 
 public struct SystemDisk: Disk, Sendable {
     public init() {}

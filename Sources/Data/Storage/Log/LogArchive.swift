@@ -3,7 +3,7 @@
 /// The node may be running. The archive maps every file when it opens, so the node may delete them afterwards. It ends
 /// with the last batch that was complete at that time.
 
-import Base
+import A2Base
 
 public struct LogArchive {
     /// A point from which the log can be replayed.

@@ -1,5 +1,5 @@
 /// The entries inside a batch: a numeric kind, opaque to Storage, and bytes.
-import Base
+import A2Base
 
 public struct LogEntry {
     public let kind: Int

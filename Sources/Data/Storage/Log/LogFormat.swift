@@ -11,7 +11,7 @@
 /// to which the log was known to be on disk: unreadable data below it is damage, and above it may be a torn write. A
 /// batch's checksum continues that of its segment's header, so a batch from another segment is invalid. `previousEnd`
 /// equals `position`, except after a repair, which leaves a gap.
-import Base
+import A2Base
 
 public struct LogSegmentHeader: Equatable, Sendable {
     public static let byteCount = 72

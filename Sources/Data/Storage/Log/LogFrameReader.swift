@@ -1,9 +1,10 @@
+import A2Backlog
 /// Reads this node's own frames from the log, batch by batch, for a peer that is catching up.
 ///
 /// The log is being written meanwhile, and segments may be removed. Open ones stay readable; a missing or unreadable
 /// one after that ends the catch-up with an error.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 /// Why a peer cannot be served from the log.
 public enum LogReadFailure: Error, Equatable, CustomStringConvertible {

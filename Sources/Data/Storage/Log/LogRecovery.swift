@@ -4,7 +4,7 @@
 /// it lies in the last segment, at or beyond every position recorded as durable: in batch headers (including those
 /// after it), segment headers, the sync mark, the identity or the manifest. A torn tail is dropped. Anything below is
 /// *corruption*: that data was acknowledged to a client or a peer, so recovery fails instead of losing it.
-import Base
+import A2Base
 
 public enum LogRecovery {
     /// Opens, verifies and assembles the segments from `position` on. `durable` is the position that the identity and

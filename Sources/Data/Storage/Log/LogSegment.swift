@@ -1,5 +1,5 @@
 /// One segment of the log, opened for reading: its header, and a scan that finds how far its batches are valid.
-import Base
+import A2Base
 
 public struct LogSegment: Sendable {
     public let path: String

@@ -1,5 +1,5 @@
 /// Follows a log that a node is writing, returning each batch once it is complete on disk. Takes no lock.
-import Base
+import A2Base
 
 public struct LogTail<D: Disk>: ~Copyable {
     public enum Next {

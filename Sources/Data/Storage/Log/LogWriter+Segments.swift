@@ -1,5 +1,5 @@
 /// Segment management: preallocating the next one, switching to it, and removing those that are no longer needed.
-import Base
+import A2Base
 
 extension LogWriter {
     /// Allocates the next segment unless that is done. Blocks for milliseconds. A failure other than a full disk is

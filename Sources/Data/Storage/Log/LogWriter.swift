@@ -6,7 +6,7 @@
 ///
 /// A failed write or sync is final. The writer then rejects everything, and its owner ends the process: the page cache
 /// may differ from the disk, and the process cannot find out.
-import Base
+import A2Base
 
 public enum NextSegment: Equatable, Sendable {
     case ready

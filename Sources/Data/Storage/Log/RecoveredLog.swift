@@ -1,5 +1,5 @@
 /// The log as recovery found it. It can be replayed repeatedly and in parallel, and then continued by a writer.
-import Base
+import A2Base
 
 public struct RecoveredSegment: Sendable {
     public let segment: LogSegment

@@ -7,7 +7,7 @@
 /// not synced with each batch, because that would halve the rate of writes. It is never ahead of the disk, so an older,
 /// torn or missing mark is no damage. A copy of a running node may have a later mark than log, so a mark counts only in
 /// the file in which it was written, which `home` identifies.
-import Base
+import A2Base
 
 final class SyncMark<D: Disk> {
     private let disk: D

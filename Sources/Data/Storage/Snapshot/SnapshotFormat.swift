@@ -9,8 +9,8 @@
 ///
 /// A *piece* is the bytes of one append: one block, or several if it exceeds the block size. Blocks are numbered from
 /// zero, so that a missing, repeated or moved one is detected. Every byte is covered by a checksum.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 public struct SnapshotHeader: Equatable, Sendable {
     public static let version: UInt32 = 4

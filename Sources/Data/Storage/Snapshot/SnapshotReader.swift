@@ -2,7 +2,7 @@
 ///
 /// Opening checks the heads of all blocks, so a truncated or inconsistent file is rejected before anything is loaded.
 /// Contents are verified when they are read; `verify` reads all.
-import Base
+import A2Base
 
 public struct SnapshotReader: Sendable {
     public let path: String

@@ -1,5 +1,5 @@
 /// Writes snapshot files: into a data directory, to any path, or into a stream.
-import Base
+import A2Base
 
 /// Encodes pieces as a snapshot, sequentially. The caller periodically writes out `output` and calls `removeOutput`;
 /// the encoder never revisits it.

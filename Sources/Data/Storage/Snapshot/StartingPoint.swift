@@ -1,6 +1,6 @@
 /// Chooses where recovery starts: the newest intact snapshot, or an older one if the log reaches back to it. Also
 /// commits and removes snapshots.
-import Base
+import A2Base
 
 public struct StartingPoint: Sendable {
     /// Nil to start empty, from the beginning of the log.

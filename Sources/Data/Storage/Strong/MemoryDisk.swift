@@ -1,5 +1,5 @@
 /// A `Disk` in memory. It holds the logs of strong keyspaces on a node without a data directory.
-import Base
+import A2Base
 
 public final class MemoryDisk: Disk {
     private final class File {

@@ -1,5 +1,5 @@
 /// The older snapshots of a strong keyspace, which are kept with their log so that an undo can start from them.
-import Base
+import A2Base
 
 /// The options snapshot-keep and snapshot-keep-hours at one moment.
 public struct SnapshotRetention: Sendable {

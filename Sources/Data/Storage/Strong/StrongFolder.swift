@@ -1,6 +1,6 @@
 /// Reads and verifies the folder of one strong keyspace without changing it, for a restart and for the offline tools.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 /// Where the record of an entry is.
 struct EntryPlace {

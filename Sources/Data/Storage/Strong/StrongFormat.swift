@@ -11,8 +11,8 @@
 ///
 /// The protocol's values are as in `ValueCoding`, and other numbers without a size are varints. The log only grows: an
 /// entry at a used index replaces all entries from there on. Replacing the checkpoint is what makes a snapshot count.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 struct StrongPaths {
     let folder: String

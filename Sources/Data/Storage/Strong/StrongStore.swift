@@ -3,8 +3,8 @@
 /// A voter never cuts a damaged log back, because it would then deny promises and entries that others rely on. It sets
 /// the folder aside and returns as another voter. A full disk delays a keyspace's requests. Any other failure is final,
 /// and the caller ends the process.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 public final class StrongStore<D: Disk> {
     private final class Slot {

@@ -1,8 +1,8 @@
 /// The open folder of one strong keyspace: appends to its log, reads it back, and replaces its snapshot.
 ///
 /// An error that `isFull` leaves a state from which the same call can be repeated. Every other error is final.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 final class StrongWriter<D: Disk> {
     private struct Draft {

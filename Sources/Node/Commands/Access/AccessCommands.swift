@@ -1,10 +1,10 @@
 /// The ACL command: user management and the log of denied requests.
-import Base
-import CRDT
-import Engine
-import NodeState
-import Options
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 
 private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 private let edits: CommandFlags = [flags, .managesUsers, .mayReplicate]

@@ -1,7 +1,7 @@
 /// The CLIENT command. Subcommands that affect other connections are carried out by the server.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 private let own: CommandFlags = [.noScript, .loading, .stale]
 private let others: CommandFlags = [.admin, .noScript, .loading, .stale]

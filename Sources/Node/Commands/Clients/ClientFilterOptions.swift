@@ -1,7 +1,7 @@
 /// Parses the filters of CLIENT LIST and CLIENT KILL, which are those of Valkey 9.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 extension ClientFilter {
     init(_ call: borrowing Invocation, isForKill: Bool) throws(CommandError) {

@@ -1,10 +1,10 @@
 /// a2's own inspection commands: a key's CRDT metadata, the node's version vectors, and a partition's state.
-import Base
-import CRDT
-import Engine
-import NodeState
-import Options
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 
 /// Not `readOnly`, which would grant them with @read.
 private let flags: CommandFlags = [.admin, .loading, .walks]

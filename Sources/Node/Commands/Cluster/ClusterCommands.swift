@@ -1,8 +1,8 @@
 /// CLUSTER, which lets Redis Cluster clients spread their load over a region. Nodes reply MOVED only with `redirect`.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let clusterCommands: [Command] = [
     Command(

@@ -1,9 +1,9 @@
 /// A2.DIGEST: checks whether two nodes have the same data, and narrows a difference down to keys.
-import Base
-import Engine
-import NodeState
-import Options
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 
 let digestCommands: [Command] = [
     Command(

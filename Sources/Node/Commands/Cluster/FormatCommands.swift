@@ -1,8 +1,9 @@
 /// Commands that show and raise the cluster's format level. `a2 cluster upgrade` uses them.
-import Base
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2NodeState
+import A2PeerWire
+import A2RESP
 
 let formatCommands: [Command] = [
     Command(

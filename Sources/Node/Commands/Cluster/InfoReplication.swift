@@ -1,10 +1,11 @@
 /// The INFO sections about peers: "replication" presents them as Redis replicas, "a2" has the full status, and "crdt"
 /// uses Redis Enterprise's field names where they apply.
-import Base
-import Engine
-import NodeState
-import Options
-import Replication
+import A2Backlog
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2PeerWire
 
 extension ClusterReport.Peer {
     /// The host and port of its peer address.

@@ -1,8 +1,8 @@
 /// The commands with which `a2 cluster add` hands a cluster's secrets to one new machine. The server keeps the
 /// invitations.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 let invitationCommands: [Command] = [
     Command(

@@ -1,12 +1,13 @@
 /// Commands that inspect and control peers. A2.PEERS shows the replicator's latest report; the others send a request to
 /// the peer thread.
-import Base
-import CRDT
-import Engine
-import NodeState
-import Options
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2PeerWire
+import A2RESP
 
 private let steeringFlags: CommandFlags = [.admin, .noScript, .noMulti, .loading, .stale]
 

@@ -1,8 +1,8 @@
+import A2Base
+import A2NodeState
 /// Commands for data that is spread over nodes: where it is, and how many copies a command involves.
-import Base
-import NodeState
-import RESP
-import Replication
+import A2PeerWire
+import A2RESP
 
 let placementCommands: [Command] = [
     Command(

@@ -1,8 +1,9 @@
 /// Where the partitions are and should be, as this node knows it: the source of A2.PLACEMENT, INFO and the metrics.
-import Base
-import NodeState
-import Options
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2Options
+import A2PeerWire
 import Synchronization
 
 struct PlacementReport {

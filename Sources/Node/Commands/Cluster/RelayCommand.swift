@@ -1,8 +1,8 @@
 /// A2.RELAY: inspects a peer through this node, for consoles that can reach only one client port.
-import Base
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2NodeState
+import A2PeerWire
+import A2RESP
 
 let relayCommands: [Command] = [
     Command(

@@ -1,11 +1,11 @@
 /// Redis' own replication, in both directions: REPLICAOF follows a Redis server, and SYNC and PSYNC serve a replica.
 /// The handlers only record the request; the module Migration has the threads that carry it out.
-import Base
-import Engine
-import NodeState
-import Options
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 
 let replicationCommands: [Command] = [
     followRow(

@@ -1,9 +1,9 @@
 /// The live nodes of this region and their slots, as reported to cluster clients.
-import Base
-import Engine
-import NodeState
-import Options
-import Replication
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2PeerWire
 
 struct SlotMap {
     struct Home {

@@ -1,8 +1,8 @@
 /// CLUSTER SLOT-STATS. Each node reports only its share of the slots, so that clients can add up the nodes' replies.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 extension Arguments {
     func slot(_ index: Int) throws(CommandError) -> Int {

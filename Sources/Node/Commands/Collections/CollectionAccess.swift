@@ -1,9 +1,9 @@
 /// Helpers shared by the collection commands: key access, argument parsing and iteration.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 /// The conflict note of the STORE commands.
 let storeConflict: StaticString =

@@ -1,9 +1,9 @@
 /// OBJECT ENCODING reports the encoding that Redis would have chosen, not a2's own, because tools and tests expect it.
-import Base
-import CRDT
-import Engine
-import NodeState
-import Options
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2Options
 
 private let embeddedBytesMax = 44
 

@@ -1,8 +1,8 @@
 /// Converts between a collection and the flat sequence of parts that the RDB codecs read and write.
-import Base
-import CRDT
-import Engine
-import RDB
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2RDB
 
 extension CollectionHandle {
     public var partCount: Int { type.hasPairs ? count * 2 : count }

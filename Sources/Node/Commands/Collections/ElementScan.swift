@@ -1,10 +1,10 @@
 /// SSCAN, HSCAN and ZSCAN. An element that is present from the first call to the last is returned exactly once, even if
 /// the table is resized meanwhile.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let elementScanCommands: [Command] = [
     row(

@@ -1,9 +1,9 @@
 /// HRANDFIELD and ZRANDMEMBER with a count: random elements, optionally with their values or scores.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 extension Invocation {
     /// `option` is the keyword that requests values or scores, which `replySecond` writes.

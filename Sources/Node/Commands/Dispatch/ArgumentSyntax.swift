@@ -7,7 +7,7 @@
 ///
 /// Uppercase words are tokens; lowercase words name values. The notation has no types, so they are inferred from the
 /// names: a name that is a number in one command must be a number in all.
-import NodeState
+import A2NodeState
 
 /// One argument or one group of arguments.
 struct ArgumentNode: Equatable {

@@ -1,10 +1,10 @@
 /// How a handler blocks its client, and how it runs again when a key has changed.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
+import A2RESP
 
 /// The state of a command that is rerun for a blocked client.
 public struct Serving {

@@ -1,7 +1,7 @@
 /// Derives from a row the Redis names of its flags, and its key specs as COMMAND INFO reports them.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 extension CommandFlags {
     /// In the order in which Redis lists them. It never lists `mayReplicate`.

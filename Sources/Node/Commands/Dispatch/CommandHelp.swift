@@ -1,7 +1,7 @@
 /// HELP replies for container commands, in Redis' layout.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 extension Invocation {
     /// Replies with the heading, `lines`, and the two lines on HELP itself.

@@ -1,6 +1,6 @@
 /// Work that a handler leaves to the executor or the event loop.
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 /// Every command resets its effect, so large payloads are indirect: they would make that a call that releases them.
 public enum Effect {

@@ -1,8 +1,8 @@
 /// A command's request to the server, which owns connections, files and clocks. The handler has validated the
 /// arguments; the event loop carries out the request and writes the reply.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2NodeState
+import A2PeerWire
 
 public enum HostRequest {
     /// CLIENT LIST and CLIENT INFO: one line per matching client.

@@ -1,7 +1,7 @@
 /// The COMMAND command, which redis-cli uses for completion, hints and `help`.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 let introspectionCommands: [Command] = [
     Command(

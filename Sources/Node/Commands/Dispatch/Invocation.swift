@@ -2,10 +2,10 @@
 ///
 /// Lives on the executor's stack and is passed `inout`; everything it points to outlives it. Only the partitions of the
 /// command's keys are locked while the handler runs.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 public struct Invocation: ~Copyable {
     public let arguments: Arguments

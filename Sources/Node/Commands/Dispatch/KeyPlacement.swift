@@ -1,8 +1,8 @@
 /// Decides whether a command, transaction or script call belongs to the CRDT keys or to a strong keyspace.
-import Base
-import Consensus
-import Engine
-import NodeState
+import A2Base
+import A2Consensus
+import A2Keyspace
+import A2NodeState
 
 /// The data that a command needs beyond the keys that it names.
 public enum CommandReach: Sendable {

@@ -1,8 +1,8 @@
 /// The operator's changes to strong keyspaces, and the reading of their catalog.
-import Base
-import Consensus
-import Engine
-import NodeState
+import A2Base
+import A2Consensus
+import A2Keyspace
+import A2NodeState
 
 public enum KeyspaceRequest: Sendable {
     case create(KeyspaceDefinition)

@@ -1,6 +1,6 @@
 /// The bounds of `RequestMemory`, for handlers whose values or replies can be much larger than their arguments.
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 extension Invocation {
     /// How much this command may grow the data. Its arguments are already counted as client memory.

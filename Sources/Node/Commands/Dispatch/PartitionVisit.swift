@@ -1,8 +1,8 @@
 /// A partition that a walk has locked for one slice, and the operations that walks use.
-import Base
-import CRDT
-import Engine
-import NodeState
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
 
 public struct PartitionVisit {
     public let partition: UnsafeMutablePointer<Partition>

@@ -1,7 +1,7 @@
 /// Requests from clients and from the server to the peer thread.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2NodeState
+import A2PeerWire
 
 public enum PeerRequest: Sendable, Equatable {
     /// A2.SYNC: compare all data now, with one node or with all.

@@ -1,6 +1,6 @@
 /// Replies that send values directly from their reference-counted blocks.
-import Engine
-import RESP
+import A2Keyspace
+import A2RESP
 
 extension ReplyWriter {
     /// Discards everything written since `mark`.

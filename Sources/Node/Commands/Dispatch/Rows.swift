@@ -1,6 +1,6 @@
 /// A row defines one command: its spec and its handler. Rows are grouped by file, and the groups are listed only here.
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 public typealias Handler = @Sendable (inout Invocation) throws(CommandError) -> Void
 

@@ -1,9 +1,9 @@
 /// Predicts the work of a `copiesElements` command from its arguments and key sizes. A wrong prediction only costs
 /// time: the handler decides, and uses a `PreparedStore` only if it is for the key being written.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 public struct StorePlan {
     /// Argument indexes.

@@ -1,7 +1,7 @@
-/// MULTI, EXEC, DISCARD, WATCH, UNWATCH. `Core/Execution/Executor+Transaction` runs the queue.
+/// MULTI, EXEC, DISCARD, WATCH, UNWATCH. `Execution/Executor/Executor+Transaction` runs the queue.
 
-import NodeState
-import RESP
+import A2NodeState
+import A2RESP
 
 let transactionCommands: [Command] = [
     Command(

@@ -1,7 +1,7 @@
 /// Geohash encoding of locations as scores. Longitude and latitude bits are interleaved, so nearby locations usually
 /// have close scores. Rounding matches Redis, because applications compare scores and move them between servers.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 struct GeoPoint {
     let longitude: Double

@@ -1,9 +1,9 @@
 /// Geospatial commands other than searches. Locations are members of a sorted set, with geohashes as scores.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let geoCommands: [Command] = [
     Command(

@@ -1,5 +1,5 @@
 /// The polygon of GEOSEARCH BYPOLYGON. As in Valkey, its edges are straight in longitude and latitude.
-import CIntrinsics
+import A2CIntrinsics
 
 struct GeoPolygon {
     let vertices: [GeoPoint]

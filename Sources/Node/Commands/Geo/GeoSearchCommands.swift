@@ -1,9 +1,9 @@
 /// Geospatial searches within a circle, a box or a polygon.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let searchComplexity: StaticString =
     "O(log N + C) to check the C of N locations in the grid cells that cover the area, plus O(M log M) to sort M matches."

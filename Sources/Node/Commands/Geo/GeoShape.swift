@@ -1,6 +1,6 @@
 /// The circle, box or polygon of a search, and the cells that cover it.
-import Base
-import CIntrinsics
+import A2Base
+import A2CIntrinsics
 
 struct GeoShape {
     enum Outline {

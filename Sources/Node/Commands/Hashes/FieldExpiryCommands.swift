@@ -1,9 +1,9 @@
 /// Hash field expiration: the HEXPIRE family, HGETEX, HSETEX and HGETDEL. `FieldOptions` parses their options.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let conflict: StaticString =
     "the later expiry time of a field wins, and HPERSIST wins over any TTL; conditions are checked on this node only"

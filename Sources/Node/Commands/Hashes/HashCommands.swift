@@ -1,10 +1,10 @@
 /// Single-field hash commands. Each field is a cell, like a string key: HSET, HINCRBY and HDEL merge by the same rules
 /// as SET, INCR and DEL.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let setConflict: StaticString = "the later value of a field wins; different fields do not conflict"
 

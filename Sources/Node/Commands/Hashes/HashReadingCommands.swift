@@ -1,9 +1,9 @@
 /// Commands that read many fields of a hash.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let hashReadingCommands: [Command] = [
     row(

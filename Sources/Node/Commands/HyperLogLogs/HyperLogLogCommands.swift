@@ -1,11 +1,11 @@
 /// HyperLogLog commands: cardinality estimates in at most 12 KB.
 ///
 /// The value is a string, as in Redis. PFADD writes a patch that raises registers, so concurrent additions merge.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let hyperLogLogCommands: [Command] = [
     Command(

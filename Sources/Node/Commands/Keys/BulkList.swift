@@ -1,8 +1,8 @@
 /// The result list of KEYS and SCAN.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 /// Collects bulk strings for an array whose length is known only at the end. They are sent directly from the blocks,
 /// because concatenating millions of them would stall the event loop.

@@ -3,9 +3,9 @@
 /// Each process orders keys by a hash with its own seed, so its positions mean nothing to the next home, or after a
 /// restart. Such a process starts again. The author replaces the lowest bits of the position, to keep cursors below
 /// 2^53, so a call may end only at a position in which those bits are zero.
-import Base
-import Engine
-import NodeState
+import A2Base
+import A2Keyspace
+import A2NodeState
 
 struct CursorAuthor {
     private static let bits = 24

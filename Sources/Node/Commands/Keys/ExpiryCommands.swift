@@ -1,8 +1,8 @@
 /// Key expiration: the EXPIRE and TTL families, and PERSIST.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let expiryCommands: [Command] = [
     expiryRow(

@@ -1,7 +1,7 @@
 /// The expiration option of SET and GETEX.
-import Base
-import Engine
-import NodeState
+import A2Base
+import A2Keyspace
+import A2NodeState
 
 struct ExpiryOption {
     enum Kind {

@@ -1,9 +1,9 @@
 /// Commands that delete, rename and describe keys of any type.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 let keyCommands: [Command] = [

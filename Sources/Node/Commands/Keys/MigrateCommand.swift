@@ -1,10 +1,10 @@
 /// MIGRATE. Redis blocks all clients until the target has answered. Here they continue, so a key may change meanwhile.
 /// It is deleted only if it still has the value that the target has accepted, and is otherwise sent again.
-import Base
-import CXXHash
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CXXHash
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let migrateCommands: [Command] = [
     Command(

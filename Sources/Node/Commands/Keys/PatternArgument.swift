@@ -1,7 +1,7 @@
 /// Glob patterns as arguments of commands.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 extension Arguments {
     /// Refuses a pattern that cannot be matched in linear time.

@@ -1,10 +1,10 @@
 /// DUMP and RESTORE: a value as one opaque string in Redis' format.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RDB
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RDB
+import A2RESP
 
 let payloadCommands: [Command] = [
     Command(

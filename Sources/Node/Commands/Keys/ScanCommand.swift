@@ -1,11 +1,11 @@
 /// SCAN. A key that is present from the first call to the last is returned exactly once, even if the table is resized
 /// meanwhile.
-import Base
-import CRDT
-import Consensus
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let scanCommands: [Command] = [
     Command(

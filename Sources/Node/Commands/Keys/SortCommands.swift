@@ -1,9 +1,9 @@
 /// SORT: sorts the elements of a list, set or sorted set, by their own values or by those of other keys.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let complexity: StaticString =
     "O(N log N) for N elements, also with LIMIT. At most O(N) if a BY pattern without * turns sorting off."

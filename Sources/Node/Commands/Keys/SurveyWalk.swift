@@ -1,7 +1,7 @@
 /// Collects keyspace statistics for INFO and MEMORY, locking one partition at a time.
-import Base
-import Engine
-import NodeState
+import A2Base
+import A2Keyspace
+import A2NodeState
 
 struct KeyspaceSurvey {
     struct Database {

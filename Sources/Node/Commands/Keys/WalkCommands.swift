@@ -1,10 +1,10 @@
 /// Commands that scan all partitions in slices. Other clients run between slices, so KEYS, DBSIZE and FLUSHALL are not
 /// atomic outside MULTI.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let walkCommands: [Command] = [
     Command(

@@ -1,9 +1,9 @@
 /// Blocking pops. The same handler runs when the command arrives and whenever a key of the blocked client changes.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let blockingCommands: [Command] = [
     popOne(

@@ -1,9 +1,9 @@
 /// Pub/sub commands. Each event loop keeps its connections' subscriptions. A message is sent after its command commits.
-import Base
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
+import A2RESP
 
 private let always: CommandFlags = [.pubsub, .loading, .stale]
 

@@ -1,7 +1,7 @@
 /// Handlers of CLIENT TRACKING and related subcommands. Their rows are defined with CLIENT.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 @Sendable
 func clientTracking(_ call: inout Invocation) throws(CommandError) {

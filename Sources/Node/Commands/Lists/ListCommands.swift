@@ -2,11 +2,11 @@
 ///
 /// Each element is a cell whose name encodes its position. A push adds a cell and a pop removes the cell it observed,
 /// so concurrent operations merge like those on hash fields.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let listCommands: [Command] = [
     push(

@@ -1,9 +1,9 @@
 /// Commands that move elements between lists or pop from the first non-empty of several lists.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let listMoveCommands: [Command] = [
     Command(

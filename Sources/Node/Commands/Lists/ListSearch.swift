@@ -1,9 +1,9 @@
 /// Searches a list by value, for LPOS, LINSERT and LREM.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let listSearchCommands: [Command] = [
     Command(

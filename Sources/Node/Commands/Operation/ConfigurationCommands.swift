@@ -1,9 +1,9 @@
 /// CONFIG: reads and changes the running node's settings through the option table.
-import Base
-import Engine
-import NodeState
-import Options
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 import Synchronization
 
 private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]

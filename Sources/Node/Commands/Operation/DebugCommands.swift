@@ -1,10 +1,10 @@
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
 /// The DEBUG subcommands that Redis client tests use. Available only if the operator enables them.
-import Base
-import Engine
-import NodeState
-import Options
-import RESP
-import Replication
+import A2PeerWire
+import A2RESP
 import Synchronization
 
 let debugCommands: [Command] = [

@@ -1,8 +1,8 @@
 /// SLOWLOG and LATENCY.
-import Base
-import NodeState
-import Options
-import RESP
+import A2Base
+import A2NodeState
+import A2Options
+import A2RESP
 
 private let reading: CommandFlags = [.admin, .noScript, .loading, .stale]
 

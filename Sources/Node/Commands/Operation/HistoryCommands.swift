@@ -1,7 +1,7 @@
 /// Commands that show this node's recent history: metrics, log events and hot keys. None of it survives a restart.
-import Base
-import NodeState
-import RESP
+import A2Base
+import A2NodeState
+import A2RESP
 
 private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 

@@ -1,11 +1,12 @@
 /// INFO, with Redis' sections, field names and order, so that existing exporters and dashboards work. Fields for
 /// features that a2 lacks are reported as constants.
-import Base
-import Engine
-import NodeState
-import Options
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2PeerWire
+import A2RESP
 import Synchronization
 
 let infoCommands: [Command] = [

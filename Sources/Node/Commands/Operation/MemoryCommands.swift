@@ -1,9 +1,9 @@
 /// MEMORY: memory use per key and in total.
-import Base
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 private let about: StaticString = "nondeterministic_output request_policy:all_shards response_policy:special"

@@ -1,12 +1,11 @@
 /// A2.METRICS and A2.READY, which also serve /metrics and /ready. Neither reveals keys, values or client addresses.
 ///
 /// Names that begin with redis_ match redis_exporter, so that its dashboards and alerts work.
-import Base
-import Engine
-import NodeState
-import Options
-import RESP
-import Replication
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 import Synchronization
 
 let metricsCommands: [Command] = [

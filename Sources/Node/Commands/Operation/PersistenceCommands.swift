@@ -1,9 +1,9 @@
 /// Commands for on-demand snapshots. The write-ahead log needs none: it is always on unless persistence is disabled.
-import Base
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let persistenceCommands: [Command] = [
     Command(

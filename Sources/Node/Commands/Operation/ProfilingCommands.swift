@@ -1,8 +1,8 @@
 /// Valkey's COMMANDLOG and Redis' HOTKEYS, which monitoring tools ask for.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let helpRow = Command(
     name: "HELP", arity: 2, flags: [.loading, .stale], summary: "Lists the subcommands with their arguments.",

@@ -1,9 +1,10 @@
 /// Server-level commands: time, role, shutdown, and stubs for modules, which a2 does not support.
-import Base
-import NodeState
-import Options
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2NodeState
+import A2Options
+import A2PeerWire
+import A2RESP
 
 let serverCommands: [Command] = [
     Command(

@@ -1,9 +1,9 @@
 /// Commands that create, read and delete quotas: rate limits and budgets that hold across all regions.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let quotaCommands: [Command] = [
     Command(

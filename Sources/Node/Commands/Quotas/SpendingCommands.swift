@@ -1,10 +1,10 @@
 /// Commands that spend tokens. A node decides locally from its escrow; a request that exceeds it may await a transfer.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 private let spendingConflict: StaticString = "each region spends only the tokens that it holds"

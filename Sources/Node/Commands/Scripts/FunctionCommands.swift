@@ -1,10 +1,10 @@
 /// FUNCTION: manages libraries, which are replicated to all nodes. FCALL is defined with EVAL.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RDB
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RDB
+import A2RESP
 
 private let reads: CommandFlags = [.noScript, .managesScripts]
 private let adds: CommandFlags = [.noScript, .managesScripts, .write, .denyOutOfMemory]

@@ -1,9 +1,9 @@
 /// The rows of the Lua scripting commands, and the handlers that only manage script texts. The executor runs scripts.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let conflict: StaticString =
     "each region runs it on its own data, so a check may pass in both; its writes merge like those of the individual commands"

@@ -1,11 +1,11 @@
 /// Set intersection, union and difference.
 ///
 /// No intermediate set is built: a union takes from each set the members that no earlier set contains.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let setAlgebraCommands: [Command] = [
     row(

@@ -1,11 +1,11 @@
 /// Single-member set commands.
 ///
 /// Each member is a cell: adding it is a SET of that cell and removing it a DEL, and they merge by the same rules.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let setCommands: [Command] = [
     Command(

@@ -1,9 +1,9 @@
 /// Commands that pick random members of a set.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let setRandomCommands: [Command] = [
     Command(

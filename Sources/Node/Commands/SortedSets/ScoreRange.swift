@@ -1,8 +1,8 @@
 /// Sorted set ranges: by rank, by score or lexicographic.
-import Base
-import CRDT
-import Engine
-import NodeState
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
 
 extension Double {
     /// Parses like strtod: leading space and anything after a NUL are ignored. An empty string is zero, and overflow

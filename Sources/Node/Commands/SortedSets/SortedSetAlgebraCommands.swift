@@ -1,9 +1,9 @@
 /// Union, intersection and difference of sorted sets. Members of plain sets have the score 1.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let sortedSetAlgebraCommands: [Command] =
     [

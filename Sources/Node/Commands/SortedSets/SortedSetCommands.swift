@@ -2,11 +2,11 @@
 ///
 /// Each member is a cell whose value is its score. ZADD is a SET of that cell and ZINCRBY an increment, and they merge
 /// by the same rules. GT and LT also compare with concurrent scores: see `ScoreMark`.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let sortedSetCommands: [Command] = [
     Command(

@@ -1,9 +1,9 @@
 /// Commands that pop the lowest or highest members of a sorted set, or pick random ones.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let sortedSetPopCommands: [Command] = [
     pop(

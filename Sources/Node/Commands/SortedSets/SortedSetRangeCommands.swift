@@ -1,9 +1,9 @@
 /// ZRANGE, its legacy variants, and the commands that count or remove ranges.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let rangeComplexity: StaticString =
     "O(log N + M) to read M members of N. The offset of LIMIT adds no cost."

@@ -1,10 +1,10 @@
 /// Idempotent XADD: its options IDMP and IDMPAUTO, and the commands that configure and restore its records.
-import Base
-import CRDT
-import CXXHash
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2CXXHash
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let idempotenceCommands: [Command] = [
     streamRow(

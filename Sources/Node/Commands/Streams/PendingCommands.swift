@@ -1,9 +1,9 @@
 /// Commands on pending entries (delivered but not acknowledged). They are replicated, so any region can claim them.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let pendingCommands: [Command] = [
     streamRow(

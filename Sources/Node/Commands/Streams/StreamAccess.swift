@@ -1,9 +1,9 @@
 /// Helpers shared by the stream commands: parsing ids, replying with entries, and building rows.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 func streamRow(
     _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ key: KeySpec, _ arguments: StaticString,

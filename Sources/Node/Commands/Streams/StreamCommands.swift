@@ -1,9 +1,9 @@
 /// Adding entries to a stream, reading ranges of them, and removing them.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let removal: StaticString = "concurrently added entries survive"
 

@@ -1,9 +1,9 @@
 /// XINFO. A group's lag is always computed, so it is never null.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 let streamInfoCommands: [Command] = [

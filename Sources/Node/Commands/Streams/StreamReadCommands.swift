@@ -1,9 +1,9 @@
 /// XREAD and XREADGROUP. For a blocked client they run again whenever one of its streams changes.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let streamReadCommands: [Command] = [
     streamRow(

@@ -1,8 +1,8 @@
 /// The options that XADD and XTRIM share, and the trimming that they ask for.
-import Base
-import CRDT
-import Engine
-import NodeState
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
 import Synchronization
 
 /// How a removal treats groups that still reference the entry.

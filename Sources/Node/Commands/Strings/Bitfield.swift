@@ -1,6 +1,6 @@
 /// The integer types of BITFIELD: any width, at any bit offset, most significant bit first.
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 struct BitfieldType {
     let isSigned: Bool

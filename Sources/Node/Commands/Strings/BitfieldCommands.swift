@@ -3,11 +3,11 @@
 /// The arguments are parsed twice: to validate them and find the affected bytes, then to execute them. Adjacent fields
 /// are edited in a copy of their bytes. For scattered fields each changed byte is recorded, so that other regions'
 /// concurrent changes to the bytes in between survive. Either way the key is written once.
-import Base
-import CIntrinsics
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CIntrinsics
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let bitfieldCommands: [Command] = [
     Command(

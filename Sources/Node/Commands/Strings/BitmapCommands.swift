@@ -1,9 +1,9 @@
 /// Bitmap commands: set, get, count, search and combine the bits of strings.
-import Base
-import CIntrinsics
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CIntrinsics
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let bitmapCommands: [Command] = [
     Command(

@@ -1,5 +1,5 @@
 /// Bit operations on strings, eight bytes at a time. As in Redis, bit 0 is the highest bit of the first byte.
-import Base
+import A2Base
 
 enum Bits {
     /// Bits past the end are clear.

@@ -1,8 +1,8 @@
 /// INCREX: an increment with bounds and a TTL. It is written as an increment, so that those of other regions add to it.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let boundedIncrementCommands: [Command] = [
     Command(

@@ -1,9 +1,9 @@
 /// Writes that depend on a key's current value or on its digest: the conditions of SET, and DELEX and DELIFEQ.
-import Base
-import CXXHash
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CXXHash
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let deleteConflict: StaticString =
     "the condition is checked on this node only, so it may hold in both regions; a concurrent write survives"

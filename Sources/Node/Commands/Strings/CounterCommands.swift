@@ -1,8 +1,8 @@
 /// Counter commands. A counter and a string are the same cell: INCR applies to what SET wrote, and SET replaces it.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let incrementConflict: StaticString =
     "increments add up, and survive a concurrent SET or DEL"

@@ -1,9 +1,9 @@
 /// LCS: the longest common subsequence of two strings, its length, or the positions of its parts.
-import Base
-import CIntrinsics
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CIntrinsics
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let lcsCommands: [Command] = [
     Command(

@@ -1,8 +1,8 @@
 /// Multi-key string commands. All the keys' partitions are locked, so they are atomic for this node's clients.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let multiStringCommands: [Command] = [
     Command(

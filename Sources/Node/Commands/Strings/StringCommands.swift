@@ -1,8 +1,8 @@
 /// Commands that read, replace or expire a whole string. The range, multi-key and counter commands use the same cell.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let stringCommands: [Command] = [
     Command(

@@ -1,8 +1,8 @@
 /// Parts of a string: its length, a piece of it, a change inside it or at its end.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 let stringRangeCommands: [Command] = [
     Command(

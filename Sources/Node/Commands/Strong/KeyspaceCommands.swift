@@ -1,8 +1,8 @@
 /// A2.KEYSPACE and A2.READ: creating, inspecting and operating strong keyspaces.
-import Base
-import Consensus
-import NodeState
-import RESP
+import A2Base
+import A2Consensus
+import A2NodeState
+import A2RESP
 
 private let changing: CommandFlags = [.admin, .noScript, .noMulti]
 private let showing: CommandFlags = [.loading, .stale, .informative]

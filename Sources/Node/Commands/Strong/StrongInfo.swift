@@ -1,6 +1,6 @@
 /// The figures of strong keyspaces, for INFO and the metrics.
-import Consensus
-import NodeState
+import A2Consensus
+import A2NodeState
 import Synchronization
 
 extension KeyspaceReport {

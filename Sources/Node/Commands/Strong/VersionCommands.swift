@@ -2,11 +2,11 @@
 ///
 /// A string's version is the tick of its last write's stamp. One partition issues all stamps of a keyspace, so
 /// versions rise across keys and owners, and can serve as fencing tokens.
-import Base
-import CRDT
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 private let linearizable: StaticString = "works only in a strong keyspace, where writes do not conflict"
 

@@ -3,12 +3,12 @@
 /// The checks follow the order of Redis, so a command with several faults gets the same error from both. The only
 /// other ways to run a command are `Executor.admitsPlainly` and `followPlainTransaction`, which cache the answer for the
 /// common cases.
-import Base
-import Commands
-import Consensus
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 public enum Route {
     case run

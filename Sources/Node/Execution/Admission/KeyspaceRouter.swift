@@ -1,13 +1,12 @@
 /// An executor's knowledge of strong keyspaces: a copy of the node's map, or on the runner the one keyspace in use.
-import Base
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
 
-struct KeyspaceRouter: ~Copyable {
+public struct KeyspaceRouter: ~Copyable {
     /// Set while the runner works on a keyspace.
-    var scope: KeyspaceScope?
+    public var scope: KeyspaceScope?
     private var generation: UInt64 = 0
     private var copy = KeyspaceMap([])
     /// For each database, the first bytes of its strong keys: the only test that most CRDT commands pay for.
@@ -118,63 +117,4 @@ struct KeyspaceRouter: ~Copyable {
             return .redirected
         }
     }
-}
-
-/// Takes the place of the node's listeners while an executor runs on a keyspace. Nothing that it collects may leave
-/// before the commit.
-final class KeyspaceScope {
-    /// Has only this keyspace.
-    let map: KeyspaceMap
-    let listeners: PartitionListeners
-    var publications: [Publication] = []
-    /// Keys that may have become ready for their waiters, other than by a push that has served them.
-    var changedKeys: [WaitedKey] = []
-    let invalidations = CacheInvalidations()
-    /// The keys that the running request has read for a tracking client.
-    var readKeys: Set<[UInt8]> = []
-
-    init(_ keyspace: Keyspace, _ partition: UnsafeMutablePointer<Partition>) {
-        map = KeyspaceMap([keyspace])
-        listeners = PartitionListeners(partition)
-    }
-
-    func collect(_ context: UnsafeMutablePointer<ExecutionContext>, hasServed: Bool) {
-        for announcement in context.pointee.announcements {
-            switch announcement {
-            case .written(let database, let name):
-                let key = WaitedKey(database: database, name: name)
-                if !hasServed, listeners.queues[key] != nil { changedKeys.append(key) }
-                invalidations.noteWritten(name)
-            case .changed: break
-            case .flushed:
-                invalidations.noteFlush()
-                changedKeys += listeners.queues.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
-            case .event(let name, _, let database, let key):
-                let events = context.pointee.audience.events
-                Publication.forEachNotification(name, database, key, events, position: 0) { publications.append($0) }
-            case .message(let channel, let payload, let isSharded):
-                publications.append(
-                    Publication(Topic(isSharded ? .shardChannel : .channel, channel), payload, position: 0))
-            }
-        }
-        context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
-    }
-}
-
-/// The runner owns its partitions and locks none of them. It shares only the partition of the stored scripts.
-public struct KeyspaceLocking: PartitionLocking {
-    private let acquireCode: @Sendable () -> Void
-    private let releaseCode: @Sendable () -> Void
-    private let readTicks: @Sendable () -> UInt64
-
-    public init(_ shared: some PartitionLocking) {
-        precondition(StoredCode.partition != 0, "the stored scripts are in the place of a keyspace")
-        acquireCode = { shared.acquire(StoredCode.partition) }
-        releaseCode = { shared.release(StoredCode.partition) }
-        readTicks = { shared.ticks() }
-    }
-
-    public func acquire(_ partition: Int) { if partition != 0 { acquireCode() } }
-    public func release(_ partition: Int) { if partition != 0 { releaseCode() } }
-    public func ticks() -> UInt64 { readTicks() }
 }

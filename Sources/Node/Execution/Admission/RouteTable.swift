@@ -4,16 +4,22 @@
 /// requests back until those under way have ended, reads the former home's version vectors, and waits until the next
 /// home has caught up with them. If that takes too long, the former home stays, and *trials* repeat the comparison
 /// without holding requests back, until another handover can succeed. All times are monotonic milliseconds.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 public final class RouteTable {
-    enum Destination: Equatable {
+    public enum Destination: Equatable {
         case link(LinkEnd)
         /// A handover is in progress.
         case later
         /// No holder is in reach.
         case unreachable
+    }
+
+    /// The questions of a handover, which the forwarder sends.
+    public enum Question {
+        case askVersions(PartitionSet)
+        case awaitVersions([Int: VersionVector])
     }
 
     private struct Handover {
@@ -41,17 +47,17 @@ public final class RouteTable {
     public private(set) var view = RoutingView(own: 0, isSpread: false, holders: [], plan: nil)
     public var faults: RoutingFaults = []
     /// The partitions that have had no holder in reach for too long.
-    private(set) var down = PartitionSet()
+    public private(set) var down = PartitionSet()
     private(set) var moving = PartitionSet()
     /// The partitions whose home is in another region.
-    private(set) var inOtherRegion = PartitionSet()
+    public private(set) var inOtherRegion = PartitionSet()
     /// By node, also after it has left: the partitions that it held last.
-    private(set) var lastHeld: [UInt8: PartitionSet] = [:]
-    var messages: [(link: LinkEnd, id: UInt64, content: ForwardedMessage.Content)] = []
+    public private(set) var lastHeld: [UInt8: PartitionSet] = [:]
+    public var messages: [(link: LinkEnd, id: UInt64, question: Question)] = []
     /// A node may have stopped tracking keys for this loop's clients.
-    var hasLostTracking = false
+    public var hasLostTracking = false
     /// See `ForwarderEvent.silent`.
-    var silentLinks: [LinkEnd] = []
+    public var silentLinks: [LinkEnd] = []
     /// The homes in use. While a partition has no holder in reach, its last home.
     private var homes: [UInt8] = []
     private var changedMilliseconds: [Int64] = []
@@ -64,28 +70,30 @@ public final class RouteTable {
     private var handovers: [Handover] = []
     private var lastHandover: UInt64 = 0
 
+    public init() {}
+
     /// How long a command waits for a holder before it gets CLUSTERDOWN.
-    static let patienceMilliseconds: Int64 = 5000
+    public static let patienceMilliseconds: Int64 = 5000
     /// The next home answers after a second at the latest. This is for a node that does not answer at all.
     private static let stageMillisecondsMax: Int64 = 2000
     /// Until the other nodes agree on a new home, MOVED could send a client in a circle. Forwarding cannot.
     private static let steadyMillisecondsMin: Int64 = 2000
 
-    var isHandingOver: Bool { !handovers.isEmpty }
+    public var isHandingOver: Bool { !handovers.isEmpty }
 
-    func destination(of partition: Int) -> Destination {
+    public func destination(of partition: Int) -> Destination {
         guard isActive else { return .link(.loopback) }
         if moving.contains(partition) { return .later }
         return wanted[partition] == 0 ? .unreachable : link(to: homes[partition]).map(Destination.link) ?? .unreachable
     }
 
-    func isOpen(_ link: LinkEnd) -> Bool { link == .loopback || links[Int(link.node)] == link }
+    public func isOpen(_ link: LinkEnd) -> Bool { link == .loopback || links[Int(link.node)] == link }
 
     private func link(to node: UInt8) -> LinkEnd? { node == view.own ? .loopback : links[Int(node)] }
 
     // MARK: Changes
 
-    func update(_ view: RoutingView, now: Int64) {
+    public func update(_ view: RoutingView, now: Int64) {
         guard view != self.view else { return reconcile(now: now) }
         if view.own != self.view.own { (isActive, handovers) = (false, []) }
         self.view = view
@@ -100,12 +108,12 @@ public final class RouteTable {
         chooseHomes(now: now)
     }
 
-    func linkOpened(_ link: LinkEnd, now: Int64) {
+    public func linkOpened(_ link: LinkEnd, now: Int64) {
         links[Int(link.node)] = link
         chooseHomes(now: now)
     }
 
-    func linkClosed(_ link: LinkEnd, now: Int64) {
+    public func linkClosed(_ link: LinkEnd, now: Int64) {
         guard isOpen(link) else { return }
         links[Int(link.node)] = nil
         stopping.remove(link.node)
@@ -113,7 +121,7 @@ public final class RouteTable {
         chooseHomes(now: now)
     }
 
-    func noteStopping(_ node: UInt8, now: Int64) {
+    public func noteStopping(_ node: UInt8, now: Int64) {
         if stopping.insert(node).inserted { chooseHomes(now: now) }
     }
 
@@ -194,7 +202,7 @@ public final class RouteTable {
     // MARK: Handovers
 
     /// `isInUse` says whether a request for one of these partitions is still under way on the link.
-    func advanceHandovers(now: Int64, isInUse: (LinkEnd, PartitionSet) -> Bool) {
+    public func advanceHandovers(now: Int64, isInUse: (LinkEnd, PartitionSet) -> Bool) {
         for handover in handovers {
             switch handover.stage {
             case .draining:
@@ -213,7 +221,7 @@ public final class RouteTable {
         }
     }
 
-    func receive(_ versions: [Int: VersionVector], ofHandover id: UInt64, now: Int64) {
+    public func receive(_ versions: [Int: VersionVector], ofHandover id: UInt64, now: Int64) {
         guard let index = handovers.firstIndex(where: { $0.id == id }), case .askingVersions = handovers[index].stage,
             let link = link(to: handovers[index].to)
         else { return }
@@ -225,7 +233,7 @@ public final class RouteTable {
         messages.append((link, id, .awaitVersions(versions)))
     }
 
-    func finishHandover(_ id: UInt64, now: Int64) {
+    public func finishHandover(_ id: UInt64, now: Int64) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers.remove(at: index)
         // Clients have written during a trial, so a real handover follows it.
@@ -234,7 +242,7 @@ public final class RouteTable {
     }
 
     /// The next home has not caught up in time. It gets only the partitions that the former home cannot keep.
-    func timeOutHandover(_ id: UInt64, now: Int64) {
+    public func timeOutHandover(_ id: UInt64, now: Int64) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers[index]
         let kept = keepable(in: handover)
@@ -257,4 +265,9 @@ public struct RoutingFaults: OptionSet, Sendable {
     public static let skipsHandover = RoutingFaults(rawValue: 1)
     public static let repeatsLostWrites = RoutingFaults(rawValue: 2)
     public static let acceptsLaggingHome = RoutingFaults(rawValue: 4)
+}
+
+extension LinkEnd {
+    /// Stands for the link from a loop to itself. No node has the id 0.
+    public static let loopback = LinkEnd(node: 0)
 }

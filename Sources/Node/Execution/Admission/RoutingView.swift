@@ -1,7 +1,8 @@
 /// The facts from which a node chooses the home of each partition.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2Membership
+import A2NodeState
+import A2PeerWire
 
 public struct RoutingView: Equatable {
     public struct Holder: Equatable {

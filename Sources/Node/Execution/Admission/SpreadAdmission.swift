@@ -1,10 +1,10 @@
 /// The part of `Admission` that applies while the data is spread: whether a client's command runs on this node.
-import Base
-import Commands
-import NodeState
+import A2Base
+import A2Commands
+import A2NodeState
 import Synchronization
 
-struct SpreadAdmission {
+public struct SpreadAdmission {
     /// It has a valid arity.
     let command: Command.Reference
     let arguments: Arguments
@@ -54,7 +54,9 @@ struct SpreadAdmission {
 
     /// Whether the session's commands may get MOVED or CLUSTERDOWN, or run elsewhere than at their home.
     @inline(__always)
-    static func hasOtherRoutes(_ session: UnsafeMutablePointer<Session>, _ node: Node, _ routes: RouteTable) -> Bool {
+    public static func hasOtherRoutes(_ session: UnsafeMutablePointer<Session>, _ node: Node, _ routes: RouteTable)
+        -> Bool
+    {
         !session.pointee.spread.seesWholeKeyspace && node.cluster.routing.redirects
             || session.pointee.spread.readsAtAnyHolder || !routes.down.isEmpty
     }

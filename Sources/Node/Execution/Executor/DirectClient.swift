@@ -2,12 +2,11 @@
 /// carries out Redis' replication protocol in both directions.
 ///
 /// Its writes are ordinary frames. Its clock is that of `ExecutionContext.replayPrimary` if it `replaysPrimary`.
-import Base
-import Commands
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 public final class DirectClient<Locking: PartitionLocking> {
     private var executor: Executor<Locking>

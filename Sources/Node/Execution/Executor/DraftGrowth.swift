@@ -2,11 +2,11 @@
 ///
 /// The node counts a draft only at commit, and admits a transaction or a script as a whole. Without this count each of
 /// a hundred small commands could take the maximum allowed for one.
-import Base
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 struct DraftGrowth {
     private var bytes: Int

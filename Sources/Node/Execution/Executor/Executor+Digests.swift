@@ -1,19 +1,19 @@
 /// Anti-entropy: digests of a partition's data, and the states of single keys that differ.
-import Base
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
 
 extension Executor {
     /// Locks the partition for one slice. Returns whether the survey has ended.
-    func advance(_ survey: inout PartitionSurvey, _ partition: Int) -> Bool {
+    public func advance(_ survey: inout PartitionSurvey, _ partition: Int) -> Bool {
         locking.acquire(partition)
         defer { locking.handOver(partition) }
         return survey.advance(partitions[partition], stepsMax: 1024)
     }
 
-    func writeKeyStates(
+    public func writeKeyStates(
         _ partition: Int, _ keys: [(database: Int, name: [UInt8])], into output: inout ByteBuffer
     ) {
         locking.acquire(partition)
@@ -22,7 +22,7 @@ extension Executor {
     }
 
     /// Adopts the states that win.
-    mutating func adoptKeyStates(
+    public mutating func adoptKeyStates(
         _ partition: Int, _ states: ByteView, limit: Stamp, key: (UInt64, UInt64)
     ) -> StateJoinOutcome {
         Self.reserving(node.backlog.log, upTo: limit) { limit in

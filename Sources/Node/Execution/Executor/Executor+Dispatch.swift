@@ -1,9 +1,9 @@
 /// Asks `Admission` for the route of a command, and follows it.
-import Base
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 extension Executor {
@@ -68,7 +68,7 @@ extension Executor {
     }
 
     /// Runs an admitted command, and carries out those of its effects that Core can handle.
-    mutating func run(
+    public mutating func run(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
@@ -113,7 +113,7 @@ extension Executor {
     }
 
     @inline(__always)
-    mutating func admitsForPlainSession(
+    public mutating func admitsForPlainSession(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
     ) -> Bool {
         node.admitsPlainly(command.pointee.flags) && session.pointee.access?.denial(command, arguments) == nil

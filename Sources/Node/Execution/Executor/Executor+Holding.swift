@@ -1,9 +1,9 @@
 /// Runs commands that may need more partitions than they declare, and avoids those that another thread has reserved.
-import Base
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 /// Why a run must be rolled back.
 enum Interruption {

@@ -1,12 +1,13 @@
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
 /// Logs changes that did not originate in a local command: data from peers, and node-wide events. A no-op without a
 /// log.
 ///
 /// An entry for a partition is appended under its lock, so that the log has the order of application.
-import Base
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2PeerWire
 
 extension Executor {
     /// A body too large for the ring is stored outside it. `owned` has the same bytes as the body, and saves

@@ -2,10 +2,10 @@
 ///
 /// Expired keys are removed first, under every policy. An eviction is an ordinary delete with its own frame. Keys are
 /// sampled from random partitions, as Redis samples its table, and the best candidate of a round is evicted.
-import Base
-import Commands
-import Engine
-import NodeState
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
 import Synchronization
 
 extension Executor {

@@ -1,10 +1,11 @@
 /// The replication steps that lock a partition: fences and cuts, and applying peers' frames.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
 
 extension Executor {
     /// Ensures that no later local write has a tick at or below this one.
@@ -58,7 +59,7 @@ extension Executor {
     }
 
     /// Lets ordered readers on other nodes see the stream entries that have arrived here; see `StreamReceipts`.
-    mutating func writeStreamReceipts() {
+    public mutating func writeStreamReceipts() {
         guard let streams = context.pointee.streamReceipts?.takeAll(), !streams.isEmpty, node.shutGate == nil else {
             return
         }

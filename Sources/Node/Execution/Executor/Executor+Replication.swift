@@ -1,9 +1,9 @@
+import A2Backlog
 /// Replication's operations on partitions. Each call locks a partition, does one thing, and releases it.
-import Base
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
 
 extension Executor {
     public func versions(_ partition: Int) -> VersionVector {
@@ -13,7 +13,7 @@ extension Executor {
     }
 
     /// The latest time of any partition's hybrid logical clock.
-    func latestMomentMilliseconds() -> Int64 {
+    public func latestMomentMilliseconds() -> Int64 {
         var latest = Int64.min
         for partition in 0..<Slots.partitionCount {
             locking.acquire(partition)
@@ -35,7 +35,7 @@ extension Executor {
     }
 
     /// The lowest cut among the complete partitions that have applied any write.
-    func lowestCut() -> Stamp {
+    public func lowestCut() -> Stamp {
         (0..<Slots.partitionCount).reduce(.distantFuture) { lowest, partition in
             locking.acquire(partition)
             defer { locking.release(partition) }
@@ -48,11 +48,11 @@ extension Executor {
     }
 
     /// Whether no partition has ever applied a write. Users and functions are writes too.
-    var isUnused: Bool { (0..<Slots.partitionCount).allSatisfy { versions($0).stamps.isEmpty } }
+    public var isUnused: Bool { (0..<Slots.partitionCount).allSatisfy { versions($0).stamps.isEmpty } }
 
-    var isStandalone: Bool { slice(of: 0) { partitions[0].pointee.isStandalone } }
+    public var isStandalone: Bool { slice(of: 0) { partitions[0].pointee.isStandalone } }
 
-    mutating func discardAll(_ partition: Int) {
+    public mutating func discardAll(_ partition: Int) {
         locking.acquire(partition)
         defer { locking.release(partition) }
         var discard = PartitionDiscard()
@@ -64,21 +64,21 @@ extension Executor {
     }
 
     /// Frees one slice of a dropped partition. Returns whether it was the last.
-    func discard(_ progress: inout PartitionDiscard, _ partition: Int) -> Bool {
+    public func discard(_ progress: inout PartitionDiscard, _ partition: Int) -> Bool {
         slice(of: partition) {
             defer { node.memory.report(partitions[partition]) }
             return progress.step(partitions[partition], cellsMax: Self.sliceCellsMax, &context.pointee)
         }
     }
 
-    mutating func goOn(_ partition: Int, as replica: Replica) {
+    public mutating func goOn(_ partition: Int, as replica: Replica) {
         locking.acquire(partition)
         partitions[partition].pointee.causal.goOn(as: replica)
         locking.release(partition)
     }
 
     /// A request that describes the partition's contents, so that a peer can send the rest.
-    func stateRequest(_ partition: Int) -> StateRequest {
+    public func stateRequest(_ partition: Int) -> StateRequest {
         locking.acquire(partition)
         defer { locking.release(partition) }
         return partitions[partition].pointee.stateRequest()
@@ -86,7 +86,7 @@ extension Executor {
 
     /// Writes the next piece of a partition's state, in slices short enough not to stall clients. Returns whether it
     /// was the last.
-    func export(
+    public func export(
         _ export: inout StateExport, _ partition: Int, includesHead: Bool, bytesMax: Int,
         into output: UnsafeMutablePointer<ByteBuffer>
     ) -> Bool {
@@ -111,12 +111,12 @@ extension Executor {
     static var sliceCellsMax: Int { 256 }
 
     /// Call before the first piece of a state. Nil unless it is the base of an empty partition.
-    func stageBase(_ partition: Int) -> StagedBase? {
+    public func stageBase(_ partition: Int) -> StagedBase? {
         slice(of: partition) { StagedBase(for: partitions[partition], context.pointee) }
     }
 
     /// Joins a peer's state into the partition. The log takes the buffer over. `staged` has loaded the same state.
-    mutating func join(
+    public mutating func join(
         _ partition: Int, state bytes: consuming ByteBuffer, staged: StagedBase? = nil, limit: Stamp,
         adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
@@ -147,7 +147,7 @@ extension Executor {
     }
 
     /// Locks the partition for `body`, then hands it to any waiting thread.
-    func slice<Result>(of partition: Int, _ body: () -> Result) -> Result {
+    public func slice<Result>(of partition: Int, _ body: () -> Result) -> Result {
         locking.acquire(partition)
         defer { locking.handOver(partition) }
         return body()

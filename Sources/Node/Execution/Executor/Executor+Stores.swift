@@ -4,11 +4,11 @@
 /// into a private partition and runs its handler there. The sources are watched throughout: client writes to them wait,
 /// but a peer's write or an expiry invalidates the result. The command then runs normally, and uses the result if it is
 /// still valid.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
 
 extension Executor {
     /// `announce` is called when `ScriptStore.copiedKeys` names the sources. `run` dispatches the command.

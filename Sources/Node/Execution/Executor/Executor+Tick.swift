@@ -1,7 +1,7 @@
 /// The exchange of counters and settings between a loop and the node, about ten times a second.
-import Commands
-import Engine
-import NodeState
+import A2Commands
+import A2Keyspace
+import A2NodeState
 
 extension Executor {
     /// Publishes this loop's counters for INFO and picks up changed settings.

@@ -2,11 +2,11 @@
 ///
 /// EXEC locks every partition that the queued commands name or the client watches, so it is atomic for this node's
 /// clients. Each written partition gets one frame, and the frames form a group.
-import Base
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 extension Executor {
     mutating func runTransaction(

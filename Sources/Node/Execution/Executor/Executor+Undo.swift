@@ -1,9 +1,9 @@
 /// Rolls back the writes of a command or a transaction before they become visible.
-import Base
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 extension Executor {
     /// Rolls back the draft in these partitions, which must be locked, and truncates the reply to `mark`.

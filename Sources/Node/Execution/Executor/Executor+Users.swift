@@ -1,7 +1,7 @@
 /// Reads the stored ACL users, the catalog of strong keyspaces and the followed Redis server when they change.
-import Commands
-import Engine
-import NodeState
+import A2Commands
+import A2Keyspace
+import A2NodeState
 
 extension Executor {
     /// After recovery, before the first client.

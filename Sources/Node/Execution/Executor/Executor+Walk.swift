@@ -1,9 +1,9 @@
 /// Commands that scan every partition. They run in slices, and other clients are served between two slices.
-import Base
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 extension Executor {
@@ -58,7 +58,7 @@ extension Executor {
         return sweeps || drops || moves || frees
     }
 
-    var takesWrites: Bool { node.shutGate == nil && !node.isLoading }
+    public var takesWrites: Bool { node.shutGate == nil && !node.isLoading }
 
     /// Writes the frames that remove the selected expired cells, and returns the number of cells. The partition must be
     /// locked.

@@ -3,21 +3,21 @@
 /// Each loop has one. It locks the partitions of a command's keys in ascending order, runs the handler, writes a frame
 /// for each changed partition, and unlocks. `Admission` has the checks before that; MULTI is in `Executor+Transaction`,
 /// and scans of all partitions are in `Executor+Walk`.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 public struct Executor<Locking: PartitionLocking>: ~Copyable {
     public let node: Node
     public let locking: Locking
     /// The node's, or on the runner those of `KeyspaceRouter.scope`.
-    var partitions: PartitionArray
-    var keyspaces = KeyspaceRouter()
+    public var partitions: PartitionArray
+    public var keyspaces = KeyspaceRouter()
     public let context: UnsafeMutablePointer<ExecutionContext>
     public let statistics: LoopStatistics
     private var frames: FrameWriter
@@ -37,7 +37,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
     let scratch: ScratchClient
     /// Blocked clients that the current draft has served.
-    var served: [(waiter: Waiter, reply: [UInt8])] = []
+    public var served: [(waiter: Waiter, reply: [UInt8])] = []
     /// The current command's client, if it tracks keys.
     var writer: UInt64?
     /// Tracking clients have not yet been notified of a flush.
@@ -94,7 +94,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
 
     /// Runs any other command: with no key, several keys, or a key not yet hashed.
     @inline(never)
-    mutating func runKeyed(
+    public mutating func runKeyed(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
@@ -133,7 +133,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     }
 
     /// The partitions of the keys a call names.
-    func partitions(of command: Command.Reference, _ arguments: Arguments) -> PartitionSet {
+    public func partitions(of command: Command.Reference, _ arguments: Arguments) -> PartitionSet {
         command.pointee.hasSingleKey
             ? PartitionSet(partitions.index(of: arguments[command.pointee.firstKey]))
             : partitions.holding(command.pointee.partitions(of: arguments))
@@ -178,7 +178,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     }
 
     @inline(__always)
-    mutating func commitOne(_ index: Int) {
+    public mutating func commitOne(_ index: Int) {
         frames.commit(partitions[index], context, isGrouped: false)
         if context.pointee.drafts { context.pointee.endDraft() }
         if node.memory.limitBytes > 0 { node.memory.report(partitions[index]) }
@@ -218,7 +218,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     }
 
     /// The error reply, counted by its code.
-    func refuse(_ error: CommandError, _ reply: UnsafeMutablePointer<ReplyWriter>) {
+    public func refuse(_ error: CommandError, _ reply: UnsafeMutablePointer<ReplyWriter>) {
         switch error {
         case .fixed(let text):
             reply.pointee.error(text)

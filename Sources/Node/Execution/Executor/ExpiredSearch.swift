@@ -2,8 +2,8 @@
 ///
 /// Expired keys are not indexed, so the search scans the partitions in turn. If it finds few it pauses; otherwise every
 /// write to a full cache would pay for a scan.
-import Base
-import Engine
+import A2Base
+import A2Keyspace
 
 struct ExpiredSearch {
     let selection: ExpiredSelection

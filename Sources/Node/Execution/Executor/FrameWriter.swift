@@ -1,13 +1,16 @@
+import A2Backlog
 /// Encodes a partition's draft as a frame, once, into the backlog.
-import Base
-import CRDT
-import Commands
-import Engine
-import Replication
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2PeerWire
 
 /// The frames of a strong keyspace's next entry.
 public final class FrameBatch {
-    var bytes = ByteBuffer(capacity: 4096)
+    public var bytes = ByteBuffer(capacity: 4096)
+
+    public init() {}
 }
 
 struct FrameWriter: ~Copyable {

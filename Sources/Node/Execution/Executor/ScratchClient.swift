@@ -1,7 +1,7 @@
 /// A substitute session and reply buffer, for commands that run outside the loop that owns the client's.
-import Commands
-import NodeState
-import RESP
+import A2Commands
+import A2NodeState
+import A2RESP
 
 public final class ScratchClient {
     public let session = UnsafeMutablePointer<Session>.allocate(capacity: 1)

@@ -1,16 +1,17 @@
 /// Delivers the engine's announcements to client caches, subscribers and blocked clients, under the partition locks.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
 import Synchronization
 
 extension Executor {
     /// `hasServed`: the blocked clients have already been served from this frame.
     @inline(__always)
-    mutating func tellListeners(hasServed: Bool = false) {
+    public mutating func tellListeners(hasServed: Bool = false) {
         if !context.pointee.announcements.isEmpty { handOutAnnouncements(hasServed) }
     }
 

@@ -3,12 +3,12 @@
 /// The thread that pushes runs the waiting pops before it commits, in the same draft. No other client can intervene,
 /// and the frame omits an element that was popped at once. For other changes (a peer's frame, a turn), the first
 /// waiter's loop is asked to check the key.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 extension Executor {
     func listeners(_ partition: Int) -> PartitionListeners { keyspaces.scope?.listeners ?? node.listeners[partition] }

@@ -1,8 +1,8 @@
 /// Passes a keyspace notification to the subscribers that this node is responsible for.
-import Base
-import Engine
-import NodeState
-import Replication
+import A2Backlog
+import A2Base
+import A2Keyspace
+import A2NodeState
 
 extension Node {
     /// A peer notifies its own subscribers when it applies the frame. One that lacks the partition gets a message.

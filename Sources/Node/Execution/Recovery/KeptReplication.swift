@@ -1,3 +1,4 @@
+import A2Backlog
 /// The encoding of the replication state in a node's identity file.
 ///
 ///     version    u8 5
@@ -11,8 +12,8 @@
 ///     cluster    id(16), 0 for none, then the promised node ids, encoded as in an introduction
 ///
 /// Empty input means a node without a cluster. Other versions are rejected.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 /// The cluster that a directory belongs to.
 public struct KeptCluster: Equatable, Sendable {

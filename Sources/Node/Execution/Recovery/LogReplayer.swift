@@ -1,12 +1,13 @@
+import A2Backlog
 /// Crash recovery: rebuilds a node from its snapshot and its write-ahead log.
 ///
 /// Several replayers may run in parallel, each on its share of the partitions. Each reads the whole log and applies the
 /// entries for its own. Nothing is logged meanwhile, and no other thread uses the partitions.
-import Base
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
 
 /// Why replay failed: the log is corrupt in a way that checksums do not detect, or belongs to another node.
 public enum ReplayFailure: Error, Equatable, CustomStringConvertible {

@@ -1,7 +1,8 @@
 /// Reading the frames of one entry of the log, for a replay.
 
-import Base
-import Replication
+import A2Backlog
+import A2Base
+import A2PeerWire
 
 public struct LoggedFrames {
     private var rest = ByteView.empty

@@ -4,10 +4,11 @@
 /// peers' writes still in flight. The second alone would miss writes whose stamps run ahead of the clock, as after a
 /// restart. Either way the result is a gapless prefix of each origin's frames.
 
-import Base
-import CRDT
-import Engine
-import Replication
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2PeerWire
 
 /// The recovery target.
 public struct PastEnd: Sendable {

@@ -1,6 +1,6 @@
 /// The replication state recovered from disk at startup. `KeptReplication` has its encoding.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 public struct RecoveredState: Sendable {
     /// The persisted member table; empty for a new node.

@@ -1,9 +1,9 @@
 /// Writes a partition to a snapshot in slices, while commands keep running in between.
-import Base
-import Commands
-import Engine
-import NodeState
-import Replication
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
 
 /// The node metadata in a snapshot, which determines how its contents are loaded.
 public struct SnapshotOrigin: Equatable, Sendable {

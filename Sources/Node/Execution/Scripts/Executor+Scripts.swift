@@ -3,12 +3,12 @@
 /// A script starts with the partitions of its KEYS. Each command that it calls may need others, which are locked if
 /// they are free. If another loop holds one, the script is rolled back and rerun with all partitions that it has
 /// needed.
-import Base
-import CLua
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CLua
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 extension Executor {
@@ -55,7 +55,7 @@ extension Executor {
     }
 
     /// Lets EVALSHA on this node find a script that EVAL sends to a strong keyspace.
-    mutating func rememberIfValid(_ text: ByteView, _ hash: ScriptHash) {
+    public mutating func rememberIfValid(_ text: ByteView, _ hash: ScriptHash) {
         guard let lua = openLua()?.lua, let script = try? Script(text, hash) else { return }
         if (try? lua.compile(script, generation: node.scripts.generation)) != nil { node.scripts.remember(script) }
     }
@@ -187,7 +187,7 @@ extension Executor {
     }
 
     /// Calls `read` with an invocation that can read the stored sources. The caller must hold their partition.
-    func withStoredCode(_ read: (borrowing Invocation) -> Void) {
+    public func withStoredCode(_ read: (borrowing Invocation) -> Void) {
         Transaction.placeholder.forEach { command, arguments in
             read(
                 Invocation(

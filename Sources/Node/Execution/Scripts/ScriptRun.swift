@@ -1,10 +1,10 @@
 /// The callbacks from Lua into the executor: runs a script's commands, and decides whether it may continue.
-import Base
-import CLua
-import Commands
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2CLua
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 /// How a long-running script is handled.

@@ -1,6 +1,6 @@
 /// Denied requests: ACL LOG, the INFO counters, and the rate limit on password guesses.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 public struct AccessLog: Sendable {
     public enum Reason: String, CaseIterable, Sendable {

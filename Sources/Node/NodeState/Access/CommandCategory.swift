@@ -1,5 +1,5 @@
 /// ACL categories, and how those of a command follow from its flags and its group.
-import Base
+import A2Base
 
 /// ACL categories, in Redis' order.
 public enum CommandCategory: String, CaseIterable, Sendable {

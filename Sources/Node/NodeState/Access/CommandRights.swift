@@ -1,5 +1,5 @@
 /// The commands that an ACL selector allows: the rules as given, and the resulting permission per command.
-import Base
+import A2Base
 
 public struct CommandRights: Equatable, Sendable {
     let table: CommandTable

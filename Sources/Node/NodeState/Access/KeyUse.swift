@@ -1,5 +1,5 @@
 /// How a call uses a key, as distinguished by %R~ and %W~. EXISTS neither reads nor writes.
-import Base
+import A2Base
 
 public struct KeyUse: OptionSet, Sendable {
     public let rawValue: UInt8

@@ -1,5 +1,5 @@
 /// An ACL selector: commands, keys and channels allowed together. One selector must allow the whole call.
-import Base
+import A2Base
 
 public struct Selector: Equatable, Sendable {
     public struct KeyRule: Equatable, Sendable {

@@ -3,9 +3,9 @@
 ///
 /// An edit removes the facts it replaces and adds its own. Concurrent values of a field coexist until a later edit has
 /// seen both; meanwhile the user gets the intersection of what they allow.
-import Base
-import CRDT
-import Engine
+import A2Base
+import A2CRDT
+import A2Keyspace
 
 public enum StoredUsers {
     public static let database = StoredCode.database + 1

@@ -1,5 +1,5 @@
 /// An immutable ACL user. An edit creates a new instance, which each event loop assigns to its sessions.
-import Base
+import A2Base
 
 public final class User: Sendable {
     public let name: [UInt8]

@@ -1,6 +1,6 @@
 /// The node's ACL users, from the cluster or from its `aclfile`. Shared by all threads.
-import Base
-import Options
+import A2Base
+import A2Options
 import Synchronization
 
 public final class UserDirectory: Sendable {

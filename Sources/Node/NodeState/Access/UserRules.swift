@@ -1,5 +1,5 @@
 /// A user as ACL SETUSER edits it and ACL LIST shows it.
-import Base
+import A2Base
 
 public struct UserRules: Equatable, Sendable {
     var isOn = false

@@ -1,6 +1,6 @@
 /// The number of subscribers per event loop for each channel and pattern. Only a loop knows its own subscribers.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 public final class ChannelTable: Sendable {
     private struct State {

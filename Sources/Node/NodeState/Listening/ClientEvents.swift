@@ -2,8 +2,8 @@
 ///
 /// Unlike a mailbox, posting wakes no thread: a writer posts with its partition locked, which keeps the events of a key in
 /// order, and wakes the loops at the end of its turn. A loop also polls its queue between two commands.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 import Synchronization
 
 /// Identifies a connection on an event loop. The client id distinguishes reuses of the slot.

@@ -1,7 +1,7 @@
 /// The tables of clients that subscribe, track keys or block, on this node and on its peers.
-import Base
-import Engine
-import Options
+import A2Base
+import A2Keyspace
+import A2Options
 import Synchronization
 
 public struct Listeners: ~Copyable, Sendable {

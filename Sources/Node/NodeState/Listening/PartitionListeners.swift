@@ -1,8 +1,8 @@
 /// The clients that are blocked on or tracking the keys of one partition. Guarded by the partition's lock.
-import Base
-import CRDT
-import Engine
-import Replication
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2PeerWire
 
 /// The clients blocked on one key, the oldest first.
 public final class WaitQueue {

@@ -1,9 +1,9 @@
 /// The channels and queues that local and remote clients are waiting on, and messages queued for peers.
 ///
 /// Event loops update the local side. The peer thread updates the remote side and sends the pending changes.
-import Base
-import Engine
-import Replication
+import A2Base
+import A2Keyspace
+import A2PeerWire
 import Synchronization
 
 public final class PeerInterest: Sendable {

@@ -1,6 +1,6 @@
 /// Client-side caching: each client's tracking options, and the clients to notify when a key changes.
-import Base
-import Engine
+import A2Base
+import A2Keyspace
 import Synchronization
 
 /// The options of CLIENT TRACKING.

@@ -2,9 +2,9 @@
 ///
 /// A change is noted under the lock of its partition, and taken under that lock when the key is read. So a note always
 /// describes the difference between the key and its last reading, whichever node made the write.
-import Base
-import CRDT
-import Engine
+import A2Base
+import A2CRDT
+import A2Keyspace
 
 /// What a client has asked for with REPLCONF and SYNC or PSYNC.
 public struct SyncRequest: Sendable {

@@ -1,7 +1,7 @@
 /// The Redis server that a cluster follows, stored as two strings in a system database, so that every node knows of it
 /// and the position is logged together with the writes that it counts.
-import Base
-import Engine
+import A2Base
+import A2Keyspace
 import Synchronization
 
 /// The result of REPLICAOF.

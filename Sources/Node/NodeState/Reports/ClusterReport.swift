@@ -1,6 +1,6 @@
 /// The replicator's latest status report, which INFO, ROLE and A2.PEERS read from any event loop.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 public struct ClusterReport: Sendable {
     public struct Peer: Sendable {

@@ -1,5 +1,5 @@
 /// The state of replication as the peer thread publishes it for the loops.
-import Base
+import A2Base
 
 public struct ClusterStatus: ~Copyable, Sendable {
     private let report = Guarded(ClusterReport())

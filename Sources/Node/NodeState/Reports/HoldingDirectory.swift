@@ -1,6 +1,6 @@
 /// Which partitions this node and the other members hold. Written by the peer thread, read by all threads.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 import Synchronization
 
 /// Why a move of this node has not finished.

@@ -1,6 +1,6 @@
 /// The backlog position that each peer has acknowledged, for WAIT and WAITAOF. A peer that acknowledges a position has
 /// everything before it. Written by the peer thread, read by all event loops.
-import Base
+import A2Base
 import Synchronization
 
 public final class PeerAcknowledgements: Sendable {

@@ -1,6 +1,6 @@
 /// The plan that this node follows, as the peer thread publishes it for the loops.
-import Base
-import Replication
+import A2Base
+import A2Membership
 import Synchronization
 
 public final class PlanDirectory: Sendable {

@@ -1,7 +1,7 @@
 /// The nodes as Sentinel clients are told of them, and which one they should use.
-import Base
-import Options
-import Replication
+import A2Base
+import A2Options
+import A2PeerWire
 
 public struct SentinelView {
     public struct Member: Equatable, Sendable {

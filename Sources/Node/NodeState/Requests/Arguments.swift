@@ -1,7 +1,7 @@
 /// The arguments of one call: views into the connection's query buffer, or into a queued command.
-import Base
-import Engine
-import RESP
+import A2Base
+import A2Keyspace
+import A2RESP
 
 public struct Arguments {
     @usableFromInline let ranges: UnsafePointer<ArgumentRange>

@@ -1,6 +1,6 @@
 /// An error reply thrown by a handler. The text matches Redis' where Redis has the same error.
-import Base
-import Engine
+import A2Base
+import A2Keyspace
 
 public enum CommandError: Error {
     case fixed(StaticString)

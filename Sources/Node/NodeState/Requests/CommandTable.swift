@@ -1,7 +1,7 @@
 /// All command rows, and their lookup by name.
 ///
 /// Lookup is a small open-addressed table over the folded name: two loads and a comparison.
-import Base
+import A2Base
 
 public struct CommandTable: Equatable, @unchecked Sendable {
     /// Top-level commands in the order of their groups.

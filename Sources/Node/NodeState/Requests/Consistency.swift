@@ -1,5 +1,5 @@
 /// How many copies of a partition a command involves.
-import Options
+import A2Options
 
 public enum Consistency: UInt8, Sendable, CaseIterable {
     /// Only that of the node that runs it.

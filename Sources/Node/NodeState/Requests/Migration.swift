@@ -3,7 +3,7 @@
 /// For strong keys both runs are at the owner, so a round travels between the nodes:
 ///
 ///     round = number failure count key …        key = name hasVersion(1) version(16) count word …
-import Base
+import A2Base
 
 public struct MigrationRequest: Sendable {
     public struct Key: Sendable {

@@ -1,7 +1,7 @@
 /// Per-client state that persists between commands.
-import Base
-import Consensus
-import Engine
+import A2Base
+import A2Consensus
+import A2Keyspace
 
 public struct Session: ~Copyable {
     public let id: UInt64

@@ -1,7 +1,7 @@
 /// The commands queued between MULTI and EXEC, their bytes kept in one buffer.
-import Base
-import Engine
-import RESP
+import A2Base
+import A2Keyspace
+import A2RESP
 
 public final class Transaction {
     public struct Queued {

@@ -1,6 +1,6 @@
 /// The routing state that the threads of a node share: the homes, the options, and counters.
-import Base
-import Options
+import A2Base
+import A2Options
 import Synchronization
 
 public final class RoutingStatus: Sendable {

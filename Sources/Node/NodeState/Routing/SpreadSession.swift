@@ -1,5 +1,5 @@
 /// The part of a client's session that concerns data which is spread over several nodes.
-import Base
+import A2Base
 
 public struct SpreadSession: Sendable {
     /// The keys that the running script or transaction may use.

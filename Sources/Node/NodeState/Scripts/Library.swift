@@ -1,7 +1,7 @@
 /// Function libraries: their source texts and the functions they register.
-import Base
-import Engine
-import RDB
+import A2Base
+import A2Keyspace
+import A2RDB
 
 /// A text whose first line is `#!lua name=…`.
 public struct LibraryText: Sendable {

@@ -3,8 +3,8 @@
 /// A library's functions are known only after running it, which can take half a second. So a node examines each library
 /// once, without a partition lock if possible, and a thread loads it only to call one of its functions. A library that
 /// fails on this node stays stored and replicated, and affects only its own functions.
-import Base
-import Engine
+import A2Base
+import A2Keyspace
 import Synchronization
 
 public final class LibraryCatalog: Sendable {

@@ -1,5 +1,5 @@
 /// A script's source text and its SHA-1 hash.
-import Base
+import A2Base
 
 /// SHA-1 of the text.
 public struct ScriptHash: Hashable, Sendable {

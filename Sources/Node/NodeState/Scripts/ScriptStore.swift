@@ -1,8 +1,8 @@
 /// Script state shared by all threads of a node: the texts cached by EVAL, and the current long-running script.
-import Base
-import CRDT
-import Engine
-import Options
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2Options
 import Synchronization
 
 /// The storage for SCRIPT LOAD and FUNCTION LOAD: two hashes in one partition of a system database. Logging, snapshots,

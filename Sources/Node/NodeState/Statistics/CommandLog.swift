@@ -1,8 +1,8 @@
 /// What needs the size of each request and reply: the large ones for COMMANDLOG, and a session of HOTKEYS.
 ///
 /// The fast path measures nothing. A loop takes the slow path while its client's input exceeds `unmeasuredBytesMax`.
-import Base
-import Options
+import A2Base
+import A2Options
 import Synchronization
 
 public struct CommandLog: ~Copyable, Sendable {

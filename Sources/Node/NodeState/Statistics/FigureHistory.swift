@@ -1,5 +1,5 @@
 /// The node's metrics of the last hour, sampled every ten seconds, so that a console opened after an alarm has history.
-import Base
+import A2Base
 
 public final class FigureHistory: Sendable {
     public struct Sample: Sendable {

@@ -1,6 +1,6 @@
 /// Estimates the most used keys of the last seconds by sampling, independently of the eviction policy.
-import Base
-import Engine
+import A2Base
+import A2Keyspace
 
 /// Selects which commands of a thread are sampled: all at low load, and about a thousand a second at any higher load.
 public struct SamplePace {

@@ -1,5 +1,5 @@
 /// The data of LATENCY: per event, the latest spikes above the threshold, at most one per second.
-import Base
+import A2Base
 
 public final class LatencyMonitor: Sendable {
     /// In alphabetical order, which is the order of every reply.

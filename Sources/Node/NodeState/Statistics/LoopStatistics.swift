@@ -1,6 +1,6 @@
 /// One event loop's statistics. Written only by its thread and read by the loop that answers INFO. Each counter is a
 /// relaxed atomic updated by load and store, which is as cheap as a plain variable.
-import Base
+import A2Base
 import Synchronization
 
 public final class LoopStatistics: Sendable {

@@ -1,6 +1,6 @@
 /// The statistics of a node: the counters of its loops, and what is sampled or derived from them.
-import Base
-import Options
+import A2Base
+import A2Options
 import Synchronization
 
 /// Converts between the ticks of the executor's counter and time.

@@ -1,5 +1,5 @@
 /// INFO's instantaneous rates, averaged over the last 1.6 seconds.
-import Base
+import A2Base
 
 public final class RateMeter: Sendable {
     public struct Rates: Sendable {

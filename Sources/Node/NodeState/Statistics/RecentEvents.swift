@@ -1,5 +1,5 @@
 /// The last thousand notices, warnings and errors in the log, for operators who have a connection but no shell.
-import Base
+import A2Base
 
 public final class RecentEvents: Sendable {
     public struct Event: Sendable {

@@ -1,6 +1,6 @@
 /// The data of SLOWLOG, and of each log of COMMANDLOG: the latest commands that exceeded a threshold.
-import Base
-import Options
+import A2Base
+import A2Options
 
 public final class SlowLog: Sendable {
     public struct Entry: Sendable {

@@ -10,8 +10,8 @@
 ///
 /// No field but `dropped` has two writers, so the merge of the hash decides nothing. `dropped` wins over the others
 /// and is never removed, so that a node which was away deletes its folder too.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 public enum KeyspaceVote: Equatable, Sendable {
     /// The node has no keys under the prefix, and agrees to no overlapping wish. It votes once this is on its disk.

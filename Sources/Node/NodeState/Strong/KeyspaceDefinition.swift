@@ -1,7 +1,7 @@
 /// A strong keyspace: the keys of one database that begin with one prefix.
-import Base
-import Consensus
-import Options
+import A2Base
+import A2Consensus
+import A2Options
 
 public struct KeyspaceDefinition: Equatable, Sendable {
     public var name: String

@@ -1,7 +1,7 @@
 /// What the threads of a node share about strong keyspaces: the catalog, the map that follows from it, and counters.
-import Base
-import Consensus
-import Options
+import A2Base
+import A2Consensus
+import A2Options
 import Synchronization
 
 public struct KeyspaceDirectory: ~Copyable, Sendable {

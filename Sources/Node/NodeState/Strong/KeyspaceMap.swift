@@ -1,6 +1,6 @@
 /// Finds the strong keyspace of a key. A map never changes: a new catalog yields a new one.
-import Base
-import Consensus
+import A2Base
+import A2Consensus
 
 public final class Keyspace: Sendable {
     /// Zero for a keyspace that the configuration declares and the catalog lacks.

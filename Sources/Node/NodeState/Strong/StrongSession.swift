@@ -1,5 +1,5 @@
 /// The part of a client's session that concerns strong keyspaces.
-import Consensus
+import A2Consensus
 
 public enum ReadMode: Sendable {
     /// The owner answers, after a quorum has confirmed it.

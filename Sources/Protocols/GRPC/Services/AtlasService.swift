@@ -1,6 +1,6 @@
 /// Atlas' atlas.AtlasDB, on strong keyspaces. Its commands refuse other keys, which have no versions.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 enum AtlasService {
     static let file = ProtoFile(

@@ -1,6 +1,6 @@
 /// a2db's counter.v1.CounterService.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 enum CounterService {
     static let file = ProtoFile(

@@ -1,6 +1,6 @@
 /// grpc.health.v1.Health, which load balancers and Kubernetes probe. It reports what /ready does.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 enum HealthService {
     private enum Serving: Int64 { case yes = 1, no, unknownService }

@@ -1,6 +1,6 @@
 /// a3.store's kv.KeyValue, without the methods between its own nodes.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 enum KeyValueService {
     static let file = ProtoFile(

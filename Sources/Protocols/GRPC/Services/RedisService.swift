@@ -1,6 +1,6 @@
 /// a2.v1.Redis: any command that needs no connection of its own.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 public enum RedisService {
     public static let executePath = "/a2.v1.Redis/Execute"

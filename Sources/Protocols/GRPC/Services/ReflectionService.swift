@@ -1,5 +1,5 @@
 /// Server reflection, by which tools such as grpcurl learn the services. Its two versions differ only in their names.
-import Base
+import A2Base
 
 enum ReflectionService {
     static func file(_ version: String) -> ProtoFile {

@@ -12,7 +12,7 @@
 ///
 /// The messages of the handshake keep their layout for ever, apart from fields added at their end, so that any two
 /// releases can name each other's levels.
-import Base
+import A2Base
 
 public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt8

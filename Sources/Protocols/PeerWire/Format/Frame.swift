@@ -20,8 +20,8 @@
 /// included, is later than its own: a clock that follows that follows them all.
 ///
 /// A reader refuses a frame of another version by its number.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 public struct FrameHeader: Equatable, Sendable {
     public var partition: Int
@@ -272,7 +272,7 @@ extension ByteBuffer {
 extension ByteReader {
     /// An out-of-range partition fails the reader.
     @inline(__always)
-    mutating func partitionNumber() -> Int {
+    public mutating func partitionNumber() -> Int {
         let partition = Int(littleEndian(UInt16.self))
         if partition >= Slots.partitionCount { fail() }
         return partition

@@ -1,6 +1,6 @@
 /// Exponential backoff with full jitter for redialling, so that nodes that lost the same peer do not all reconnect at
 /// once.
-import Base
+import A2Base
 
 public struct Backoff: Equatable, Sendable {
     public let millisecondsMin: Int64

@@ -4,7 +4,7 @@
 /// sent more, so that no later byte arrives while the connection changes hands.
 ///
 ///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1)
-import Base
+import A2Base
 
 public struct DirectGreeting: Equatable, Sendable {
     public var protocolVersion = Handshake.highestProtocol

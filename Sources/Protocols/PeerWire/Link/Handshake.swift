@@ -9,7 +9,7 @@
 /// If the cluster has a secret, both sides have authenticated beforehand; see `LinkOpening`. Either side may refuse;
 /// the text names both, because it appears in both logs. Nodes that do not share a cluster id exchange an
 /// `Introduction` instead.
-import Base
+import A2Base
 
 /// The peer, after a successful handshake.
 public struct EstablishedPeer: Equatable, Sendable {

@@ -1,5 +1,5 @@
 /// The local state that a handshake checks a peer against, and the rules for refusing it.
-import Base
+import A2Base
 
 public struct HandshakeFacts: Sendable {
     /// How far the backlog of an incarnation has been applied here.

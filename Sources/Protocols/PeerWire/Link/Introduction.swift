@@ -3,7 +3,7 @@
 /// Each sends one, and then the connection closes. No data and no member table is exchanged.
 ///
 ///     protocols(2) identity phase(1) cluster(16) ticket(8) node(1) wanted(1) peers holders
-import Base
+import A2Base
 
 /// Generated at random by the founder. Nodes with different ids never link.
 public struct ClusterID: Comparable, Hashable, Sendable, CustomStringConvertible {
@@ -65,4 +65,25 @@ public struct Introduction: Equatable, Sendable {
         self.ticket = ticket
         self.nodeID = nodeID
     }
+}
+
+public struct NodeIDHolder: Equatable, Sendable {
+    public enum Claim: Equatable, Sendable {
+        case promised
+        case member(PeerAddress)
+        /// The node has left or was expelled. Its id stays reserved for its name.
+        case former
+    }
+
+    public var nodeID: UInt8
+    public var name: String
+    public var claim: Claim
+
+    public init(_ nodeID: UInt8, name: String, _ claim: Claim) {
+        self.nodeID = nodeID
+        self.name = name
+        self.claim = claim
+    }
+
+    public var address: PeerAddress? { if case .member(let address) = claim { address } else { nil } }
 }

@@ -3,7 +3,7 @@
 /// The dialler is the upstream: its frames, heartbeats and states flow to the acceptor, whose acknowledgements and
 /// requests flow back. Both directions use `MessageEnvelope`. Bulk bodies are views into the input buffer, so a handler
 /// must copy them to keep them.
-import Base
+import A2Base
 
 public enum LinkMessage: Equatable {
     // Sent first if the cluster has a secret; see `LinkOpening`.

@@ -13,7 +13,7 @@
 ///
 /// Over TLS the codes also cover the channel binding (RFC 9266). A man in the middle has a separate session with each
 /// node, so a relayed proof fails. The proofs thus authenticate the session, although no certificate is verified.
-import Base
+import A2Base
 
 /// The address of the acceptor's end of a connection.
 public struct LinkPlace: Equatable, Sendable {

@@ -7,7 +7,7 @@
 ///     bytes
 ///
 /// The code is SipHash-2-4 under a key of the link and the direction. Nothing is encrypted.
-import Base
+import A2Base
 
 public struct LinkSeal: Sendable {
     private struct Direction {

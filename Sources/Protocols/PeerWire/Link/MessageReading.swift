@@ -1,6 +1,6 @@
 /// Message decoding. Any input yields a message, a request for more bytes, or a failure with a reason. Allocation is
 /// bounded by the size of the input.
-import Base
+import A2Base
 
 public enum MessageFailure: Error, Equatable, Sendable, CustomStringConvertible {
     case tooLarge(length: Int, limit: Int)

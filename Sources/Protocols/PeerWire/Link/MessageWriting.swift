@@ -9,7 +9,7 @@
 /// Numbers are varints if they are usually small, and little-endian words if not, or if the writer fills them in last.
 /// Text has a length prefix, a size limit and no control characters, because it is logged. A bulk body is the rest of
 /// its message.
-import Base
+import A2Base
 
 public enum MessageEnvelope {
     public static let prefixBytes = 12

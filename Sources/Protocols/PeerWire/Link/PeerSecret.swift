@@ -1,5 +1,5 @@
 /// Derives the link authentication key from the cluster's shared secret.
-import Base
+import A2Base
 
 public enum PeerSecret {
     public static let bytesMin = 16

@@ -1,7 +1,7 @@
 /// A holder's reply to the question that precedes a command with the consistency `quorum`.
 ///
 ///     round, count, then for each partition: its number and version vector as in `versions`, and its phase(1)
-import Base
+import A2Base
 
 public struct QuorumAnswer: Equatable, Sendable {
     public struct Copy: Equatable, Sendable {

@@ -1,6 +1,6 @@
 /// Quota messages between nodes. The transfers themselves are frames, not messages.
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 /// It follows every frame that its sender had written before.
 public struct QuotaMessage: Equatable, Sendable {

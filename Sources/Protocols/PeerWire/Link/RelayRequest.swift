@@ -1,7 +1,7 @@
 /// Read-only commands that a node asks a peer to run for one of its clients (A2.RELAY).
 ///
 ///     database(1) protocol(1) count, then for each command: count, then its length-prefixed words
-import Base
+import A2Base
 
 public struct RelayRequest: Equatable, Sendable {
     public let database: UInt8

@@ -1,5 +1,5 @@
 /// A channel, pattern or queue that a node's clients subscribe to, block on, or publish to.
-import Base
+import A2Base
 
 public struct Topic: Hashable, Comparable, Sendable {
     public enum Kind: UInt8, Sendable, CaseIterable {

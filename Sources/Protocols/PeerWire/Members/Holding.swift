@@ -2,7 +2,7 @@
 ///
 ///     holding = flags(1) phases(128)     two partitions in each byte, the even one in its low bits
 ///     flags   = 1: takes writes, 2: is behind
-import Base
+import A2Base
 
 public struct Holding: Equatable, Sendable {
     private var filling = PartitionSet()

@@ -1,5 +1,5 @@
 /// Assigns each partition to a node of the region, for cluster clients. A wrong choice is harmless: all have all data.
-import Base
+import A2Base
 
 /// The client address that a node advertises to its peers.
 public struct Entrance: Equatable, Sendable {

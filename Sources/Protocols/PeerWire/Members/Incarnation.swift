@@ -2,7 +2,7 @@
 ///
 /// The low 112 bits are random and identify the directory. The high 16 are a counter, incremented when the node reuses
 /// a freed replica id, so that no peer confuses it with the run that had the id before.
-import Base
+import A2Base
 
 public enum Incarnation {
     private static let countBits = 16

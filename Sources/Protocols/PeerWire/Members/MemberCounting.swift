@@ -6,7 +6,7 @@
 ///
 /// On a link, a table is sent before the first announcement derived from it. A node that sees a joiner counted
 /// therefore knows all replicas that joined earlier, and waits for their announcements too.
-import Base
+import A2Base
 
 /// A member's latest announcement. A member that was never heard from has none.
 public struct CountAnnouncement: Equatable, Sendable {

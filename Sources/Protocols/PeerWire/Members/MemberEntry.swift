@@ -3,7 +3,7 @@
 /// Rows merge field by field, each by a maximum. The status only rises, so a late message cannot bring a departed node
 /// back under the same incarnation. Of concurrent expels the later cut wins. Name, region, address and client port come
 /// from the higher epoch. Only the node itself changes its placement options, so they have a version of their own.
-import Base
+import A2Base
 
 public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
     /// Not yet counted by every member, so its initial state may not be taken yet.

@@ -3,7 +3,7 @@
 /// There is one row per replica and incarnation, so the join is a per-row maximum and message order does not matter.
 /// One row of each replica is current; the others remain to record its departed incarnations. `counted` decides
 /// separately which replicas causal stability waits for.
-import Base
+import A2Base
 
 public struct MemberTable: Equatable, Sendable {
     fileprivate struct Row: Sendable {

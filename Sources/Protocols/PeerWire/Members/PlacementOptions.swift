@@ -1,5 +1,5 @@
 /// The options in a node's row of the member table that decide which partitions it should hold.
-import Base
+import A2Base
 
 public struct PlacementOptions: Equatable, Sendable {
     /// The holders of each partition in the node's region. Nil leaves it to the region's other nodes.

@@ -2,10 +2,10 @@
 ///
 /// A primary sends only arrays of bulk strings, so anything else is damage. The parser for clients would take it for an
 /// inline command.
-import Base
-import Engine
-import NodeState
-import RESP
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 struct CommandBatch {
     struct Entry {

@@ -2,11 +2,11 @@
 ///
 /// A dump is unordered, so storing its keys as they come would miss the cache for every partition and table. The reading
 /// thread sorts them into one group per partition, and any thread stores a full group.
-import Base
-import CRDT
-import NodeState
-import OS
-import RDB
+import A2Base
+import A2CRDT
+import A2NodeState
+import A2OS
+import A2RDB
 import Synchronization
 
 /// A key as a source has sent it.

@@ -2,13 +2,13 @@
 ///
 /// Input is read as it arrives, and waits on disk beyond a few megabytes. A primary drops a replica that leaves its
 /// stream unread while it loads the dump.
-import Base
-import Client
-import Commands
-import NodeState
-import OS
-import RDB
-import RESP
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2RDB
+import A2RESP
+import A2RESPClient
 
 final class PrimaryLink {
     enum Answer {

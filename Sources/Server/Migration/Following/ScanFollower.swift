@@ -2,13 +2,13 @@
 /// keys, and then copies each key again that a notification names. A lost subscription means a new full copy.
 ///
 /// Flushes, functions and consumer groups change without a notification. The server's command statistics reveal them.
-import Base
-import CRDT
-import Client
-import NodeState
-import OS
-import RDB
-import RESP
+import A2Base
+import A2CRDT
+import A2NodeState
+import A2OS
+import A2RDB
+import A2RESP
+import A2RESPClient
 
 final class ScanFollower {
     private let run: FollowRun

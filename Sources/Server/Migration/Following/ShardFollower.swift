@@ -1,11 +1,11 @@
+import A2Base
+import A2Commands
 /// Follows one primary as its replica: a full transfer if the position is unknown to it, then its stream of commands.
-import Base
-import Client
-import Commands
-import Core
-import NodeState
-import OS
-import RDB
+import A2Execution
+import A2NodeState
+import A2OS
+import A2RDB
+import A2RESPClient
 
 final class ShardFollower {
     private let run: FollowRun

@@ -1,13 +1,14 @@
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
 /// Writes one shard's keys to this node.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import RDB
-import Replication
+import A2PeerWire
+import A2RDB
 
 final class ShardWriter {
     let client: DirectClient<HostLocking>

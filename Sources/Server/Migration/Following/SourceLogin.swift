@@ -4,10 +4,10 @@
 /// system database the password would reach the write-ahead log, the peers and every backup.
 ///
 ///     the source's address; then one line for each option: its name, a space, its value in hexadecimal digits
-import Base
-import NodeState
-import OS
-import Options
+import A2Base
+import A2NodeState
+import A2OS
+import A2Options
 
 public final class SourceLogin: Sendable {
     public static let fileName = "source-login"

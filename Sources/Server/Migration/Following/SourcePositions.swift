@@ -6,11 +6,11 @@
 /// partitions. If the partitions give another sum, the positions are void and a full transfer follows.
 ///
 ///     replica, sum of stamps; then for each shard: name, order, replication id or "-", offset, database
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
 
 struct StreamPosition: Sendable {
     let replicationID: String

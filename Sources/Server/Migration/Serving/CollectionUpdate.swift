@@ -1,7 +1,7 @@
 /// The commands that bring a replica's copy of a large collection up to date, given the names of the changed cells.
-import Base
-import CRDT
-import Engine
+import A2Base
+import A2CRDT
+import A2Keyspace
 
 /// A large collection as the replica has it.
 struct Outline {

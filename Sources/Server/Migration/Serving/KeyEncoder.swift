@@ -3,13 +3,13 @@
 /// A small key is always sent whole. For a large collection the encoder remembers an `Outline` of what the replica has,
 /// and sends only the elements that have changed. A CRDT key's partition must be locked. A strong key
 /// comes as the reply to DUMP, and is always sent whole.
-import Base
-import CRDT
-import Commands
-import Engine
-import NodeState
-import OS
-import RDB
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RDB
 
 final class KeyEncoder {
     let commands = ReplicaCommands()

@@ -1,5 +1,5 @@
 /// The commands for a Redis replica, encoded.
-import Base
+import A2Base
 
 final class ReplicaCommands {
     var bytes = ByteBuffer(capacity: 64 << 10)

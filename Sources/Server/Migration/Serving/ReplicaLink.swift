@@ -1,8 +1,8 @@
 /// The socket of a Redis replica. Sending waits for room; the replica's input is only its acknowledgements.
-import Base
-import OS
-import RESP
-import TLS
+import A2Base
+import A2OS
+import A2RESP
+import A2TLS
 
 struct ReplicaFailure: Error {
     let reason: String

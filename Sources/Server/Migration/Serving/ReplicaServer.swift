@@ -2,17 +2,17 @@
 ///
 /// The dump is no picture of one moment, so an operation sent after it could count twice. `KeyEncoder` therefore sends
 /// values as they are now. A replica may miss values in between, and sees a transaction key by key.
-import Base
-import CRDT
-import Client
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import RDB
-import TLS
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2RDB
+import A2RESPClient
+import A2TLS
 
 public final class ReplicaServer {
     private let host: MigrationHost

@@ -2,11 +2,11 @@
 ///
 /// This node may have no copy of a keyspace, and an owner's copy has uncommitted writes. So the reader is an ordinary
 /// client of its own node: it learns of writes from CLIENT TRACKING, and reads whole keys with DUMP.
-import Base
-import Client
-import NodeState
-import OS
-import RESP
+import A2Base
+import A2NodeState
+import A2OS
+import A2RESP
+import A2RESPClient
 
 final class StrongKeyReader {
     private let node: Node

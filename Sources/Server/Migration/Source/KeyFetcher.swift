@@ -1,9 +1,9 @@
 /// Reads the keys of a running server with SCAN, DUMP and PEXPIRETIME (PTTL before Redis 7.0).
-import Base
-import Client
-import NodeState
-import OS
-import RESP
+import A2Base
+import A2NodeState
+import A2OS
+import A2RESP
+import A2RESPClient
 
 public final class KeyFetcher {
     public let connection: Connection

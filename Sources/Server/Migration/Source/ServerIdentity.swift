@@ -1,8 +1,8 @@
+import A2Options
+import A2RESP
 /// Recognizes a server: by its certificate, or by its INFO, whatever address has led to it.
-import Client
-import Options
-import RESP
-import TLS
+import A2RESPClient
+import A2TLS
 
 extension Endpoint {
     /// For the connections that a node opens to Redis servers. It presents its own certificate.

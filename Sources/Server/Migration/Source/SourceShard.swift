@@ -1,7 +1,7 @@
 /// The primaries of a source: one server, or the shards of a Redis Cluster.
-import Base
-import Client
-import RESP
+import A2Base
+import A2RESP
+import A2RESPClient
 
 public struct SourceShard: Sendable {
     public var endpoint: Endpoint

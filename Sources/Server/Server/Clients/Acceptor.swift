@@ -1,9 +1,9 @@
 /// Accepting connections: the first loop accepts, and hands each to the loop with the fewest clients.
-import Base
-import Commands
-import GRPC
-import NodeState
-import OS
+import A2Base
+import A2Commands
+import A2GRPC
+import A2NodeState
+import A2OS
 import Synchronization
 
 struct Acceptor {

@@ -1,7 +1,7 @@
 /// The client listeners on the addresses of `bind`: the plaintext, TLS and Sentinel ports. CONFIG SET can move them.
-import Base
-import OS
-import Options
+import A2Base
+import A2OS
+import A2Options
 
 struct BoundListeners: Sendable {
     private(set) var descriptors: [Int32] = []

@@ -1,7 +1,7 @@
 /// Measures the buffer memory of a loop's clients, a tenth of them per tick to spread the cost.
-import Base
-import Commands
-import RESP
+import A2Base
+import A2Commands
+import A2RESP
 import Synchronization
 
 struct ClientCensus {

@@ -1,9 +1,9 @@
+import A2Base
+import A2Commands
+import A2NodeState
 /// A connection as CLIENT LIST shows it, and the filters of CLIENT LIST and CLIENT KILL.
-import Base
-import Commands
-import NodeState
-import RESP
-import Replication
+import A2PeerWire
+import A2RESP
 
 extension Connection {
     func matches(_ filter: ClientFilter, asker: UInt64, nowMilliseconds: Int64) -> Bool {

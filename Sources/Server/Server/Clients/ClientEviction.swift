@@ -2,11 +2,11 @@
 ///
 /// Each loop publishes the sum for its own clients. A sum may still include clients that have closed, so above the
 /// limit every loop first counts again and publishes its largest client. The loop with the largest of all evicts it.
-import Base
-import NodeState
-import OS
-import Options
-import RESP
+import A2Base
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
 import Synchronization
 
 struct ClientEviction {

@@ -1,13 +1,13 @@
+import A2Base
+import A2Commands
 /// A protocol turns a client's bytes into commands, and the replies into bytes.
 ///
 /// It never touches the socket and never runs a command, so TLS, admission, limits and the wait for the disk are the
 /// same for all protocols. RESP has no object of this kind: `Batch` parses it in place, and handlers write it.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 
 /// What the loop needs of every protocol but RESP.
 protocol ProtocolDriver: AnyObject {

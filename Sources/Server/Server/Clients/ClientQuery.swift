@@ -1,10 +1,10 @@
+import A2Base
+import A2Commands
 /// CLIENT LIST, CLIENT KILL and CLIENT UNBLOCK: every loop answers for its own clients, and the last one replies.
-import Base
-import Commands
-import Core
-import Migration
-import NodeState
-import RESP
+import A2Execution
+import A2Migration
+import A2NodeState
+import A2RESP
 
 final class ClientQuery: Sendable {
     enum Question: Sendable {

@@ -1,9 +1,9 @@
 /// The warnings that one loop logs about its clients, each at a limited rate.
-import Base
-import NodeState
-import OS
-import Options
-import RESP
+import A2Base
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
 import Synchronization
 
 struct ClientWarnings {

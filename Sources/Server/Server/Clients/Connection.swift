@@ -1,13 +1,13 @@
 /// One client's connection: its socket, its buffers, its session. Owned by the loop that serves it.
-import Base
-import Commands
-import Engine
-import NodeState
-import OS
-import Options
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2TLS
 import Synchronization
-import TLS
 
 #if canImport(Glibc)
     import Glibc

@@ -1,8 +1,8 @@
 /// The connections of one loop by slot. A poller token holds the slot and the low bits of the client id, so that a
 /// stale event for a closed connection finds none.
-import Base
-import Commands
-import NodeState
+import A2Base
+import A2Commands
+import A2NodeState
 
 struct ConnectionTable: ~Copyable {
     private(set) var slots: [UnsafeMutablePointer<Connection>?] = []

@@ -1,11 +1,11 @@
 /// Slow-path commands and their effects: pauses, monitors, scans, and requests to other loops.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 extension EventLoop {

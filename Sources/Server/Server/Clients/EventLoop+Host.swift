@@ -1,11 +1,11 @@
+import A2Base
+import A2Commands
 /// Commands' requests to the process: other clients, pausing, monitors, timers and shutdown.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import RESP
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
 import Synchronization
 
 extension EventLoop {

@@ -1,11 +1,10 @@
 /// Reading into the query buffer. `LargeArguments` reads what has a block of its own.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
 
 extension EventLoop {
     /// The most input read from one connection per turn, so that a flooding client does not starve the others.

@@ -1,11 +1,10 @@
 /// Limits on a client that does not read its replies, or never finishes its request.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import Options
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
 
 extension EventLoop {
     /// With more pending output than this, a client's next requests wait.

@@ -1,12 +1,11 @@
 /// Writes replies: one send per connection and turn. The remainder waits until the socket is writable.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
 import Synchronization
 
 extension EventLoop {

@@ -1,10 +1,10 @@
 /// Clients that wait for a peer's quota tokens, and replies that wait until their spending is durable.
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 extension EventLoop {

@@ -1,11 +1,11 @@
+import A2Base
+import A2Commands
 /// The tick, ten times a second: timers, idle clients, and background work on this loop's share of the partitions.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import RESP
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
 import Synchronization
 
 extension EventLoop {

@@ -1,11 +1,10 @@
 /// WAIT and WAITAOF: clients that wait until peers have the earlier writes. Also clients that wait for a timer.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RESP
 import Synchronization
 
 /// A client's pending WAIT or WAITAOF.

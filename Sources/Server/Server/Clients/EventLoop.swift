@@ -4,15 +4,15 @@
 /// work thus shares warm caches, and no client waits for another client's send. Between turns the loop runs slices of
 /// scans and of its partitions' background work. Nothing here may block, except for the log sync that its clients are
 /// waiting for; see `LogPump`.
-import Base
-import Commands
-import Consensus
-import Core
-import Engine
-import NodeState
-import OS
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
 import Synchronization
 
 final class EventLoop {

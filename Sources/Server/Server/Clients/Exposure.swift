@@ -1,5 +1,5 @@
 /// The startup warning for listeners that are reachable without a password.
-import Options
+import A2Options
 
 struct Exposure {
     let warning: (text: String, addresses: [String])?

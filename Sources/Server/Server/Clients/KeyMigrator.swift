@@ -1,17 +1,17 @@
 /// Talks to the targets of MIGRATE, on a thread for each call, and keeps a few idle connections for the next calls.
-import Base
-import Client
-import Migration
-import NodeState
-import OS
-import Options
-import RESP
+import A2Base
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 import Synchronization
 
 final class KeyMigrator: Sendable {
     /// Only the thread that has removed it from `idle` uses the connection.
     private struct Idle: @unchecked Sendable {
-        let connection: Client.Connection
+        let connection: A2RESPClient.Connection
         let sinceMilliseconds: Int64
     }
 
@@ -93,7 +93,9 @@ final class KeyMigrator: Sendable {
     }
 
     /// A kept connection is used only if it still answers, and its password is still valid.
-    private func connect(_ request: MigrationRequest, _ settings: Settings) throws(ClientError) -> Client.Connection {
+    private func connect(_ request: MigrationRequest, _ settings: Settings) throws(ClientError)
+        -> A2RESPClient.Connection
+    {
         let credentials = request.credentials
         var endpoint = Endpoint(
             host: request.host, port: request.port, user: credentials.count == 2 ? credentials[0] : nil,
@@ -103,7 +105,9 @@ final class KeyMigrator: Sendable {
         let kept = idle.withLock { idle in
             idle.lastIndex { $0.connection.endpoint == wanted }.map { idle.remove(at: $0) }
         }
-        func prepare(_ connection: Client.Connection, _ commands: [[String]]) throws(ClientError) -> Client.Connection {
+        func prepare(_ connection: A2RESPClient.Connection, _ commands: [[String]]) throws(ClientError)
+            -> A2RESPClient.Connection
+        {
             let replies = try connection.pipeline(
                 commands.map { $0.map { Array($0.utf8) } }, timeoutMilliseconds: request.timeoutMilliseconds)
             if let error = replies.compactMap(\.errorText).first { throw .refused(error) }
@@ -113,7 +117,7 @@ final class KeyMigrator: Sendable {
         if let kept, let connection = try? prepare(kept.connection, [endpoint.authCommand, select].compactMap { $0 }) {
             return connection
         }
-        let connection = try Client.Connection(
+        let connection = try A2RESPClient.Connection(
             endpoint, protocolVersion: .two, timeoutMilliseconds: request.timeoutMilliseconds, replyBytesMax: 1 << 16)
         return try prepare(connection, [select])
     }

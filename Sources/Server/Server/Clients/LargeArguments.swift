@@ -2,12 +2,12 @@
 ///
 /// A block grows as its bytes arrive, so announcing a length alone costs nothing. If memory runs out, the node discards
 /// the rest of the request and rejects the command, so the client gets an error and can continue.
-import Base
-import Commands
-import Engine
-import NodeState
-import OS
-import RESP
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
 
 extension Connection {
     /// From this size on the allocator remaps a growing block instead of copying it.

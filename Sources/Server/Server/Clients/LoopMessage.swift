@@ -1,9 +1,9 @@
 /// The messages that other threads send to an event loop.
-import Base
-import Commands
-import Consensus
-import Core
-import NodeState
+import A2Base
+import A2Commands
+import A2Consensus
+import A2NodeState
+import A2Replication
 
 enum LoopMessage: Sendable {
     /// A connection that another loop has accepted.

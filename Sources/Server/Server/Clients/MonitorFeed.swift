@@ -1,9 +1,9 @@
 /// MONITOR: sends every client's commands, one line each, to the monitoring clients.
-import Base
-import Commands
-import NodeState
-import OS
-import RESP
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2RESP
 import Synchronization
 
 struct MonitorFeed {

@@ -1,8 +1,8 @@
 /// A reply that arrives later, from any thread. Its client runs nothing meanwhile.
-import Base
-import Commands
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2NodeState
+import A2RESP
 
 struct PendingReply: Sendable {
     let client: ClientAddress

@@ -1,7 +1,7 @@
 /// Reads back the RESP replies that handlers have written, for a protocol that translates them.
-import Base
-import Commands
-import RESP
+import A2Base
+import A2Commands
+import A2RESP
 
 struct ReplyCollector: ~Copyable {
     private var unparsed = ByteBuffer(capacity: 256)

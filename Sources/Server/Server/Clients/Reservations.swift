@@ -2,11 +2,11 @@
 ///
 /// That thread notifies the loops first. A loop then holds the commands that need these partitions and serves all
 /// others, instead of blocking on a lock with all its clients.
-import Base
-import Commands
-import Core
-import NodeState
-import OS
+import A2Base
+import A2Commands
+import A2Execution
+import A2NodeState
+import A2OS
 import Synchronization
 
 /// The reservations known to one loop, which owns this value.

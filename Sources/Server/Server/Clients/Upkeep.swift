@@ -1,10 +1,10 @@
 /// The background work on one loop's share of the partitions (expiry, compaction, rehashing), in short slices.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
 
 struct Upkeep {
     private(set) var nextTickMilliseconds: Int64 = 0

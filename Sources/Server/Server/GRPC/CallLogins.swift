@@ -1,9 +1,9 @@
 /// Decides as which user a gRPC call runs. The user belongs to the call, not to its connection.
 ///
 /// A password goes through AUTH, with its rate limit and its log. The result is remembered until any user is edited.
-import Base
-import GRPC
-import NodeState
+import A2Base
+import A2GRPC
+import A2NodeState
 
 struct CallLogins {
     enum Verdict {

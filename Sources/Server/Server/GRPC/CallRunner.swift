@@ -1,11 +1,11 @@
 /// Runs the commands of one gRPC call at a time, as a client of the loop that has no socket.
 ///
 /// So a call is admitted, limited and held as any client is, and while it waits, other runners serve its connection.
-import Base
-import Commands
-import GRPC
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2GRPC
+import A2NodeState
+import A2RESP
 import Synchronization
 
 final class CallRunner: ClientProtocol {

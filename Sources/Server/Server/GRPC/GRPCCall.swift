@@ -1,6 +1,6 @@
 /// The state of one gRPC call. It collects what arrives on its stream; `GRPCConnection` moves it forward.
-import Base
-import GRPC
+import A2Base
+import A2GRPC
 
 final class GRPCCall: HTTP2Stream {
     enum Stage {

@@ -2,12 +2,12 @@
 ///
 /// A call runs at once on an idle `CallRunner`. If that has to wait, it keeps the call, and the next call takes another
 /// runner. The object belongs to the connection's loop.
-import Base
-import Commands
-import GRPC
-import NodeState
-import Options
-import RESP
+import A2Base
+import A2Commands
+import A2GRPC
+import A2NodeState
+import A2Options
+import A2RESP
 
 final class GRPCConnection: ProtocolDriver {
     let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)

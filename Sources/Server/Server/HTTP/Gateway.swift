@@ -1,8 +1,8 @@
 /// Maps an HTTP request to commands, and their replies to a response.
-import Base
-import Commands
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2NodeState
+import A2RESP
 
 struct HTTPRoute {
     /// The other commands run only if this one succeeds: after a rejected MULTI they would run one by one.

@@ -1,7 +1,7 @@
 /// Authorization of commands over HTTP. A page of any site can make a browser on this machine send a request.
-import Base
-import Commands
-import NodeState
+import A2Base
+import A2Commands
+import A2NodeState
 
 extension HTTPRequest {
     /// Nil where the default user needs none.

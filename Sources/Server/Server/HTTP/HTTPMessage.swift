@@ -1,6 +1,6 @@
 /// HTTP/1.1 requests and responses. The parser is strict, to prevent request smuggling through a proxy.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 struct HTTPRequest {
     let method: String

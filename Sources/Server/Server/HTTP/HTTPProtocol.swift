@@ -1,11 +1,11 @@
 /// HTTP/1.1 as a client protocol: a request becomes commands, and their replies become one response.
 ///
 /// One request runs at a time. `Gateway` maps paths to commands. The object belongs to the connection's loop.
-import Base
-import Commands
-import NodeState
-import OS
-import RESP
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2RESP
 
 final class HTTPProtocol: ClientProtocol {
     private enum State {

@@ -1,6 +1,6 @@
 /// Replies of RESP2 as JSON, in the form of Upstash's REST API.
-import Base
-import RESP
+import A2Base
+import A2RESP
 
 struct ReplyJSON {
     /// `Upstash-Encoding: base64`. Without it, invalid UTF-8 becomes U+FFFD.

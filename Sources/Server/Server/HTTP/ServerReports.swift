@@ -1,7 +1,7 @@
 /// The documents of /stats and /config: one flat object each, in which numbers are numbers.
-import Base
-import Options
-import RESP
+import A2Base
+import A2Options
+import A2RESP
 
 enum ServerReports {
     static func statistics(_ info: ReplyValue) -> JSONValue {

@@ -1,5 +1,5 @@
 /// The status page: one static, read-only file that holds no data itself. Its script queries /v1/status.
-import Base
+import A2Base
 
 enum StatusPage {
     static let response = HTTPResponse(type: "text/html; charset=utf-8", html.utf8)

@@ -1,10 +1,11 @@
+import A2Backlog
+import A2Base
+import A2Commands
 /// A loop's blocked clients: their timeouts, their replies, and elements popped for a client that has disconnected.
-import Base
-import Commands
-import Core
-import NodeState
-import RESP
-import Replication
+import A2Execution
+import A2NodeState
+import A2RESP
+import A2Remote
 import Synchronization
 
 struct BlockedClients {

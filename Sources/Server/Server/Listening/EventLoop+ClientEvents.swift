@@ -1,11 +1,12 @@
+import A2Backlog
+import A2Base
+import A2Commands
 /// Handles events from committing threads, and inserts push messages between a client's replies.
-import Base
-import Commands
-import Core
-import NodeState
-import Options
-import RESP
-import Replication
+import A2Execution
+import A2NodeState
+import A2Options
+import A2RESP
+import A2Remote
 
 extension EventLoop {
     /// A send takes about 4 µs. The loop sends to this many listeners, and then serves its other clients again.

@@ -1,11 +1,11 @@
+import A2Base
+import A2Commands
 /// A loop's subscribers. No other thread knows which they are.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import RESP
-import Replication
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
+import A2RESP
 import Synchronization
 
 /// The subscriptions of one connection.

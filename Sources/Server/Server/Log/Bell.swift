@@ -1,6 +1,6 @@
+import A2Backlog
 /// Wakes a thread that follows the backlog. It costs the writing loops one atomic load per turn.
-import OS
-import Replication
+import A2OS
 import Synchronization
 
 final class Bell: Sendable {

@@ -1,8 +1,8 @@
 /// Warns of a filling disk while there is still time to act, and publishes its free space for INFO and /metrics.
-import Base
-import NodeState
-import OS
-import Options
+import A2Base
+import A2NodeState
+import A2OS
+import A2Options
 
 /// Decides when free space is low, and when that is worth another line in the log.
 struct DiskAlarm {

@@ -1,10 +1,11 @@
+import A2Backlog
 /// Serializes writes of the node's identity file by the log thread (the lease) and the peer thread (the members and
 /// this node's replica id).
-import Base
-import Core
-import OS
-import Replication
-import Storage
+import A2Base
+import A2Execution
+import A2OS
+import A2PeerWire
+import A2Storage
 import Synchronization
 
 /// How far ahead of the wall clock the persisted lease extends.

@@ -1,13 +1,14 @@
+import A2Backlog
 /// The log thread's interface to other threads: its wake-up, its requests, and whether client writes must wait.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
 import Synchronization
 
 enum FsyncPolicy: String, Sendable {

@@ -1,12 +1,12 @@
 /// The log pump's disk handling: when it syncs, how a full or slow disk holds writes, and its INFO figures.
-import Base
-import Commands
-import Engine
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2Storage
 import Synchronization
 
 extension LogPump {

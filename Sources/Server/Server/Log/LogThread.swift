@@ -1,13 +1,13 @@
 /// The thread that runs the log pump, periodically or when woken. It also renews the clock lease and requests
 /// snapshots.
-import Base
-import Commands
-import Engine
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2Storage
 import Synchronization
 
 final class LogThread {

@@ -2,15 +2,15 @@
 ///
 /// Recovery replays the log from where the snapshot began, so writes need not pause. A snapshot is committed once the
 /// log is durable up to its end; until then it may hold writes that a crash would remove from the log.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2Storage
 import Synchronization
 
 final class SnapshotThread {

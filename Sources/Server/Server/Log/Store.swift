@@ -1,13 +1,14 @@
+import A2Backlog
 /// The server's handle on a node's data directory. It is opened and locked first, loaded into memory, and then shared
 /// by the threads that write the log, the snapshots and the identity.
-import Base
-import Commands
-import Core
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Base
+import A2Commands
+import A2Execution
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
 import Synchronization
 
 /// Makes the noncopyable directory shareable. That is safe because its own fields never change.

@@ -1,15 +1,14 @@
 /// Loads a node's data at startup, on every core: the newest intact snapshot, then the log after it. Each thread
 /// handles its share of the partitions, and reads the whole log.
-import Base
-import Commands
-import Core
-import Engine
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2Storage
 import Glibc
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
 import Synchronization
 
 /// The result of a load.

@@ -3,11 +3,10 @@
 /// It reads only on request, and each link requests one chunk at a time, so memory is bounded by one chunk per peer and
 /// one batch. A segment stays open while it is read, since a snapshot may remove it meanwhile. Any failure only ends
 /// the reading for that peer, which then catches up by state transfer.
-import Base
-import Core
-import OS
-import Replication
-import Storage
+import A2Base
+import A2OS
+import A2Replication
+import A2Storage
 
 final class LogServing: Sendable {
     private enum Request: Sendable {

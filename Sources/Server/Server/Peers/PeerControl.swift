@@ -1,10 +1,10 @@
 /// The peer thread's interface to other threads: a mailbox, and a wake-up for newly written frames.
-import Base
-import Commands
-import Core
-import NodeState
-import OS
-import Replication
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2PeerWire
+import A2Replication
 import Synchronization
 
 enum PeerThreadMessage: Sendable {

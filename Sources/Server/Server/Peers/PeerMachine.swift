@@ -2,10 +2,11 @@
 ///
 /// Everything is called on the peer thread, which assigns link numbers and never reuses them. For every link that was
 /// dialled or accepted `closed` is called exactly once, whichever side ended it.
-import Base
-import Commands
-import Core
-import Replication
+import A2Base
+import A2Commands
+import A2Membership
+import A2PeerWire
+import A2Replication
 
 protocol PeerMachine: ~Copyable {
     mutating func start(_ now: Moment)

@@ -1,7 +1,8 @@
+import A2Membership
 /// Derives the replication settings from the options.
-import OS
-import Options
-import Replication
+import A2OS
+import A2Options
+import A2PeerWire
 
 extension PeerOptions {
     /// `advertise` is where others reach this node; see `advertised(listeners:)`.

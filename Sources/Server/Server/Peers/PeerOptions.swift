@@ -2,9 +2,9 @@
 ///
 /// A linked peer can read and write everything. So links to or from other machines need a secret, and with one they are
 /// encrypted. No peer is accepted at all if the settings mention none, or if only clients need a password.
-import OS
-import Options
-import Replication
+import A2OS
+import A2Options
+import A2PeerWire
 
 public struct PeerOptions: Sendable {
     /// Whether this node links with others.

@@ -1,8 +1,8 @@
 /// The peer thread's state for one link: its socket, its input, and its life-cycle state.
-import Base
-import OS
-import Replication
-import TLS
+import A2Base
+import A2OS
+import A2PeerWire
+import A2TLS
 
 final class PeerSocket {
     enum State {

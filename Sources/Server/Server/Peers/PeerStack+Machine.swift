@@ -1,11 +1,13 @@
 /// Connects the peer thread to the core's network and protocols.
-import Base
-import Commands
-import Core
-import NodeState
-import OS
-import Options
-import Replication
+import A2Base
+import A2Commands
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Replication
 
 extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func dialled(target: Int, link: Int, socket: String, _ now: Moment) {

@@ -1,10 +1,10 @@
+import A2Base
 /// Establishes links: dials a peer's addresses in turn, and accepts on the peer port.
-import Base
-import Core
-import OS
-import Replication
+import A2Membership
+import A2OS
+import A2PeerWire
+import A2TLS
 import Synchronization
-import TLS
 
 extension PeerThread where Machine: ~Copyable {
     private static var dialMillisecondsMax: Int64 { 5000 }

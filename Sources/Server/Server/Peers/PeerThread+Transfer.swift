@@ -1,12 +1,11 @@
+import A2Base
 /// Moves bytes in both directions, and closes links.
 ///
 /// A peer that does not read is no longer read once its pending output exceeds the limit, so it cannot request more.
-import Base
-import Core
-import OS
-import Replication
+import A2Membership
+import A2OS
+import A2TLS
 import Synchronization
-import TLS
 
 extension PeerThread where Machine: ~Copyable {
     /// The most bytes that one link may receive, and send, in one turn.

@@ -3,16 +3,17 @@
 /// It makes no replication decisions. It passes input to the `PeerMachine`, runs the machine's turn, carries out its
 /// actions and sends its output. Between turns it sleeps until a socket, a message, a new frame (see `PeerControl`) or
 /// a deadline wakes it. Nothing here may block; names are resolved on another thread.
-import Base
-import Commands
-import Consensus
-import Core
-import Engine
-import NodeState
-import OS
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2OS
+import A2Replication
+import A2TLS
 import Synchronization
-import TLS
 
 /// Limits how often new frames wake the thread, so that under load they are sent in batches.
 struct FramePace {

@@ -1,7 +1,7 @@
 /// Resolves names on a thread of its own, because getaddrinfo can block for a long time.
-import Base
-import OS
-import Replication
+import A2Base
+import A2OS
+import A2PeerWire
 
 final class Resolver: Sendable {
     private struct Question: Sendable {

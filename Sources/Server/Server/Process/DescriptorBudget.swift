@@ -1,5 +1,5 @@
 /// The number of clients that the limit of open files allows.
-import OS
+import A2OS
 
 struct DescriptorBudget {
     /// Descriptors reserved for other uses than clients: 32, as in Redis, and two for each loop.

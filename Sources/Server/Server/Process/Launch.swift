@@ -1,6 +1,6 @@
 /// How a node was started: its settings, and their sources for reloading and rewriting them.
-import OS
-import Options
+import A2OS
+import A2Options
 
 public struct Launch: Sendable {
     public let settings: Settings

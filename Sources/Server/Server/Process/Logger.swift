@@ -2,10 +2,10 @@
 ///
 /// Formats: pretty for people, json for collectors, and plain for systemd's journal, which adds the time itself and
 /// reads the severity from a prefix such as "<5>". The level can be changed at run time; lines below it cost one load.
-import Base
-import Commands
-import NodeState
-import OS
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
 import Synchronization
 
 public enum LogLevel: Int, Comparable, Sendable, CaseIterable {

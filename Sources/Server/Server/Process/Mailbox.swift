@@ -1,6 +1,6 @@
 /// A queue of messages from any thread to one receiving thread. Posting wakes the receiver.
-import Base
-import OS
+import A2Base
+import A2OS
 
 final class Mailbox<Message: Sendable>: Sendable {
     private let messages = Guarded<[Message]>([])

@@ -1,15 +1,13 @@
 /// Connects the threads that follow a Redis server, or serve a Redis replica, to the process.
-import Base
-import Commands
-import Core
-import Migration
-import NodeState
-import OS
-import Options
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2TLS
 import Synchronization
-import TLS
 
 extension MigrationHost {
     init(_ shared: ProcessState) {

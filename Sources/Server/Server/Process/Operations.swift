@@ -1,10 +1,10 @@
 /// Handles requests from operators and the service manager: reloading and rewriting the settings, reopening the log
 /// file, and liveness and shutdown notifications. Used only by the main thread.
-import Base
-import Commands
-import NodeState
-import OS
-import Options
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Options
 import Synchronization
 
 final class Operations {

@@ -1,11 +1,11 @@
 /// The partitions in memory, each beside its lock.
 ///
 /// Lock and partition share a cache line, so taking the lock also loads the partition's first fields.
-import Base
-import Commands
-import Core
-import Engine
-import OS
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2OS
 
 struct PartitionLocks: PartitionLocking, @unchecked Sendable {
     private let memory: UnsafeMutableRawPointer

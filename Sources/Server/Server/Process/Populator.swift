@@ -2,7 +2,7 @@
 ///
 /// The kernel zeroes a huge page at its first touch, which takes milliseconds on a virtual machine and would stall a
 /// loop. So another thread touches the pages first.
-import OS
+import A2OS
 import Synchronization
 
 final class Populator: Sendable {

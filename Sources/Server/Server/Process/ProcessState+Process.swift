@@ -1,12 +1,12 @@
 /// The node's interface to the process: its identity, its resource readings, and the effects of CONFIG SET.
-import Base
-import Commands
-import Engine
-import NodeState
-import OS
-import Options
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2TLS
 import Synchronization
-import TLS
 
 /// A late-bound reference to the `ProcessState`, which is created after the node that needs it.
 final class SharedBox: Sendable {

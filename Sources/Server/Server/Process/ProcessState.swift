@@ -1,13 +1,13 @@
 /// The state that all loops share besides the node itself: their mailboxes, the limits, and the pause.
-import Base
-import Commands
-import Core
-import Migration
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Base
+import A2Commands
+import A2Execution
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
 import Synchronization
 
 /// The connection settings that an operator may change at run time.

@@ -1,8 +1,8 @@
 /// Splits a redis.conf into directives, and reads the files that it includes.
-import Base
-import OS
-import Options
-import RESP
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
 
 enum RedisFileReader {
     private static let depthMax = 16

@@ -1,8 +1,8 @@
 /// The main thread while the loops serve: it waits for signals and requests, and shuts the process down cleanly.
-import Commands
-import NodeState
-import OS
-import Replication
+import A2Commands
+import A2Membership
+import A2NodeState
+import A2OS
 import Synchronization
 
 extension Runtime {

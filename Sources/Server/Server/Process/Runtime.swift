@@ -1,17 +1,19 @@
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
 /// The server process: binds its addresses, creates the node, and starts a thread per loop and one for the peers.
 ///
 /// Everything is created before the first thread starts: the partitions, the backlog, and a mailbox for each loop. From
 /// then on a loop owns its connections, and partitions are shared under their locks.
-import Base
-import Commands
-import Core
-import Engine
-import Migration
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2PeerWire
+import A2Replication
+import A2Storage
 import Synchronization
 
 /// The runtime's startup settings.

@@ -1,6 +1,6 @@
 /// Keeps a node that has founded a cluster from founding another; see `FoundingMark`.
-import OS
-import Options
+import A2OS
+import A2Options
 
 extension Launch {
     func refuseSecondFounding() throws(SettingsError) {

@@ -1,8 +1,8 @@
 /// The entry point of a node: runs a server from its settings and returns an exit status.
-import Commands
-import NodeState
-import OS
-import Options
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Options
 
 public enum ServerMain {
     /// Serves until a stop is requested, and returns the exit status.

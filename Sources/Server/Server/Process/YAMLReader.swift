@@ -1,9 +1,9 @@
 /// Reads the keys of a configuration file in YAML, with libyaml.
 ///
 /// Scalars stay text, which each option parses as it does a flag. So `no` is not a boolean, and `0123` is not a number.
-import Base
-import CYAML
-import Options
+import A2Base
+import A2CYAML
+import A2Options
 
 final class YAMLReader {
     private struct Event {

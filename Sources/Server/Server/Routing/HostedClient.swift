@@ -1,11 +1,12 @@
+import A2Base
+import A2Commands
+import A2Consensus
 /// A client of another node, as a connection of this loop that has no socket. It is admitted, limited and held as any.
-import Base
-import Commands
-import Consensus
-import Core
-import Engine
-import NodeState
-import RESP
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
+import A2Remote
 import Synchronization
 
 final class HostedClient: ProtocolDriver {

@@ -1,13 +1,14 @@
 /// Connects a loop to the homes of spread data: its own clients through a `Forwarder`, and as a home those of others.
-import Base
-import Commands
-import Consensus
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import RESP
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2Remote
 import Synchronization
 
 final class SpreadClients {
@@ -64,7 +65,7 @@ final class SpreadClients {
     /// The fast paths for a command with one key: its partition has its home here, or it joins an open batch.
     @inline(never)
     func runAtHome(
-        _ item: Batch.Prepared, _ arguments: NodeState.Arguments, _ slot: Int,
+        _ item: Batch.Prepared, _ arguments: A2NodeState.Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>,
         _ loop: EventLoop
     ) -> Bool {
@@ -94,7 +95,7 @@ final class SpreadClients {
     /// False if the command needs the slow path.
     @inline(__always)
     func runPlainly(
-        _ command: Command.Reference, _ arguments: NodeState.Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
+        _ command: Command.Reference, _ arguments: A2NodeState.Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
         let (session, reply) = (connection.session, connection.reply)
@@ -112,7 +113,7 @@ final class SpreadClients {
     /// after that batch.
     @inline(__always)
     func follow(
-        _ route: Route, _ command: Command.Reference?, _ arguments: NodeState.Arguments, _ slot: Int,
+        _ route: Route, _ command: Command.Reference?, _ arguments: A2NodeState.Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
         switch (route, command) {

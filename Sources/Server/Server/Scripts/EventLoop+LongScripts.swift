@@ -1,10 +1,10 @@
 /// A loop's side of a long script: handing it over, keeping other clients from its keys, and receiving its reply.
-import Base
-import Commands
-import Core
-import NodeState
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2NodeState
+import A2RESP
 
 extension EventLoop {
     func handOver(

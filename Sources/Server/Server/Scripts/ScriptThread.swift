@@ -3,14 +3,13 @@
 /// A loop rolls such a script back and hands over its command, the EVAL or the enclosing EXEC. This thread reserves the
 /// script's partitions with every loop and only then locks them, so no loop ever blocks on a lock that a long script
 /// holds. Between jobs it examines the libraries that have arrived from peers or from the log.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
 import Synchronization
 
 /// Owned by the script thread from the hand-over until that thread posts it back.

@@ -1,8 +1,8 @@
 /// The TLS context for new clients, replaced when its files change. Connections keep the context that they began with.
-import Base
-import OS
-import Options
-import TLS
+import A2Base
+import A2OS
+import A2Options
+import A2TLS
 
 final class CertificateWatch: Sendable {
     private struct Source: Equatable {

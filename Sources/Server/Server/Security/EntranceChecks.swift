@@ -1,9 +1,9 @@
 /// Certificates, the HTTP and gRPC addresses and the users' file, checked before anything is opened.
-import Commands
-import NodeState
-import OS
-import Options
-import TLS
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Options
+import A2TLS
 
 extension Launch {
     public func checkEntrances() throws(SettingsError) {

@@ -2,12 +2,12 @@
 ///
 /// One costs as much as fifty requests. When thousands of clients reconnect at once, the newest go first, because the
 /// oldest may have given up already.
-import Base
-import Commands
-import NodeState
-import OS
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2TLS
 import Synchronization
-import TLS
 
 /// The progress of a connection on the TLS port.
 enum HandshakeStage {

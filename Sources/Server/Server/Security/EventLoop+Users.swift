@@ -1,12 +1,12 @@
 /// Applies edits of users to their connected clients, logs clients in by certificate, and limits pending logins.
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import Options
-import Replication
-import TLS
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2PeerWire
+import A2TLS
 
 extension EventLoop {
     /// Call between reading and running, so that on every loop an edit applies to requests sent after its reply.

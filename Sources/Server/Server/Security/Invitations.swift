@@ -2,9 +2,9 @@
 ///
 /// They exist only in the memory of one node, so each is redeemed at most once, also during a network partition, and
 /// none reaches a log, a snapshot or a peer. The node knows only the digest of each secret.
-import Base
-import Commands
-import RESP
+import A2Base
+import A2Commands
+import A2RESP
 
 struct Invitations: Sendable {
     static let countMax = 255

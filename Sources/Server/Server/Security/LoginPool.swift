@@ -2,8 +2,8 @@
 ///
 /// Anyone who reaches a port can open such connections, so they must not use up what other clients need. They have a
 /// deadline and limits of their own, and count toward neither maxmemory nor maxmemory-clients.
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 enum LoginState {
     case awaited

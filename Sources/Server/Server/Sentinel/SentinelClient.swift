@@ -2,13 +2,12 @@
 ///
 /// Its session never counts as authenticated, whatever password it gives. It therefore cannot run any command of the
 /// table or hear any channel of the data port, and the size limits for unauthenticated clients always apply to it.
-import Base
-import Commands
-import NodeState
-import OS
-import Options
-import RESP
-import Replication
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
 
 final class SentinelClient {
     private let node: Node
@@ -29,7 +28,7 @@ final class SentinelClient {
     }
 
     /// Returns whether the connection stays open.
-    func answer(_ row: Command.Reference?, _ arguments: NodeState.Arguments, nowMilliseconds: Int64) -> Bool {
+    func answer(_ row: Command.Reference?, _ arguments: A2NodeState.Arguments, nowMilliseconds: Int64) -> Bool {
         self.row = row
         let name = arguments[0].string.lowercased()
         if name == "post" || name == "host:" { return false }
@@ -48,7 +47,7 @@ final class SentinelClient {
     private var isAdmitted: Bool { hasGivenPassword || node.settings.text(.sentinelPassword).isEmpty }
     private var isInSubscriberMode: Bool { session.pointee.isSubscribed && reply.pointee.protocolVersion == 2 }
 
-    private func run(_ name: String, _ arguments: NodeState.Arguments, _ now: Int64) throws(CommandError) {
+    private func run(_ name: String, _ arguments: A2NodeState.Arguments, _ now: Int64) throws(CommandError) {
         if !isAdmitted, !["auth", "hello", "quit"].contains(name) { throw .authenticationRequired }
         if isInSubscriberMode, !name.hasSuffix("subscribe"), name != "ping", name != "quit" {
             throw .notForSubscriber(name)
@@ -96,14 +95,14 @@ final class SentinelClient {
         throw .wrongPassword
     }
 
-    private func hello(_ arguments: NodeState.Arguments, _ now: Int64) throws(CommandError) {
+    private func hello(_ arguments: A2NodeState.Arguments, _ now: Int64) throws(CommandError) {
         let request = try HelloRequest(arguments)
         if let credentials = request.credentials { try logIn(credentials.user, password: credentials.password, now) }
         guard isAdmitted else { throw HelloRequest.notAuthenticated }
         request.apply(to: &session.pointee, &reply.pointee, mode: "sentinel", role: nil)
     }
 
-    private func client(_ arguments: NodeState.Arguments) throws(CommandError) {
+    private func client(_ arguments: A2NodeState.Arguments) throws(CommandError) {
         switch (arguments[1].string.lowercased(), arguments.count) {
         case ("id", 2): return reply.pointee.integer(Int64(session.pointee.id))
         case ("getname", 2): return reply.pointee.bulk(bytes: session.pointee.name.isEmpty ? nil : session.pointee.name)

@@ -1,11 +1,11 @@
+import A2Base
+import A2NodeState
+import A2Options
 /// The replies of the Sentinel port about the cluster: the SENTINEL command, INFO and ROLE.
 ///
 /// Each node is a Sentinel. The master has no replicas, because every node accepts writes and none is ever promoted.
-import Base
-import NodeState
-import Options
-import RESP
-import Replication
+import A2PeerWire
+import A2RESP
 
 struct SentinelReport {
     private let settings: Settings
@@ -29,7 +29,7 @@ struct SentinelReport {
         return plain == 0 || isEncrypted && encrypted != 0 ? encrypted : plain
     }
 
-    func answer(_ arguments: NodeState.Arguments, _ reply: inout ReplyWriter) throws(CommandError) {
+    func answer(_ arguments: A2NodeState.Arguments, _ reply: inout ReplyWriter) throws(CommandError) {
         let subcommand = arguments[1].string.lowercased()
         let isKnownName = arguments.count == 3 && arguments[2].string == name
         switch (subcommand, arguments.count) {

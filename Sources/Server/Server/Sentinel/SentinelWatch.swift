@@ -1,7 +1,6 @@
 /// Tells one loop's clients that Sentinel clients are now sent to another node.
-import Base
-import NodeState
-import Replication
+import A2Base
+import A2NodeState
 import Synchronization
 
 struct SentinelWatch {

@@ -1,10 +1,10 @@
 /// The connection of a direct link, after the peer thread has authenticated it: its buffers, its seal or TLS session.
-import Base
-import Consensus
-import Core
-import OS
-import Replication
-import TLS
+import A2Base
+import A2Consensus
+import A2OS
+import A2PeerWire
+import A2Replication
+import A2TLS
 
 /// The peer thread creates it and posts it to the voting thread. Other threads use only its `output`.
 final class DirectSocket: @unchecked Sendable {

@@ -1,11 +1,11 @@
 /// The thread of the `Runner`, and the sorting of the protocol's events to it and to the loops.
-import Base
-import Consensus
-import Core
-import NodeState
-import OS
-import Options
-import Replication
+import A2Base
+import A2Consensus
+import A2Membership
+import A2NodeState
+import A2OS
+import A2Options
+import A2Strong
 import Synchronization
 
 /// The other threads' interface to the runner.

@@ -1,12 +1,13 @@
 /// Connects a loop's clients to its `Origin`, and on the first loop runs the `CatalogKeeper`.
-import Base
-import Commands
-import Consensus
-import Core
-import NodeState
-import OS
-import RESP
-import Replication
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2NodeState
+import A2OS
+import A2RESP
+import A2Strong
 import Synchronization
 
 final class StrongClients {

@@ -1,10 +1,10 @@
 /// The interface of the voting thread and its disk thread to all other threads. Both start with the first
 /// keyspace, or once the data is spread.
-import Base
-import Consensus
-import Core
-import OS
-import Storage
+import A2Base
+import A2Consensus
+import A2OS
+import A2Replication
+import A2Storage
 import Synchronization
 
 enum VotingThreadMessage: Sendable {

@@ -1,10 +1,10 @@
 /// The thread that drives `ConsensusNode` and owns the direct links.
 ///
 /// It runs no command and touches no file, so neither a long script nor a slow disk delays its heartbeats.
-import Base
-import Consensus
-import Core
-import OS
+import A2Base
+import A2Consensus
+import A2OS
+import A2Replication
 import Synchronization
 
 final class VotingThread {

@@ -1,5 +1,5 @@
 /// Applies options of the earlier systems to the settings, and keeps a log line for each.
-import Base
+import A2Base
 
 struct ForeignTranslation {
     private struct Given {

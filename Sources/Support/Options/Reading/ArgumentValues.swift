@@ -4,7 +4,7 @@ extension Arguments {
     /// Nil if the flag is absent, here and below.
     public func integer(_ flag: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
         guard let text = value(flag) else { return nil }
-        guard let number = Options.integer(text), range.contains(number) else {
+        guard let number = A2Options.integer(text), range.contains(number) else {
             throw refusal(flag, text, "a whole number" + Self.bounds(range))
         }
         return number

@@ -1,5 +1,5 @@
 /// Merges the settings. Precedence: flags, A2_ variables, the file, defaults.
-import Base
+import A2Base
 
 /// An invalid name or value, and its location.
 public struct SettingsError: Error, Equatable, CustomStringConvertible {

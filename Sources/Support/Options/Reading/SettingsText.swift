@@ -1,5 +1,5 @@
 /// Settings as text: the commented default file, the merged settings with their sources, and CONFIG REWRITE.
-import Base
+import A2Base
 
 extension OptionRow {
     /// The value in TOML, with a unit for sizes that are exact multiples.

@@ -1,5 +1,5 @@
 /// A reader of TOML 1.0 without dates and arrays of tables. No option needs those, and they are reported as errors.
-import Base
+import A2Base
 
 /// A key of a configuration file whose value is not a table.
 public struct ConfigurationMember: Sendable {

@@ -2,7 +2,7 @@
 ///
 /// Error texts match Redis, because CONFIG SET sends them to clients.
 
-import Base
+import A2Base
 
 public enum OptionKind: Sendable, Equatable {
     case text

@@ -2,7 +2,7 @@
 ///
 /// From a row come its flag, its A2_ variable, its key in the file, its CONFIG parameter, and its lines in
 /// help, completions, the manual and the generated configuration. To add one: a case, then its row.
-import Base
+import A2Base
 
 public enum Option: Int, CaseIterable, Sendable {
     case config, nodeID, name, region, cluster, ephemeral

@@ -1,5 +1,5 @@
 /// One value of the option `strong`: a database number and a key prefix, as in `0:jobs:`.
-import Base
+import A2Base
 
 public struct StrongDeclaration: Equatable, Sendable {
     public let database: Int

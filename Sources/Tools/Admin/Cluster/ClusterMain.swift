@@ -1,8 +1,9 @@
+import A2Base
+import A2OS
+import A2Options
+import A2RESPClient
 /// `a2 cluster`: commands for a cluster as a whole.
-import Base
-import Client
-import OS
-import Options
+import A2ToolSupport
 
 public enum ClusterMain {
     /// The node first dials each of its peers once more.

@@ -1,8 +1,9 @@
+import A2Base
+import A2OS
+import A2Options
+import A2RESPClient
 /// `a2 cluster status`: one line per member, and each problem with its next step.
-import Base
-import Client
-import OS
-import Options
+import A2ToolSupport
 
 enum ClusterStatusVerb {
     static func run(_ tool: Tool) throws -> Int32 {

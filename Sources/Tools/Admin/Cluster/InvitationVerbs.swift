@@ -1,9 +1,11 @@
+import A2Base
 /// `a2 cluster add` and `replace`: leave the cluster's secrets with this machine's node, for one joiner to fetch.
-import Base
-import Client
-import OS
-import Options
-import TLS
+import A2DataTools
+import A2OS
+import A2Options
+import A2RESPClient
+import A2TLS
+import A2ToolSupport
 
 enum InvitationVerbs {
     static func add(_ tool: Tool) throws -> Int32 {

@@ -1,11 +1,12 @@
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 /// The members of a cluster, as one node lists them and as each of them describes itself.
 ///
 /// Peers cannot tell a stopped node from one behind a network partition, so each member is also asked as a client.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2ToolSupport
 
 /// One node's entry in A2.PEERS of another.
 struct PeerLine: Sendable {

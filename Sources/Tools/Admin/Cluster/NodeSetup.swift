@@ -1,10 +1,11 @@
+import A2Base
+import A2OS
+import A2Options
+import A2RESPClient
+import A2TLS
 /// The files of a new node: its configuration, the cluster's secrets and its own certificate.
-import Base
-import Client
+import A2ToolSupport
 import Glibc
-import OS
-import Options
-import TLS
 
 struct NodeSetup {
     let configurationPath: String

@@ -1,9 +1,11 @@
+import A2Base
 /// `a2 cluster remove`: drains a running member, or expels one that nothing can reach.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2DataTools
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
 
 enum RemoveVerb {
     private static let drainMillisecondsMax: Int64 = 300_000

@@ -1,10 +1,12 @@
+import A2Base
 /// `a2 cluster init --region` and `a2 cluster join`: write a node's files, start it, and wait until it is ready.
-import Base
-import Client
-import OS
-import Options
-import RESP
-import Storage
+import A2DataTools
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Storage
+import A2ToolSupport
 
 enum SetupVerbs {
     static func initialize(_ tool: Tool) throws -> Int32 {

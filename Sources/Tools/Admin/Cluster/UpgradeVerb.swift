@@ -1,9 +1,10 @@
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 /// `a2 cluster upgrade`: raises the format level, after the last member has been restarted with a new release.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2ToolSupport
 
 enum UpgradeVerb {
     private struct Row {

@@ -1,9 +1,11 @@
+import A2Base
+import A2CRDT
 /// `a2 inspect digest`: one node's digests, or where those of several differ, by partition, slot and key.
-import Base
-import CRDT
-import Client
-import Options
-import RESP
+import A2DataTools
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
 
 enum DigestVerb {
     private static let depths = ["root", "partition", "bucket", "key"]

@@ -1,10 +1,12 @@
+import A2Base
 /// `a2 inspect doctor`: checks nodes and their machine for likely problems.
-import Base
-import Client
-import OS
-import Options
-import RESP
-import Storage
+import A2DataTools
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Storage
+import A2ToolSupport
 
 enum DoctorVerb {
     static func run(_ tool: Tool) throws -> Int32 {

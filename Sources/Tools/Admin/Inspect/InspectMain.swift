@@ -1,5 +1,7 @@
 /// The entry point of `a2 inspect`.
-import Options
+import A2DataTools
+import A2Options
+import A2ToolSupport
 
 public enum InspectMain {
     public static func run(_ arguments: Arguments) -> Int32 {
@@ -18,17 +20,5 @@ public enum InspectMain {
             default: throw UsageError("inspect needs a verb: log, segments, snapshot, key, digest, versions, peers, …")
             }
         }
-    }
-}
-
-extension Tool {
-    var dataDirectory: String { value("data-dir") ?? Self.configuredDataDirectory ?? "./a2-data" }
-
-    /// The directory that `a2 serve` would use on this machine, if its configuration file names one.
-    private static var configuredDataDirectory: String? {
-        let settings = try? ConfigurationFile.local().map {
-            try Settings.load(flags: [], environment: [:], file: $0).settings
-        }
-        return settings.flatMap { $0.source(of: .dataDir) == .standard ? nil : $0.text(.dataDir) }
     }
 }

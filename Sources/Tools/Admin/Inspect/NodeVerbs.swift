@@ -1,8 +1,10 @@
+import A2Base
 /// `a2 inspect versions`, `peers` and `node`: the state that running nodes report.
-import Base
-import Client
-import Options
-import RESP
+import A2DataTools
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
 
 enum VersionsVerb {
     static func run(_ tool: Tool) throws -> Int32 {

@@ -1,8 +1,9 @@
+import A2Base
+import A2Migration
+import A2OS
+import A2RESPClient
 /// The node that follows a source, as `a2 migrate` sees it through INFO.
-import Base
-import Client
-import Migration
-import OS
+import A2ToolSupport
 
 struct FollowingNode {
     let connection: Connection

@@ -1,15 +1,17 @@
+import A2Base
 /// `a2 migrate`: check, copy, follow, verify, switch. The node does the copying, so the tool may end at any step and
 /// continues when it is run again.
-import Base
-import Client
-import Migration
-import NodeState
-import OS
-import Options
-import RESP
+import A2DataTools
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
 
 public enum MigrateMain {
-    public static func run(_ arguments: Options.Arguments) -> Int32 {
+    public static func run(_ arguments: A2Options.Arguments) -> Int32 {
         Tool.run(arguments) { tool in try Move(tool).run() }
     }
 

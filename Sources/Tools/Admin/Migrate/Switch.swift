@@ -1,9 +1,11 @@
 /// The last step of `a2 migrate`. At no moment do both sides accept writes, even if the tool is killed: the source is
 /// closed for good before the cluster opens.
-import Client
-import Migration
-import OS
-import RESP
+import A2DataTools
+import A2Migration
+import A2OS
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
 
 struct Switch {
     let sources: [Connection]
@@ -66,18 +68,9 @@ struct Switch {
 
     /// Pausing a server stops only the writes that its own clients make.
     private func requirePrimary(_ source: Connection) throws {
-        guard let text = Self.otherWriter(of: try source.info("default")) else { return }
+        guard let text = SourceCheck.otherWriter(of: try source.info("default")) else { return }
         if tool.has("writers-stopped") { return }
         throw ToolFailure.refused("not switched: \(source.endpoint) \(text)")
-    }
-
-    static func otherWriter(of source: InfoText) -> String? {
-        if source["role"] == "slave" {
-            return "is a replica, so writes to its primary would be lost. For the switch, run a2 migrate with "
-                + "\(source["master_host"] ?? ""):\(source["master_port"] ?? "") as the source; the copy is kept"
-        }
-        guard source["a2_version"] != nil else { return nil }
-        return "is an a2 node, whose peers cannot be paused. For the switch, stop the writers and add --writers-stopped"
     }
 
     /// Returns the time at which the pause began. If the node is too far behind, writes continue for another attempt.

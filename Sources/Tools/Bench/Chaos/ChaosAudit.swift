@@ -1,7 +1,8 @@
+import A2Base
 /// The final checks of `a2 bench chaos`, once the faults have ended and the clients have stopped.
-import Base
-import Client
-import RESP
+import A2LoadGenerator
+import A2RESP
+import A2RESPClient
 
 struct ChaosAudit {
     let cluster: ChaosCluster

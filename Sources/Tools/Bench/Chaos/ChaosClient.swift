@@ -1,9 +1,9 @@
 /// The clients of one node in `a2 bench chaos`, except those of the strong keyspace. Each role needs a thread of its own,
 /// because a call that waits for a quorum or for tokens must not hold up the others.
-import Base
-import Client
-import OS
-import RESP
+import A2Base
+import A2OS
+import A2RESP
+import A2RESPClient
 
 final class ChaosClient {
     enum Role: CaseIterable, Sendable {

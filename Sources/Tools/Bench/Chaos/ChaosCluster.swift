@@ -1,8 +1,9 @@
+import A2Base
 /// The nodes of `a2 bench chaos`, and their membership. Use it from the main thread.
-import Base
-import Client
-import OS
-import RESP
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 
 /// The ports of a node, which a later node may use again. Each region has one slot more than it has nodes at the start.
 struct ChaosSlot: Sendable {

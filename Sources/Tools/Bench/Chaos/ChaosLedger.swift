@@ -1,5 +1,5 @@
 /// The replies that the clients of `a2 bench chaos` have got, and the rules that the final data must satisfy.
-import Base
+import A2Base
 
 /// The effect that the replies to an element's writes have promised.
 enum ExpectedEffect: Sendable {

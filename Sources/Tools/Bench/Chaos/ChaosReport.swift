@@ -1,5 +1,5 @@
 /// The verdict of `a2 bench chaos`, as text and as JSON.
-import Base
+import A2Base
 
 struct ChaosReport {
     let seed: UInt64

@@ -1,6 +1,6 @@
+import A2RESP
 /// A connection of `a2 bench chaos` that is opened again after a failure, and says what each reply has promised.
-import Client
-import RESP
+import A2RESPClient
 
 final class ChaosSession {
     enum Outcome {

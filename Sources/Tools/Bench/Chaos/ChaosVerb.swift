@@ -1,8 +1,10 @@
+import A2Base
 /// `a2 bench chaos`: runs every feature at once on a local cluster under mixed faults, and checks each guarantee.
-import Base
-import Client
-import OS
-import RESP
+import A2Linearizability
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 
 struct ChaosVerb {
     private let options: BenchOptions

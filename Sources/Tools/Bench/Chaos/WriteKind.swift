@@ -1,8 +1,8 @@
+import A2RESP
 /// The kinds of writes that `a2 bench chaos` accounts for, with the commands that add, remove and read their elements.
 ///
 /// An element is a number that only one write uses, so the data shows which writes took effect, and how often.
-import Client
-import RESP
+import A2RESPClient
 
 enum WriteKind: String, CaseIterable, Sendable {
     case string, append, bitmap, counter, hash, set, list, stream, geo, hyperloglog, transaction, script, quorum, user

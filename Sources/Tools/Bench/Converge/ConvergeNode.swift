@@ -1,8 +1,9 @@
+import A2Base
 /// The node queries of `converge`: identity, equality with others, and replication backlog.
-import Base
-import Client
-import OS
-import RESP
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 
 struct ConvergeNode: Sendable {
     let target: LoadTarget

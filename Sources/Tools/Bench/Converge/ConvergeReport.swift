@@ -1,5 +1,6 @@
+import A2Base
 /// The result of `converge`, as text and as JSON.
-import Base
+import A2LoadGenerator
 
 struct ConvergeReport {
     let options: BenchOptions

@@ -1,8 +1,9 @@
+import A2Base
 /// Creates and heals the network partitions of `--partition`, and measures the backlog meanwhile.
-import Base
-import Client
-import OS
-import RESP
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 import Synchronization
 
 final class PartitionDriver: Sendable {

@@ -1,4 +1,5 @@
 /// `--partition 1/2@10s..20s`: which nodes are cut off from each other, and when.
+import A2LoadGenerator
 
 public struct PartitionPlan: Sendable, Equatable {
     /// Node ids on either side.

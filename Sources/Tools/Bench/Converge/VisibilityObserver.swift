@@ -1,11 +1,12 @@
+import A2Base
 /// Measures how long a write takes to become visible: writes a marker on one node and polls another.
 ///
 /// This process' clock times both the write's reply and the first poll that sees it. Pairs of nodes are measured one at
 /// a time, so that polls do not delay each other.
-import Base
-import Client
-import OS
-import RESP
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 import Synchronization
 
 final class VisibilityObserver: Sendable {

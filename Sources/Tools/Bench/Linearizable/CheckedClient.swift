@@ -1,8 +1,10 @@
+import A2Base
 /// One client of `a2 bench linearizable`: turns operations into commands, and replies into recorded calls.
-import Base
-import Client
-import OS
-import RESP
+import A2Linearizability
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 
 final class CheckedClient {
     struct Setup: Sendable {

@@ -1,8 +1,9 @@
+import A2Base
 /// Injects one fault at a time into the cluster under test, and ends it again.
-import Base
-import Client
-import OS
-import RESP
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 
 enum Fault: String, CaseIterable, Sendable {
     case kill, pause, cut, handover, outage

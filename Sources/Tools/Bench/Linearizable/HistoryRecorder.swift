@@ -1,8 +1,9 @@
+import A2Base
 /// Collects the calls of all clients, and tells them which object of each kind to use.
 ///
 /// The search for an order takes time exponential in the calls that are open at once, and a call with an unknown outcome
 /// stays open for ever. So an object has a few places for open calls, and further clients get another object.
-import Base
+import A2Linearizability
 import Synchronization
 
 struct ObjectID: Hashable, Sendable {

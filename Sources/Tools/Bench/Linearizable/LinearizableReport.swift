@@ -1,5 +1,7 @@
+import A2Base
 /// The verdict of `a2 bench linearizable`, as text and as JSON.
-import Base
+import A2Linearizability
+import A2LoadGenerator
 
 struct LinearizableReport {
     private struct KindTotals {

@@ -1,9 +1,11 @@
+import A2Base
 /// `a2 bench linearizable`: records what concurrent clients see under faults, and checks that one server could have
 /// given all those replies.
-import Base
-import Client
-import OS
-import RESP
+import A2Linearizability
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 import Synchronization
 
 struct LinearizableVerb {

@@ -1,5 +1,6 @@
 /// The nodes of `a2 bench linearizable --local`. Use it from the main thread.
-import Client
+import A2LoadGenerator
+import A2RESPClient
 
 final class LocalCluster {
     struct Layout: Equatable, Sendable {

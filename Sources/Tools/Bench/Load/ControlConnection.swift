@@ -1,7 +1,8 @@
+import A2Base
 /// A blocking connection with a timeout, for one-off requests: INFO, DBSIZE, A2.DIGEST and value checks.
-import Base
-import Client
-import RESP
+import A2LoadGenerator
+import A2RESP
+import A2RESPClient
 
 final class ControlConnection {
     let target: LoadTarget
@@ -36,8 +37,4 @@ final class ControlConnection {
         guard let error = try call("A2.LINK", "\(nodeID)", state).errorText else { return }
         throw BenchFailure(description: "\(target.name): A2.LINK \(nodeID) \(state): \(error)", exitStatus: 1)
     }
-}
-
-extension BenchFailure {
-    init(_ error: ClientError) { self.init(description: error.description, exitStatus: error.exitStatus) }
 }

@@ -1,8 +1,9 @@
+import A2Base
 /// Runs a load: starts the workers together, monitors them and collects their results.
-import Base
-import Client
+import A2LoadGenerator
+import A2OS
+import A2RESPClient
 import Glibc
-import OS
 
 /// Ctrl-C and SIGTERM, once for the whole process; before any thread starts.
 final class Interruption: Sendable {

@@ -1,8 +1,9 @@
+import A2Base
 /// `a2 bench load`: writes each of a number of keys once, as fast as possible, and checks that they exist.
-import Base
-import Client
-import OS
-import RESP
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 
 struct LoadVerb {
     let options: BenchOptions

@@ -1,7 +1,8 @@
+import A2Base
 /// `a2 bench replay FILE`: replays MONITOR output at its original or another speed.
-import Base
-import Client
-import OS
+import A2LoadGenerator
+import A2OS
+import A2RESPClient
 
 /// Reads the lines of MONITOR: `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`.
 struct MonitorLog: ~Copyable {

@@ -1,7 +1,8 @@
+import A2Base
 /// `a2 bench run`: one load after another, each reported as it ends.
-import Base
-import Client
-import OS
+import A2LoadGenerator
+import A2OS
+import A2RESPClient
 
 struct RunVerb {
     let options: BenchOptions

@@ -1,8 +1,9 @@
+import A2Base
 /// A server's INFO before and after a run, and the differences.
-import Base
-import Client
-import OS
-import RESP
+import A2LoadGenerator
+import A2OS
+import A2RESP
+import A2RESPClient
 
 extension InfoText {
     func number(_ name: String) -> Double? { self[name].flatMap { Double($0) } }

@@ -1,8 +1,9 @@
+import A2Base
 /// `a2 bench versus A B`: runs the same load on two servers in alternating rounds, and summarizes the difference.
-import Base
-import Client
-import OS
-import Options
+import A2LoadGenerator
+import A2OS
+import A2Options
+import A2RESPClient
 
 struct VersusVerb {
     struct Figures {

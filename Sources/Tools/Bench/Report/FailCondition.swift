@@ -1,5 +1,6 @@
+import A2Base
 /// `--fail-if 'p99>5ms'`: a condition that fails a run, for scripts and CI.
-import Base
+import A2LoadGenerator
 
 public struct FailCondition: Sendable, Equatable {
     enum Comparison: String, Sendable, CaseIterable {

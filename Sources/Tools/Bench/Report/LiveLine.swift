@@ -1,6 +1,7 @@
+import A2Base
 /// A run's progress: one terminal line, rewritten each interval.
-import Base
-import OS
+import A2LoadGenerator
+import A2OS
 
 struct LiveLine {
     let isShown: Bool

@@ -2,7 +2,7 @@
 ///
 /// Each round gives one ratio, so background load that lasts a round cancels out. The mean is geometric, so it is
 /// symmetric in A and B.
-import Base
+import A2Base
 import Glibc
 
 struct PairedChange {

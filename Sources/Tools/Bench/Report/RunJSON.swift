@@ -1,8 +1,9 @@
+import A2Base
 /// The JSON results that `--json` writes and `compare` reads. The schema is versioned, and fields are only added.
-import Base
-import Client
-import OS
-import Options
+import A2LoadGenerator
+import A2OS
+import A2Options
+import A2RESPClient
 
 enum RunJSON {
     static let schemaVersion = 1

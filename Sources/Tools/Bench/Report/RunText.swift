@@ -1,5 +1,6 @@
+import A2Base
 /// A run's result as text, in redis-benchmark's wording where possible.
-import Base
+import A2LoadGenerator
 
 struct RunText {
     let result: LoadResult

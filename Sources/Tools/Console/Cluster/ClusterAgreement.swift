@@ -3,7 +3,7 @@
 /// Everything is sampled twice, one lag interval apart. A difference is a divergence if no node's digest changed in
 /// between, and every node has now applied all that any had applied at the first sample, so writes in transit cannot
 /// explain it. Every other difference is in flight.
-import Base
+import A2Base
 
 enum Agreement: Int, Comparable {
     case equal

@@ -1,8 +1,8 @@
 /// Compares digests from roots to partitions, buckets and keys, descending only where they differ. Repeats after one
 /// lag interval to distinguish writes in flight from divergence.
-import Base
-import OS
-import RESP
+import A2Base
+import A2OS
+import A2RESP
 
 final class ClusterComparison {
     struct Bounds: Equatable {

@@ -1,5 +1,5 @@
 /// The result of comparing several nodes' digests, shown by `:digest` and `:diff`.
-import Base
+import A2Base
 
 /// One key that differs between nodes.
 struct KeyDifference: Equatable {

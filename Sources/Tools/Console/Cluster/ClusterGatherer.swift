@@ -3,10 +3,10 @@
 /// All nodes are queried concurrently, with timeouts; a node that does not answer gets a reading with the reason. A
 /// discovered node keeps its row while it is down, until it is no longer a member. A node that has peer links but
 /// does not answer at its client address is asked through one of its peers.
-import Base
-import Client
-import OS
-import RESP
+import A2Base
+import A2OS
+import A2RESP
+import A2RESPClient
 
 final class ClusterGatherer {
     private var members: [ClusterMember] = []

@@ -1,5 +1,5 @@
 /// One key on several nodes: replies to TYPE, PEXPIRETIME, a read and A2.META become rows of a comparison.
-import Base
+import A2Base
 
 enum ClusterKey {
     /// Only this much of a value is read and compared; the rest only by length.

@@ -2,10 +2,10 @@
 ///
 /// It connects on the first request, and again on the first request after a failure. Each batch of requests is pipelined.
 /// A timeout closes the connection, so that a late reply cannot be mistaken for the reply to a later request.
-import Base
-import Client
-import OS
-import RESP
+import A2Base
+import A2OS
+import A2RESP
+import A2RESPClient
 
 /// How the console reaches a node.
 struct NodeRoute: Equatable, Sendable {

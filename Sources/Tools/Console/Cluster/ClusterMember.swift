@@ -1,6 +1,6 @@
+import A2OS
 /// One node of a `ClusterGatherer`: its latest reading, and whether it is asked directly or through a peer.
-import Client
-import OS
+import A2RESPClient
 
 final class ClusterMember {
     private(set) var link: ClusterLink

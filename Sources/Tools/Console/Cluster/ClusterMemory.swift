@@ -1,5 +1,5 @@
 /// The nodes last discovered by any view. They are the fallback when the connected node goes down.
-import Client
+import A2RESPClient
 
 /// A discovered node: its reading and its client endpoint.
 struct ClusterNode {

@@ -1,5 +1,5 @@
 /// Queries several nodes concurrently, each with its own timeout. All views use it.
-import OS
+import A2OS
 
 /// Per-node timeouts.
 struct ClusterLimits: Equatable {

@@ -2,8 +2,8 @@
 ///
 /// The other nodes are polled; one that lacks the marker at the timeout is reported as missing. The marker is deleted
 /// afterwards, and has a TTL in case that fails.
-import Base
-import OS
+import A2Base
+import A2OS
 
 struct ClusterProbe {
     let gatherer: ClusterGatherer

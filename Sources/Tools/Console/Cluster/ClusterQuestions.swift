@@ -1,6 +1,6 @@
 /// The queries for the console's views: each gathers data from the nodes and returns a view.
-import Base
-import OS
+import A2Base
+import A2OS
 
 struct ClusterQuestions {
     let gatherer: ClusterGatherer

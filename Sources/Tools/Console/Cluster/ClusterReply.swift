@@ -1,9 +1,9 @@
 /// A node's reply as the views read it: texts are safe to print, and counts are small enough for arithmetic.
 ///
 /// Replies are untrusted. A field that is missing or has another type is nil.
-import Base
-import Client
-import RESP
+import A2Base
+import A2RESP
+import A2RESPClient
 
 struct ClusterReply {
     let value: ReplyValue

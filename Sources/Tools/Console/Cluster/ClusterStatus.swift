@@ -2,9 +2,9 @@
 ///
 /// Refreshed from the prompt's poll loop at most once a second, without blocking. A server other than a2 is queried
 /// only once.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 
 final class ClusterStatus {
     private let watch: ClusterWatch

@@ -4,9 +4,9 @@
 /// pause between comparisons is at least 50 times the duration of the last one, or 5 times if `Events` have changed
 /// since. Under load the digests always differ, and parsing those of all partitions is the console's largest cost, so
 /// that lengthens the pause further.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 
 final class ClusterWatch {
     /// The result of the last two comparisons of all partitions.

@@ -1,9 +1,9 @@
 /// The nodes of `a2 demo`: child processes on loopback, with delays and failures on their links.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 final class DemoCluster {
     static let regions = ["eu", "us", "ap"]

@@ -1,9 +1,9 @@
 /// `a2 demo`: starts the nodes, and runs the console with the commands that play failures.
-import Base
-import Client
+import A2Base
+import A2OS
+import A2Options
+import A2RESPClient
 import Glibc
-import OS
-import Options
 import Synchronization
 
 public enum DemoMain {

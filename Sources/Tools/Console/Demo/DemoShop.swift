@@ -1,7 +1,7 @@
 /// The sample data of `a2 demo`, and the simulated clients of each region.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 import Synchronization
 
 final class DemoShop: Sendable {

@@ -1,8 +1,8 @@
 /// `:tour` of `a2 demo`: explains a step, then runs its commands as if they were typed.
-import Base
-import Client
-import OS
-import Options
+import A2Base
+import A2OS
+import A2Options
+import A2RESPClient
 
 struct DemoTour {
     let demo: Demo

@@ -1,9 +1,9 @@
+import A2RESP
 /// A value as editable text, and the commands that turn one value into another.
 ///
 /// A collection has one element per line, in console quoting. The commands add before they remove, so the key is never
 /// empty and keeps its TTL.
-import Client
-import RESP
+import A2RESPClient
 
 struct EditableValue: Equatable {
     enum Form: String {

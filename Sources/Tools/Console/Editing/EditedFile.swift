@@ -1,6 +1,6 @@
 /// A temporary file for the user's editor, readable only by the user.
-import CEdit
-import OS
+import A2CEdit
+import A2OS
 
 struct EditFailure: Error, CustomStringConvertible {
     let description: String

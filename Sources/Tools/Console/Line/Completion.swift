@@ -1,6 +1,6 @@
+import A2Options
 /// Tab completions and the hint after the line, as pure functions of the line.
-import Client
-import Options
+import A2RESPClient
 
 struct Completion: Equatable {
     enum Subject: Equatable {

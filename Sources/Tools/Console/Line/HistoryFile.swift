@@ -2,8 +2,8 @@
 ///
 /// Each line is appended under a lock, so consoles do not overwrite each other. An overlong file is trimmed at startup:
 /// it is read under the lock and replaced by rename.
-import Base
-import OS
+import A2Base
+import A2OS
 
 #if canImport(Glibc)
     import Glibc

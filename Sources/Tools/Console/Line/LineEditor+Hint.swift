@@ -1,6 +1,6 @@
 /// Decorates the line while no input is pending. A history search gets only a label. The next key removes the grey
 /// text, the menu and the label.
-import OS
+import A2OS
 
 extension LineEditor {
     enum Decorated: Equatable {

@@ -1,6 +1,6 @@
 /// Multi-line commands: continued while a quote is open, or written in the user's editor.
-import OS
-import Options
+import A2OS
+import A2Options
 
 extension LineEditor {
     var shownPrompt: String { unfinished == nil ? session.prompt.text : "...> " }

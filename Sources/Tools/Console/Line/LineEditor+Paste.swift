@@ -1,6 +1,6 @@
 /// Multi-line pastes, which run only after the user confirms.
-import CEdit
-import OS
+import A2CEdit
+import A2OS
 
 /// A paste, from the confirmation prompt until its last line has run.
 struct PastedLines {

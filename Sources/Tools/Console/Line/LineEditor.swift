@@ -2,11 +2,11 @@
 ///
 /// libedit requests one byte at a time. While none is available, this polls everything, prints server output above the
 /// partial line and redraws it. See CEdit for the C side.
-import Base
-import CEdit
-import Client
-import OS
-import RESP
+import A2Base
+import A2CEdit
+import A2OS
+import A2RESP
+import A2RESPClient
 
 #if canImport(Glibc)
     import Glibc

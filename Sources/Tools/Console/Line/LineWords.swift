@@ -1,5 +1,5 @@
 /// The word positions in a possibly unfinished line, for colouring and for finding a pipe or an open quote.
-import Client
+import A2RESPClient
 
 struct LineWords {
     let bytes: [UInt8]

@@ -1,7 +1,7 @@
 /// The connection state shown in the prompt, derived from replies rather than from input.
-import CEdit
-import Client
-import RESP
+import A2CEdit
+import A2RESP
+import A2RESPClient
 
 /// Columns on a terminal.
 func displayWidth(_ text: String) -> Int {

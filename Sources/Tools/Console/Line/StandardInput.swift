@@ -1,6 +1,6 @@
 /// Standard input: single bytes of answers, lines of scripts, and all of it.
-import Base
-import OS
+import A2Base
+import A2OS
 
 #if canImport(Glibc)
     import Glibc

@@ -1,6 +1,6 @@
 /// Terminal input: keys, and pastes, which terminals bracket with markers.
-import Base
-import OS
+import A2Base
+import A2OS
 
 #if canImport(Glibc)
     import Glibc

@@ -1,5 +1,5 @@
 /// Indents a value that is a JSON object or array. Only white space changes; numbers and escapes are preserved.
-import Base
+import A2Base
 
 enum IndentedJSON {
     static func isDocument(_ bytes: [UInt8]) -> Bool {

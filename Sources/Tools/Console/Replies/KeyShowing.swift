@@ -1,9 +1,9 @@
 /// `:show KEY`: a key of any type, with its size and TTL. Reads only the start of a large collection, so that it never
 /// stalls the server.
-import Base
-import Client
-import Options
-import RESP
+import A2Base
+import A2Options
+import A2RESP
+import A2RESPClient
 
 struct KeyShowing {
     private let key: [UInt8]

@@ -1,6 +1,6 @@
 /// Buffered standard output that Ctrl-C can interrupt. On a terminal it escapes control characters.
-import CEdit
-import OS
+import A2CEdit
+import A2OS
 
 #if canImport(Glibc)
     import Glibc

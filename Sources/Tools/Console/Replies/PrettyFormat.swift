@@ -1,8 +1,8 @@
+import A2Options
+import A2RESP
 /// Human-readable replies, formatted according to the command, in either protocol. An unexpected shape falls back to
 /// the typed format, which shows everything.
-import Client
-import Options
-import RESP
+import A2RESPClient
 
 struct PrettyFormat {
     let output: Output

@@ -1,8 +1,8 @@
 /// Reply formats: redis-cli's standard, raw and CSV formats exactly, plus JSON and tables.
-import Base
-import Client
-import OS
-import RESP
+import A2Base
+import A2OS
+import A2RESP
+import A2RESPClient
 
 enum ReplyFormat: String, Sendable, CaseIterable {
     /// `PrettyFormat` if it handles the reply; else as `typed`, with readable UTF-8.

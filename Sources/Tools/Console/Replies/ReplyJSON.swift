@@ -1,7 +1,7 @@
 /// Replies as JSON. Bytes that are not UTF-8 become {"b64": …}, and errors become {"error": …}.
-import Base
-import Client
-import RESP
+import A2Base
+import A2RESP
+import A2RESPClient
 
 struct JSONFormat {
     let output: Output

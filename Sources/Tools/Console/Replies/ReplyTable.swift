@@ -1,6 +1,6 @@
+import A2RESP
 /// Replies as tables: a map has two columns, a list of maps one for each of their keys, a list its numbers.
-import Client
-import RESP
+import A2RESPClient
 
 struct TableFormat {
     let output: Output

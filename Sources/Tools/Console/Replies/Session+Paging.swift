@@ -1,8 +1,8 @@
 /// Replies longer than the screen go through $PAGER, or stop after one screen and continue with `:more`.
-import Base
-import CEdit
-import OS
-import Options
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
 
 extension Session {
     func paged<Result>(_ write: () -> Result) -> Result {

@@ -1,11 +1,11 @@
 /// Metadata of the server's commands, for hints, help, completion and detecting writes.
 ///
 /// It comes from COMMAND DOCS and COMMAND. Until those arrive, or if the server lacks them, a2's own table is used.
-import Base
-import Client
-import Commands
-import NodeState
-import RESP
+import A2Base
+import A2Commands
+import A2NodeState
+import A2RESP
+import A2RESPClient
 
 struct Catalog: Sendable {
     struct Entry: Sendable, Equatable {

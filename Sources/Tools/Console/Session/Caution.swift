@@ -1,5 +1,5 @@
 /// Dangerous commands, and lines that must stay out of the history.
-import Options
+import A2Options
 
 enum Caution {
     private static func upper(_ word: [UInt8]) -> String { String(decoding: word, as: UTF8.self).uppercased() }

@@ -1,11 +1,11 @@
 /// The console's own commands, such as `:set` and `:help`, typed or given with -c.
 ///
 /// To add one, add a row in Options/ConsoleCommands and its action here. The cluster views have their own table.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 struct ColonCommand: Sendable {
     let row: ConsoleCommand

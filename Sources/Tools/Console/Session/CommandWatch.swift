@@ -1,8 +1,8 @@
 /// `:watch TIME [N] COMMAND`: repeats a command or view in place and highlights the changed words.
-import Base
-import CEdit
-import OS
-import Options
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
 
 enum CommandWatch {
     @Sendable

@@ -1,10 +1,10 @@
 /// The entry point of `a2 console`: parses the arguments and selects the mode.
-import Base
-import CEdit
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 #if canImport(Glibc)
     import Glibc

@@ -1,8 +1,8 @@
+import A2OS
+import A2Options
+import A2RESP
 /// Non-interactive modes: statistics, latency, key scans and bulk input.
-import Client
-import OS
-import Options
-import RESP
+import A2RESPClient
 
 enum ConsoleMode: String, CaseIterable {
     case stat, latency, bigkeys, memkeys, hotkeys, scan, pipe

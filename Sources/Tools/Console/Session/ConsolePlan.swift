@@ -1,8 +1,8 @@
+import A2OS
+import A2Options
+import A2RESP
 /// The parsed arguments of `a2 console`: where to connect and what to do.
-import Client
-import OS
-import Options
-import RESP
+import A2RESPClient
 
 struct ConsolePlan {
     enum Way: Equatable {

@@ -1,5 +1,5 @@
 /// User settings from flags, `:set` and the rc file.
-import Options
+import A2Options
 
 struct ConsoleSettings {
     var format: ReplyFormat?

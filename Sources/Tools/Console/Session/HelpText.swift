@@ -1,6 +1,6 @@
 /// `help`, `help COMMAND`, `help @GROUP` and `help :COMMAND`, based on the server's command docs.
-import OS
-import Options
+import A2OS
+import A2Options
 
 enum HelpText {
     static func text(_ topic: [String], _ catalog: Catalog, _ style: ReplyStyle) -> String {

@@ -1,10 +1,10 @@
 /// The interactive console: reads lines until Ctrl-D, runs them and adds them to the history.
-import Base
-import CEdit
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 enum InteractiveConsole {
     static func run(_ session: Session) -> Int32 {

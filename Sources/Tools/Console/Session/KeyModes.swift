@@ -1,9 +1,9 @@
 /// `--scan`, `--bigkeys`, `--memkeys`, `--hotkeys`: walks over all keys of a database with SCAN.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 enum KeyModes {
     enum Measure {

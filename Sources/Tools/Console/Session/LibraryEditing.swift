@@ -1,9 +1,9 @@
 /// `:function`: loads function libraries from files, or edits them in the user's editor.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 enum LibraryEditing {
     @Sendable

@@ -1,12 +1,12 @@
 /// `--pipe`: streams standard input to the server unchanged, and counts the replies.
 ///
 /// A final ECHO of a random word marks the last reply, so the input need not be parsed.
-import Base
-import CEdit
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 enum PipeMode {
     private static let waitingBytesMax = 1 << 20

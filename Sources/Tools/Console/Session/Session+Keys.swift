@@ -1,7 +1,7 @@
+import A2OS
+import A2RESP
 /// Finds the nodes to SCAN: the connected server, or every shard of a Redis Cluster. An a2 node has all keys.
-import Client
-import OS
-import RESP
+import A2RESPClient
 
 extension Session {
     /// Other than the connected server. A replica is scanned alone, because users choose one to spare the masters.

@@ -2,12 +2,12 @@
 ///
 /// Every name that the console displays is accepted: those from [console.nodes] and --node, and the labels in the
 /// views.
-import Base
-import CEdit
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 extension Session {
     /// The nodes named with --node or in [console.nodes].

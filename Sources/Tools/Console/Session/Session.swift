@@ -1,10 +1,10 @@
 /// A console session: a connection that reconnects, the server's metadata, and the output.
-import Base
-import CEdit
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 /// Why a command has no reply.
 enum CallFailure: Error {

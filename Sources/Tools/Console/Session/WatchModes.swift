@@ -1,9 +1,9 @@
 /// `--stat`, `--latency`, `--latency-history`: prints one server's statistics until Ctrl-C.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 enum WatchModes {
     private static func interval(_ plan: ConsolePlan) -> Int {

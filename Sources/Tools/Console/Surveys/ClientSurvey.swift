@@ -1,6 +1,6 @@
 /// `:clients`: the connections of all nodes, and why the blocked ones are waiting.
-import Base
-import OS
+import A2Base
+import A2OS
 
 /// A line of CLIENT LIST.
 struct ClientReading {

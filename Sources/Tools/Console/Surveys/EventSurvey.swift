@@ -1,6 +1,6 @@
 /// `:events` and `:slow`: the merged event logs and slow logs of all nodes.
-import Base
-import OS
+import A2Base
+import A2OS
 
 /// An entry of SLOWLOG GET.
 private struct SlowCommand {

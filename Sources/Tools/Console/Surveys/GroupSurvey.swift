@@ -1,7 +1,7 @@
 /// `:groups KEY`: a stream's consumer groups and each consumer's pending entries. Nodes that agree share a row, so a
 /// region with unreplicated deliveries gets its own.
-import Base
-import OS
+import A2Base
+import A2OS
 
 final class GroupSurvey: Survey {
     private struct Position: Hashable {

@@ -1,8 +1,8 @@
 /// `:hot`: the most used keys. An a2 node samples them itself; other servers need MONITOR.
-import Base
-import Client
-import OS
-import RESP
+import A2Base
+import A2OS
+import A2RESP
+import A2RESPClient
 
 final class HotSurvey: Survey {
     private struct Key: Hashable {

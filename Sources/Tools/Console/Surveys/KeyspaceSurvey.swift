@@ -1,5 +1,5 @@
 /// `:keyspaces`: the owner and the voters of each strong keyspace, and the failures that it can still survive.
-import Base
+import A2Base
 
 /// One entry of A2.KEYSPACE LIST.
 struct KeyspaceReading {

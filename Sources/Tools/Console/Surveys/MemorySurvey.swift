@@ -1,7 +1,7 @@
 /// `:memory`: memory use by key prefix, with SCAN and MEMORY USAGE, which every server supports.
 ///
 /// SCAN goes in hash order, so the keys measured so far are a random sample. Only a full scan finds a rare huge key.
-import Base
+import A2Base
 
 final class MemorySurvey: Survey {
     private struct Walk {

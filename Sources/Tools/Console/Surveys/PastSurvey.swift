@@ -1,6 +1,6 @@
 /// `:past`: each node's last hour, from A2.HISTORY. `:top` starts with it and appends its own readings.
-import Base
-import OS
+import A2Base
+import A2OS
 
 /// A node's metrics during a period of the console's clock.
 struct PastPeriod {

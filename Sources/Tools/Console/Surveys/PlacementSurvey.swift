@@ -1,6 +1,6 @@
 /// `:placement`: the partitions that are short of copies, the nodes by zone, and the moves with what they wait for.
-import Base
-import Client
+import A2Base
+import A2RESPClient
 
 final class PlacementSurvey: Survey {
     private typealias Answer = (node: NodeReading, found: PlacementReading)

@@ -1,5 +1,5 @@
 /// `:quota KEY`: each node's share of a quota, and how much of it is free, which only that node knows.
-import Base
+import A2Base
 
 final class QuotaSurvey: Survey {
     private let key: [UInt8]

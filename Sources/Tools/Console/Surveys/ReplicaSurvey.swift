@@ -1,5 +1,5 @@
 /// `:digest` of a Redis or Valkey primary and its replicas. These servers have no digests, so the console reads every key.
-import Base
+import A2Base
 
 final class ReplicaSurvey: Survey {
     private enum Step {

@@ -1,8 +1,8 @@
 /// A query to all nodes that yields a list: clients, events, hot keys. A survey serves both as a view and as a pane of
 /// `:top`, so it must not block.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 
 protocol Survey: AnyObject {
     /// The next requests; none for a node that is not involved.

@@ -1,6 +1,6 @@
+import A2OS
 /// The surveys as commands: their flags, and the wait until every node has answered.
-import Client
-import OS
+import A2RESPClient
 
 enum SurveyCommands {
     @Sendable

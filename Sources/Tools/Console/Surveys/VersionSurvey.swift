@@ -1,7 +1,7 @@
 /// `:versions`: the version vectors. For each replica, the latest write that each node has applied, and in how many
 /// partitions another node has a later one.
-import Base
-import OS
+import A2Base
+import A2OS
 
 final class VersionSurvey: Survey {
     /// By address and partition.

@@ -1,8 +1,8 @@
 /// Finds the names of diverged keys for the alerts of `:top`. The comparison blocks, so it has its own thread and
 /// connections.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 
 final class DivergedKeySearch: Sendable {
     struct Key {

@@ -2,10 +2,10 @@
 ///
 /// Only the write-ahead log has them, and replaying it would cost a node too much, so `a2 inspect history` reads the
 /// files if a node runs on this machine. Elsewhere the key's metadata shows the writes that its value consists of.
-import Base
-import Client
+import A2Base
+import A2OS
+import A2RESPClient
 import Glibc
-import OS
 
 final class HistorySurvey: Survey {
     private let key: NamedKey

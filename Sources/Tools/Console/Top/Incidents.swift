@@ -1,6 +1,6 @@
 /// Folds the log lines about failing and returning links into incidents: one network partition makes about twenty.
-import Base
-import OS
+import A2Base
+import A2OS
 
 /// A line of a node's log.
 struct NodeEvent {

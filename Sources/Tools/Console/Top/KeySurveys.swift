@@ -1,6 +1,6 @@
 /// The drill-down of `:top`: the keys of a prefix, and a key's value on one node or on each.
-import Base
-import OS
+import A2Base
+import A2OS
 
 final class KeyListSurvey: Survey {
     private struct Walk {

@@ -1,5 +1,5 @@
 /// Turns a node's successive readings into rates, latency percentiles and the history that `:top` draws.
-import Client
+import A2RESPClient
 
 /// Command durations in buckets that each reach from half of their bound to their bound.
 struct LatencyHistogram: Equatable {

@@ -1,5 +1,5 @@
 /// The display state of `:top` and the user's pending action.
-import Base
+import A2Base
 
 struct TopChoices {
     enum Pane: String, CaseIterable {

@@ -1,5 +1,5 @@
 /// The node table of `:top`, and its JSON.
-import Base
+import A2Base
 
 extension ViewTop {
     private func isAway(_ node: Int) -> Bool {

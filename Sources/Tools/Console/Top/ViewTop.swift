@@ -1,7 +1,7 @@
 /// The screen contents of `:top` for a width and a height: alerts, then one pane.
 ///
 /// Pure: `ViewTopSession` handles keys and queries, `ViewTopScreen` the terminal and the clock.
-import Base
+import A2Base
 
 struct ViewTop: ClusterView {
     enum Sort: Int, CaseIterable {

@@ -1,8 +1,8 @@
 /// The terminal loop of `:top`: polls, draws, reads keys and restores the terminal.
-import CEdit
+import A2CEdit
+import A2OS
+import A2Options
 import Glibc
-import OS
-import Options
 
 enum ViewTopScreen {
     /// Ctrl-Z.

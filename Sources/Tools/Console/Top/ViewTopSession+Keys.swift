@@ -1,6 +1,6 @@
 /// The key bindings of `:top`.
-import Base
-import OS
+import A2Base
+import A2OS
 
 extension ViewTopSession {
     enum Key: Equatable {

@@ -1,8 +1,8 @@
 /// The queries and state of `:top` between redraws. Only the visible pane queries, so `:top` costs a node under five
 /// commands a second.
-import Base
-import Client
-import OS
+import A2Base
+import A2OS
+import A2RESPClient
 
 final class ViewTopSession {
     static let refreshChoices: [Int64] = [200, 500, 1000, 2000, 5000, 10_000, 30_000]

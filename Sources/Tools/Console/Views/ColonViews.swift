@@ -1,10 +1,10 @@
 /// The views of the cluster as commands of the console.
-import Base
-import CEdit
-import Client
-import OS
-import Options
-import RESP
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 
 enum ColonViews {
     static var names: [String] { ViewCommand.all.map(\.name) }

@@ -1,5 +1,5 @@
 /// Lines below the prompt that are redrawn in place. The last version stays on the screen.
-import OS
+import A2OS
 
 struct LiveBlock {
     private var rows = 0

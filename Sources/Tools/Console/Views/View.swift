@@ -1,6 +1,6 @@
 /// A view: text for a given width, a JSON document, and whether it reports a problem.
-import Base
-import Options
+import A2Base
+import A2Options
 
 protocol ClusterView {
     func lines(_ style: ViewStyle) -> [ViewLine]

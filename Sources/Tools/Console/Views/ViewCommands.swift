@@ -2,11 +2,11 @@
 ///
 /// To add one, add a row to Options/ConsoleCommands and one here, and either a `Survey` or a query in
 /// `ClusterQuestions` with its view. All take --json and --timeout.
-import Base
-import Client
+import A2Base
+import A2OS
+import A2Options
+import A2RESPClient
 import Glibc
-import OS
-import Options
 
 /// The console state that a view needs.
 struct ViewContext {

@@ -1,6 +1,6 @@
 /// `:digest`: whether the nodes agree, and if not, which keys differ and why.
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 struct ViewDigest: ClusterView {
     let reading: DigestReading

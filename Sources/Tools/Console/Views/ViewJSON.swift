@@ -1,5 +1,5 @@
 /// The parts that the JSON documents of all views share.
-import Base
+import A2Base
 
 extension JSONValue {
     /// Increases when a member is removed or changes its meaning, not when one is added.

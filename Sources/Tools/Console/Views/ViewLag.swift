@@ -2,7 +2,7 @@
 ///
 /// Rows are readers and columns are writers. A cell shows the reader's lag and the number of the writer's frames that
 /// it has not acknowledged. If the matrix does not fit, its cells are listed, the worst first.
-import Base
+import A2Base
 
 struct ViewLag: ClusterView {
     let reading: ClusterReading

@@ -1,5 +1,5 @@
 /// A survey's result: a summary, and a table with a JSON document for each row.
-import Base
+import A2Base
 
 struct ViewList: ClusterView {
     struct Row {

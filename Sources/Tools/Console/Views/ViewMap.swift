@@ -1,5 +1,5 @@
 /// `:map`: the links between the nodes, a line for each direction, as text or as a graph for Graphviz.
-import Base
+import A2Base
 
 struct ViewMap: ClusterView {
     let reading: ClusterReading

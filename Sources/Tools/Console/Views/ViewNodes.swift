@@ -1,5 +1,5 @@
 /// `:nodes`: the nodes, with their addresses and health.
-import Base
+import A2Base
 
 struct ViewNodes: ClusterView {
     let reading: ClusterReading

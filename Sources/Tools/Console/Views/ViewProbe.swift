@@ -1,5 +1,5 @@
 /// `:probe`: how long a write on one node takes to become visible on each other.
-import Base
+import A2Base
 
 enum ProbeOutcome: Equatable {
     /// Measured from the writer's reply; 0 if it was already there.

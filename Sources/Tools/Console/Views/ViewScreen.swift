@@ -1,9 +1,9 @@
 /// Full-screen mode: raw input and the alternate screen, both restored on any exit.
-import Base
-import CEdit
+import A2Base
+import A2CEdit
+import A2OS
+import A2Options
 import Glibc
-import OS
-import Options
 
 final class ViewScreen {
     /// Blocked, so that the loop can restore the screen before the process ends.

@@ -1,5 +1,5 @@
 /// The table of `:diff` and `:meta`: a row for each attribute and a column for each node.
-import Base
+import A2Base
 
 struct SideCell: Equatable {
     var text: String

@@ -1,6 +1,6 @@
 /// Measures text in terminal columns and makes it fit, for all views.
-import Base
-import Client
+import A2Base
+import A2RESPClient
 
 enum ViewText {
     /// Terminal columns; 0 for combining characters.

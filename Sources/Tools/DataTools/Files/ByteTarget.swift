@@ -1,7 +1,8 @@
+import A2Base
+import A2OS
+import A2RDB
 /// A tool's output: standard output, or a file that gets its final name only when complete.
-import Base
-import OS
-import RDB
+import A2ToolSupport
 
 final class ByteTarget {
     /// For messages; nil for standard output.

@@ -1,14 +1,15 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Storage
 /// `a2 inspect key` and `snapshot`: the full state of a key on disk or on a node, or of all keys in a snapshot.
-import Base
-import CRDT
-import Client
-import Engine
-import Options
-import RESP
-import Storage
+import A2ToolSupport
 
-enum KeyVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum KeyVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let name = Array(try tool.operand(0, "KEY").utf8)
         let database = try tool.arguments.integer("db", in: 0...Limits.storedDatabases - 1) ?? 0
         if tool.value("data-dir") != nil, NodeAccess.namesNode(tool.arguments) {
@@ -108,9 +109,9 @@ enum KeyPage {
     }
 }
 
-enum ReplyText {
+public enum ReplyText {
     /// On one line.
-    static func short(_ reply: ReplyValue) -> String {
+    public static func short(_ reply: ReplyValue) -> String {
         if let entries = reply.entries, case .map = reply.plain {
             return "{" + entries.map { "\($0.key.text ?? ""): \(short($0.value))" }.joined(separator: ", ") + "}"
         }
@@ -120,7 +121,7 @@ enum ReplyText {
 }
 
 extension JSONWriter {
-    mutating func reply(_ reply: ReplyValue) {
+    public mutating func reply(_ reply: ReplyValue) {
         switch reply.plain {
         case .integer(let number): value(number)
         case .null, .nullArray: value(.null)
@@ -139,8 +140,8 @@ extension JSONWriter {
     }
 }
 
-enum InspectSnapshotVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum InspectSnapshotVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
         let survey = try SnapshotSurvey(source, tool)
         guard tool.has("keys") else {

@@ -1,8 +1,10 @@
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2PeerWire
 /// Formats log entries as text and as JSON.
-import Base
-import CRDT
-import Engine
-import Replication
+import A2ToolSupport
 
 /// Selects log entries.
 struct LogFilter {

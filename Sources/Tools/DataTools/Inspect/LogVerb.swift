@@ -1,14 +1,16 @@
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
 /// `a2 inspect log`: prints every readable log entry; `--fix` truncates a torn tail.
-import Base
-import CRDT
-import Engine
-import OS
-import Options
-import Replication
-import Storage
+import A2ToolSupport
 
-enum LogVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum LogVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         if tool.has("fix") { return try LogFix.run(tool) }
         var printer = try LogPrinter(tool)
         let wanted = try segments(tool)
@@ -291,8 +293,8 @@ private enum LogFix {
 }
 
 /// `a2 inspect segments`.
-enum SegmentsVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum SegmentsVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let directory = try DataDirectory(tool.dataDirectory, on: SystemDisk(), for: .reading)
         let reading = try LogReading(directory)
         let manifest = try Manifest.read(from: directory)

@@ -1,10 +1,11 @@
+import A2Base
+import A2CRDT
 /// Formats and parses stamps, version vectors and amounts.
-import Base
-import CRDT
+import A2ToolSupport
 
-enum StampText {
+public enum StampText {
     /// Reads `Stamp.description`: "1800000000000+0@1.2", or "0".
-    static func stamp(_ text: String) -> Stamp? {
+    public static func stamp(_ text: String) -> Stamp? {
         if text == "0" { return .zero }
         guard let plus = text.firstIndex(of: "+"), let at = text.firstIndex(of: "@"), plus < at,
             let milliseconds = Int64(text[..<plus]), let counter = UInt64(text[text.index(after: plus)..<at]),
@@ -50,13 +51,13 @@ enum StampText {
 }
 
 extension JSONWriter {
-    mutating func field(_ name: String, _ stamp: Stamp) { field(name, stamp.description) }
+    public mutating func field(_ name: String, _ stamp: Stamp) { field(name, stamp.description) }
 
-    mutating func field(_ name: String, _ versions: VersionVector) {
+    public mutating func field(_ name: String, _ versions: VersionVector) {
         array(name) { json in for stamp in versions.stamps { json.value(stamp.description) } }
     }
 
-    mutating func field(_ name: String, _ amount: Amount) { field(name, StampText.amount(amount)) }
+    public mutating func field(_ name: String, _ amount: Amount) { field(name, StampText.amount(amount)) }
 }
 
 extension JSONObject {

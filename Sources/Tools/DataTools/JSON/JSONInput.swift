@@ -1,6 +1,7 @@
+import A2Base
 /// Reads the output of `JSONWriter` one value at a time: lines, or the elements of one array. Only the current value is
 /// in memory.
-import Base
+import A2ToolSupport
 
 struct JSONInput {
     private let source: ByteSource

@@ -1,6 +1,7 @@
+import A2Base
+import A2CRDT
 /// Lifetime marks as JSON and as text, and back from JSON.
-import Base
-import CRDT
+import A2ToolSupport
 
 extension LifetimeMark.Flags {
     fileprivate static let names: [(flag: Self, name: String)] = [

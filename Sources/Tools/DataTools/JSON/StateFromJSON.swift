@@ -1,7 +1,8 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
 /// Parses the output of `StateJSON`. `StateReader` validates the result, so a node will accept it.
-import Base
-import CRDT
-import Engine
+import A2ToolSupport
 
 /// Assembles a partition's state from its objects.
 final class StateFromJSON {

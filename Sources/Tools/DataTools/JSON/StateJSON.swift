@@ -1,9 +1,10 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
 /// A partition's state as JSON objects: one for its head and one per slice and key. Converting back gives identical
 /// bytes.
-import Base
-import CRDT
-import Engine
-import NodeState
+import A2ToolSupport
 
 /// Writes the objects of one state after the other; `line` is called with each.
 struct StateJSON {
@@ -102,7 +103,7 @@ extension JSONWriter {
     }
 
     /// For a report: `place`, but a system record has the field "record" instead of "db" and "key".
-    mutating func reportedPlace(_ key: DatabaseKey) {
+    public mutating func reportedPlace(_ key: DatabaseKey) {
         guard let label = key.recordLabel else { return place(key) }
         field("record", label)
         if !key.element.isEmpty { field("element", key.element) }
@@ -238,7 +239,7 @@ extension DatabaseKey {
     fileprivate var recordLabel: String? { SystemRecord.label(database: database, key: key, quoting: DiffVerb.quoted) }
 
     /// The database and name of a client's key, or the label of a system record in parentheses.
-    var shownName: String {
+    public var shownName: String {
         recordLabel.map { "(\($0))" } ?? "\(database) \(DiffVerb.quoted(key))"
     }
 

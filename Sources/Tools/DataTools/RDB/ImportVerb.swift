@@ -1,15 +1,15 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2RDB
+import A2RESPClient
+import A2Storage
 /// `a2 snapshot import-rdb`: imports a Redis dump file or a running server into a snapshot or a node.
-import Base
-import CRDT
-import Client
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import RDB
-import Storage
+import A2ToolSupport
 
 /// A key being imported.
 struct ImportedKey {
@@ -74,18 +74,18 @@ struct ImportedKey {
 }
 
 /// The outcome of an import.
-struct ImportReport {
+public struct ImportReport {
     var keys = 0
     var counters = 0
     var expired = 0
     /// By type.
     private(set) var skipped: [String: Int] = [:]
     /// The first few keys of the skipped ones, for the operator to find them.
-    private(set) var skippedKeys: [String] = []
+    public private(set) var skippedKeys: [String] = []
     var facts: [(name: String, value: String)] = []
 
     /// Redis drops empty collections too when it loads a dump.
-    var isComplete: Bool { skipped.keys.allSatisfy { $0.hasPrefix("empty ") } }
+    public var isComplete: Bool { skipped.keys.allSatisfy { $0.hasPrefix("empty ") } }
 
     mutating func skip(_ type: String, count: Int = 1) {
         if count > 0 { skipped[type, default: 0] += count }
@@ -125,12 +125,12 @@ protocol ImportSource {
 }
 
 /// Which keys to import, and which to treat as counters.
-struct ImportRules {
+public struct ImportRules {
     let glob: [UInt8]
     let counterGlobs: [[UInt8]]
     let now: Int64
 
-    init(_ tool: Tool) {
+    public init(_ tool: Tool) {
         glob = Array((tool.value("key") ?? "*").utf8)
         counterGlobs = tool.arguments.values("counter-keys").map { Array($0.utf8) }
         now = SystemClock.wallMilliseconds
@@ -153,7 +153,7 @@ struct ImportRules {
     }
 }
 
-enum ImportVerb {
+public enum ImportVerb {
     /// A node evicts in the background, so it may not have begun when the last key is written.
     private static func isAboutToEvict(_ connection: Connection) -> Bool {
         guard let info = try? connection.info("memory"), info["maxmemory_policy"] != "noeviction",
@@ -162,10 +162,9 @@ enum ImportVerb {
         return info.integer("used_memory") ?? 0 > limit
     }
 
-    static func run(_ tool: Tool) throws -> Int32 {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let from = try tool.operand(0, "FILE")
         let rules = ImportRules(tool)
-        if tool.has("follow") { return try MigrateMain.follow(tool) }
         if tool.has("force") { throw UsageError("--force needs --follow") }
         if tool.has("check") { return try SourceCheck.run(from, tool) }
         let source: any ImportSource =
@@ -263,7 +262,7 @@ enum ImportVerb {
 }
 
 /// A dump file.
-struct RDBFile: ImportSource {
+public struct RDBFile: ImportSource {
     private let path: String
     private let rules: ImportRules
     private let tool: Tool

@@ -1,16 +1,17 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2Storage
 /// A snapshot of imported data, with all keys written at one time by one replica that no other node knows yet.
 ///
 /// A dump is unordered, while a snapshot is ordered by partition. A file is read in several passes, each for as many
 /// partitions as fit a memory bound, so any size works. Input that can be read only once is held in memory.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import Storage
+import A2ToolSupport
 
 struct ImportedSnapshot {
     private let source: any ImportSource

@@ -1,13 +1,14 @@
+import A2Base
+import A2Migration
+import A2NodeState
+import A2Options
+import A2RDB
+import A2RESPClient
 /// A running Redis, Valkey or a2 node, read key by key. The result is not a point-in-time snapshot. In a Redis Cluster,
 /// every primary is read.
-import Base
-import Client
-import Migration
-import NodeState
-import Options
-import RDB
+import A2ToolSupport
 
-struct LiveRedis: ImportSource {
+public struct LiveRedis: ImportSource {
     let shards: [(shard: SourceShard, fetcher: KeyFetcher)]
     private let rules: ImportRules
     private let tool: Tool
@@ -16,7 +17,7 @@ struct LiveRedis: ImportSource {
 
     /// Connects to all shards first, so that an unreachable one fails the import before it has written anything.
     /// `isFollower`: it will be read while it follows a source, and so holds all keys even in a spread cluster.
-    init(_ named: Connection, _ rules: ImportRules, _ tool: Tool, isFollower: Bool = false) throws {
+    public init(_ named: Connection, _ rules: ImportRules, _ tool: Tool, isFollower: Bool = false) throws {
         guard try isFollower || named.info()["a2_spread"] != "1" else {
             throw ToolFailure.refused("\(named.endpoint) is a node of a spread cluster: use a2 snapshot save --cluster")
         }
@@ -39,7 +40,7 @@ struct LiveRedis: ImportSource {
     }
 
     var isRepeatable: Bool { false }
-    var connections: [Connection] { shards.map(\.fetcher.connection) }
+    public var connections: [Connection] { shards.map(\.fetcher.connection) }
 
     private func asking<Value>(_ body: () throws(ClientError) -> Value) throws(ToolFailure) -> Value {
         do { return try body() } catch { throw .client(error) }

@@ -1,10 +1,11 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2NodeState
+import A2Options
+import A2RDB
 /// Writing a dump that Redis loads: keys of all types with their deadlines, and libraries of functions.
-import Base
-import CRDT
-import Commands
-import NodeState
-import Options
-import RDB
+import A2ToolSupport
 
 final class RDBWriter {
     private let target: ByteTarget

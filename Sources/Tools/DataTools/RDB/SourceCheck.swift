@@ -1,21 +1,22 @@
+import A2Base
+import A2Commands
+import A2Migration
+import A2NodeState
+import A2Options
+import A2RESP
+import A2RESPClient
 /// `import-rdb --check`: what a running Redis uses that a2 lacks, and how much memory a2 needs for its keys. It writes
 /// nothing. Commands come from the server's statistics, and types from a sample of its keys.
-import Base
-import Client
-import Commands
-import Migration
-import NodeState
-import Options
-import RESP
+import A2ToolSupport
 
-struct SourceCheck {
+public struct SourceCheck {
     private(set) var version = ""
     private(set) var shardCount = 0
     private(set) var keyCount = 0
     private(set) var sourceBytes = 0
-    private(set) var estimatedBytes = 0
+    public private(set) var estimatedBytes = 0
     /// Data or commands that would not work on a2.
-    private(set) var obstacles: [String] = []
+    public private(set) var obstacles: [String] = []
     /// The operator has to carry these over.
     private(set) var notes: [String] = []
     private var unknownSettings: Set<String> = []
@@ -28,7 +29,7 @@ struct SourceCheck {
         .maxmemory, .maxmemoryPolicy, .notifyKeyspaceEvents, .timeout, .maxclients, .protoMaxBulkLen,
     ]
 
-    init(_ source: LiveRedis, _ tool: Tool) throws {
+    public init(_ source: LiveRedis, _ tool: Tool) throws {
         var calls: [String: Int] = [:]
         for (_, fetcher) in source.shards {
             let info = try fetcher.connection.info("all")
@@ -48,7 +49,7 @@ struct SourceCheck {
             if info.integer("number_of_cached_scripts") ?? 0 > 0 {
                 note("cached scripts are not copied: clients must load them again after NOSCRIPT")
             }
-            if let text = Switch.otherWriter(of: info) { note("the source \(text)") }
+            if let text = Self.otherWriter(of: info) { note("the source \(text)") }
             try checkServer(fetcher.connection)
         }
         for (name, count) in calls.sorted(by: { $0.key < $1.key }) where count > 0 && !Self.hasCommand(name) {
@@ -107,7 +108,7 @@ struct SourceCheck {
         }
     }
 
-    func print(_ tool: Tool) {
+    public func print(_ tool: Tool) {
         let shards = shardCount > 1 ? " in \(shardCount) shards" : ""
         tool.print("\(version): \(keyCount) keys\(shards), \(String(humanBytes: sourceBytes)) of memory")
         tool.print("every a2 node needs about \(String(humanBytes: estimatedBytes)) for these keys")
@@ -141,5 +142,16 @@ struct SourceCheck {
             tool.note("\(check.unknownSettings.count) settings tune parts of Redis that a2 lacks; --json lists them")
         }
         return check.obstacles.isEmpty ? ExitStatus.success : ExitStatus.negative
+    }
+}
+
+extension SourceCheck {
+    public static func otherWriter(of source: InfoText) -> String? {
+        if source["role"] == "slave" {
+            return "is a replica, so writes to its primary would be lost. For the switch, run a2 migrate with "
+                + "\(source["master_host"] ?? ""):\(source["master_port"] ?? "") as the source; the copy is kept"
+        }
+        guard source["a2_version"] != nil else { return nil }
+        return "is an a2 node, whose peers cannot be paused. For the switch, stop the writers and add --writers-stopped"
     }
 }

@@ -1,8 +1,9 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
 /// The expiry horizons of a state's collections. A collection's lifetime marks may follow its elements, so finding them
 /// takes a separate pass.
-import Base
-import CRDT
-import Engine
+import A2ToolSupport
 
 struct CollectionHorizons {
     private var horizons: [DatabaseKey: Int64] = [:]

@@ -1,16 +1,17 @@
+import A2Base
+import A2CRDT
+import A2RDB
 /// A key reduced to what a2 and Redis must agree on, whatever the encoding or the order in which each stores it.
-import Base
-import CRDT
-import RDB
+import A2ToolSupport
 
-struct ComparedValue: Equatable {
+public struct ComparedValue: Equatable {
     private let fingerprint: UInt128
     private let type: ValueType
     private let deadline: Int64?
     /// Kept only for --values.
     private let elements: [[[UInt8]]]
 
-    static func == (left: ComparedValue, right: ComparedValue) -> Bool { left.fingerprint == right.fingerprint }
+    public static func == (left: ComparedValue, right: ComparedValue) -> Bool { left.fingerprint == right.fingerprint }
 
     /// Nil if the key has expired.
     init?(_ key: VisibleKey, at now: Int64, isShown: Bool) {

@@ -1,15 +1,16 @@
+import A2Base
+import A2CRDT
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
 /// `a2 snapshot diff`: two snapshots, data directories or running nodes, key by key. Only one partition of each is in
 /// memory at a time. `ValueDiff` takes over if one side is Redis.
-import Base
-import CRDT
-import Consensus
-import Engine
-import NodeState
-import OS
-import Options
+import A2ToolSupport
 
-enum DiffVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum DiffVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let sides = try (0..<2).map { try ComparedSide(try tool.operand($0, "FILE"), tool) }
         let held = try sides.map { side in
             if case .snapshot(let source) = side { try source.partitions(tool) } else { PartitionSet.all }
@@ -78,7 +79,7 @@ enum DiffVerb {
         }
     }
 
-    static func quoted(_ bytes: [UInt8]) -> String {
+    public static func quoted(_ bytes: [UInt8]) -> String {
         var text = "\""
         for scalar in String(decoding: bytes, as: UTF8.self).unicodeScalars {
             switch scalar {

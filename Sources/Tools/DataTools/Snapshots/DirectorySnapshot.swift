@@ -1,15 +1,16 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
 /// A data directory as a snapshot: its newest snapshot plus the later log, replayed as at startup. The directory is not
 /// changed, and no node may be running on it.
-import Base
-import CRDT
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2ToolSupport
 
 final class DirectorySnapshot: SnapshotSource {
     let path: String

@@ -1,6 +1,7 @@
+import A2Base
+import A2CRDT
 /// Values of a state that no reader sees, because their key holds a later value of another type.
-import Base
-import CRDT
+import A2ToolSupport
 
 extension VisibleKeys {
     /// A collection is listed as a whole.

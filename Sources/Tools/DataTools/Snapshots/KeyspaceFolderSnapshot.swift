@@ -1,11 +1,12 @@
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2PeerWire
+import A2Storage
 /// The folder of one strong keyspace as a snapshot of ordinary keys, such as a folder that a recovery has set aside.
-import Base
-import Core
-import Engine
-import NodeState
-import OS
-import Replication
-import Storage
+import A2ToolSupport
 
 struct KeyspaceFolderSnapshot: SnapshotSource {
     let name: String

@@ -1,15 +1,16 @@
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2RESP
+import A2RESPClient
+import A2Storage
 /// A running node as a snapshot, fetched partition by partition over its client port. For a spread cluster it is
 /// either that node's part, or all data, which it then fetches from the holders.
-import Base
-import Client
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import RESP
-import Replication
-import Storage
+import A2ToolSupport
 
 final class NodeSnapshot: SnapshotSource {
     let connection: Connection

@@ -1,9 +1,10 @@
+import A2Base
+import A2CRDT
+import A2RESP
+import A2RESPClient
 /// Writes keys to a running node or Redis as a client. The node gives them new stamps, so they win over everything it
 /// has seen, including an accidental FLUSHALL.
-import Base
-import CRDT
-import Client
-import RESP
+import A2ToolSupport
 
 final class NodeWriter {
     private let connection: Connection

@@ -1,11 +1,12 @@
+import A2Base
 /// A snapshot of a node that holds only some partitions. No verb takes it for all data unless --partial says so.
-import Base
-import Client
-import Core
-import Engine
-import Options
-import Replication
-import Storage
+import A2Execution
+import A2Keyspace
+import A2Options
+import A2PeerWire
+import A2RESPClient
+import A2Storage
+import A2ToolSupport
 
 /// Has empty states in place of the other partitions, whose sections may contain parts of a copy.
 private struct PartialSnapshot: SnapshotSource {

@@ -1,9 +1,10 @@
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
 /// Reads each partition of a spread cluster from its home, or from another holder if that fails.
-import Base
-import Client
-import OS
-import Options
-import RESP
+import A2ToolSupport
 
 final class PartitionHolders {
     private let first: Connection
@@ -62,7 +63,7 @@ final class PartitionHolders {
 }
 
 extension Connection {
-    func placement() throws(ToolFailure) -> PlacementReading {
+    public func placement() throws(ToolFailure) -> PlacementReading {
         guard let placement = PlacementReading(try toolReply(["A2.PLACEMENT"])) else {
             throw .refused("\(endpoint) sent an unexpected reply to A2.PLACEMENT")
         }

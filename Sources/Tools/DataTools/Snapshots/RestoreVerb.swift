@@ -1,20 +1,21 @@
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESPClient
+import A2Storage
 /// `a2 snapshot restore`: restores a snapshot into a data directory or a running node.
 ///
 /// A node restored from an old snapshot as the same replica would reuse stamps, and its peers would silently drop those
 /// writes. So it gets a new incarnation and the next generation, and its identity records an unclean shutdown, which
 /// makes it first recover its own writes from peers.
-import Base
-import Client
-import Core
-import Engine
-import Migration
-import NodeState
-import OS
-import Options
-import Storage
+import A2ToolSupport
 
-enum RestoreVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum RestoreVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         if let until = tool.value("until") { return try UndoVerb.run(until: until, tool) }
         if let flag = ["overwrite", "db", "limit"].first(where: tool.has) {
             throw UsageError("--\(flag) needs --until TIME")

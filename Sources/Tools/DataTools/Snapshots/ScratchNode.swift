@@ -1,13 +1,14 @@
 /// Partitions in a tool's own memory, for a snapshot and a log to be replayed into.
 
-import Base
-import Commands
-import Core
-import Engine
-import NodeState
-import OS
-import Replication
-import Storage
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Storage
+import A2ToolSupport
 
 /// Single-threaded, so no locking.
 struct Undisturbed: PartitionLocking {

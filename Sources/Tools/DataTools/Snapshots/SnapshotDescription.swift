@@ -1,11 +1,12 @@
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2PeerWire
+import A2Storage
 /// A snapshot's metadata, in any format.
-import Base
-import Core
-import Engine
-import Replication
-import Storage
+import A2ToolSupport
 
-struct SnapshotDescription: Equatable {
+public struct SnapshotDescription: Equatable {
     var header: SnapshotHeader
     /// Available at once for a binary file, but only at the end for a text.
     var footer: SnapshotFooter?
@@ -21,10 +22,10 @@ struct SnapshotDescription: Equatable {
 }
 
 /// One partition's state. `pieces` are the lengths it was written in.
-typealias SectionBody = (_ partition: Int, _ pieces: [Int], _ state: ByteView) throws(ToolFailure) -> Void
+public typealias SectionBody = (_ partition: Int, _ pieces: [Int], _ state: ByteView) throws(ToolFailure) -> Void
 
 /// Yields a snapshot section by section.
-protocol SnapshotSource {
+public protocol SnapshotSource {
     /// For messages.
     var name: String { get }
     var description: SnapshotDescription { get throws(ToolFailure) }

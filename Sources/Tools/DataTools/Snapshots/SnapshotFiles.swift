@@ -1,7 +1,8 @@
+import A2Base
+import A2OS
+import A2Storage
 /// Snapshot files in a node's binary format, and format detection.
-import Base
-import OS
-import Storage
+import A2ToolSupport
 
 struct BinarySnapshot: SnapshotSource {
     let reader: SnapshotReader
@@ -66,9 +67,9 @@ extension ByteSource {
     }
 }
 
-enum SnapshotOpening {
+public enum SnapshotOpening {
     /// Opens a file in either format, detected by its first byte. `-` is standard input, which is held in memory.
-    static func file(_ path: String) throws(ToolFailure) -> any SnapshotSource {
+    public static func file(_ path: String) throws(ToolFailure) -> any SnapshotSource {
         if path == "-" {
             let contents: FileContents
             do throws(StorageError) { contents = try ByteSource.wholeInput() } catch { throw .storage(error) }

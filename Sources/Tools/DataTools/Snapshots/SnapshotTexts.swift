@@ -1,8 +1,9 @@
+import A2Base
+import A2Keyspace
+import A2Storage
 /// Snapshots as JSON: one object per line, or one array of the same objects. The first is the header and the last the
 /// footer, with the partitions in between. Converting back gives an identical file.
-import Base
-import Engine
-import Storage
+import A2ToolSupport
 
 final class TextTarget: SnapshotTarget {
     private let target: ByteTarget

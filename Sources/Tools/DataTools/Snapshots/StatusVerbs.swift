@@ -1,14 +1,15 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2OS
+import A2Options
 /// `a2 snapshot status` and `verify`: print a snapshot's metadata and check it.
-import Base
-import CRDT
-import Engine
-import OS
-import Options
-import Replication
-import Storage
+import A2PeerWire
+import A2Storage
+import A2ToolSupport
 
-enum StatusVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum StatusVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let path = try tool.operand(0, "FILE")
         if SnapshotOpening.isDirectory(path) {
             printReach(try LogArchive(path, on: SystemDisk()), tool)
@@ -41,8 +42,8 @@ enum StatusVerb {
     }
 }
 
-enum VerifyVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum VerifyVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         if tool.has("quick"), tool.has("full") { throw UsageError("--quick and --full cannot be combined") }
         let path = try tool.operand(0, "FILE")
         let source = try SnapshotOpening.file(path)
@@ -89,9 +90,9 @@ enum VerifyVerb {
 }
 
 /// A snapshot read once from front to back.
-struct SnapshotSurvey {
+public struct SnapshotSurvey {
     let name: String
-    let header: SnapshotHeader
+    public let header: SnapshotHeader
     let footer: SnapshotFooter
     /// Over everything stored, computed as the writer did.
     let digest: StateDigest
@@ -103,7 +104,7 @@ struct SnapshotSurvey {
     private(set) var pendingRemoves = 0
     private(set) var newest = Stamp.zero
 
-    init(_ source: any SnapshotSource, _ tool: Tool) throws(ToolFailure) {
+    public init(_ source: any SnapshotSource, _ tool: Tool) throws(ToolFailure) {
         let description = try source.description
         name = source.name
         header = description.header

@@ -1,15 +1,17 @@
+import A2Base
+import A2CRDT
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Storage
+import A2Strong
 /// The keys of strong keyspaces in a snapshot.
 ///
 /// Each key is stored with its hash partition, in a slice after the CRDT keys. So every tool that reads a snapshot
 /// sees them as ordinary keys. Only a restore into a data directory separates them again, by the catalog.
-import Base
-import CRDT
-import Consensus
-import Core
-import Engine
-import NodeState
-import OS
-import Storage
+import A2ToolSupport
 
 struct OpenKeyspace: Equatable {
     let id: KeyspaceID

@@ -1,15 +1,16 @@
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESPClient
+import A2Storage
 /// `a2 snapshot diff` with Redis as one side. It keeps a fingerprint of each key of the first side in memory.
-import Base
-import CRDT
-import Client
-import Engine
-import Migration
-import NodeState
-import OS
-import Options
-import Storage
+import A2ToolSupport
 
-enum ComparedSide {
+public enum ComparedSide {
     case snapshot(any SnapshotSource)
     case server(LiveRedis)
     case dump(RDBFile)
@@ -53,16 +54,16 @@ enum ComparedSide {
     }
 }
 
-struct ValueDiff {
-    typealias Values = (left: ComparedValue?, right: ComparedValue?)
+public struct ValueDiff {
+    public typealias Values = (left: ComparedValue?, right: ComparedValue?)
 
-    private(set) var differences: [WaitedKey: Values] = [:]
-    private(set) var comparedCount = 0
+    public private(set) var differences: [WaitedKey: Values] = [:]
+    public private(set) var comparedCount = 0
     /// Keys that a2 cannot read, and which therefore differ.
-    private(set) var report = ImportReport()
+    public private(set) var report = ImportReport()
     private let isShown: Bool
 
-    init(_ left: ComparedSide, _ right: ComparedSide, _ tool: Tool) throws {
+    public init(_ left: ComparedSide, _ right: ComparedSide, _ tool: Tool) throws {
         let (isShown, now) = (tool.arguments.invoked.name == "diff" && tool.has("values"), SystemClock.wallMilliseconds)
         self.isShown = isShown
         var (unmatched, found, report) = ([WaitedKey: ComparedValue](), [WaitedKey: Values](), ImportReport())
@@ -81,7 +82,9 @@ struct ValueDiff {
     /// Reads the differing keys again, with `catchUp` between the sides, and forgets those that have become equal.
     /// Returns those that the left side has changed meanwhile, about which nothing can be said.
     @discardableResult
-    mutating func recheck(_ left: LiveRedis, _ right: LiveRedis, catchUp: () throws -> Void) throws -> Set<WaitedKey> {
+    public mutating func recheck(_ left: LiveRedis, _ right: LiveRedis, catchUp: () throws -> Void) throws -> Set<
+        WaitedKey
+    > {
         let keys = Array(differences.keys)
         let before = try values(of: keys, left)
         try catchUp()
@@ -92,7 +95,7 @@ struct ValueDiff {
         return Set(differences.keys.filter { before[$0] != after[$0] })
     }
 
-    mutating func keep(only keys: [WaitedKey]) {
+    public mutating func keep(only keys: [WaitedKey]) {
         differences = keys.reduce(into: [:]) { $0[$1] = differences[$1] }
     }
 
@@ -105,14 +108,14 @@ struct ValueDiff {
         return values
     }
 
-    var sorted: [(key: WaitedKey, value: Values)] {
+    public var sorted: [(key: WaitedKey, value: Values)] {
         differences.sorted {
             $0.key.database == $1.key.database
                 ? $0.key.name.lexicographicallyPrecedes($1.key.name) : $0.key.database < $1.key.database
         }
     }
 
-    static func line(_ key: WaitedKey, _ values: Values) -> String {
+    public static func line(_ key: WaitedKey, _ values: Values) -> String {
         let name = DatabaseKey(database: key.database, key: key.name).shownName
         return "\(values.left == nil ? "+" : values.right == nil ? "-" : "~") \(name)"
     }

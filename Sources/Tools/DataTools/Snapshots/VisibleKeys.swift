@@ -1,12 +1,13 @@
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2RDB
+import A2RESPClient
+import A2Storage
 /// The visible keys of a state, without stamps, for export to other systems.
-import Base
-import CRDT
-import Client
-import Commands
-import Engine
-import NodeState
-import RDB
-import Storage
+import A2ToolSupport
 
 struct VisibleKey {
     let database: Int

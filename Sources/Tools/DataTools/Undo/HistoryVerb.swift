@@ -4,18 +4,21 @@
 /// Frames do not record command names, to keep writes small. The events shown are the keyspace notifications that a
 /// peer emits for the same records.
 
-import Base
-import CRDT
-import Core
-import Engine
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
+import A2Strong
+import A2ToolSupport
 
-enum HistoryVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum HistoryVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let key = DatabaseKey(
             database: try tool.arguments.integer("db", in: 0...Limits.databasesMax - 1) ?? 0,
             key: Array(try tool.operand(0, "KEY").utf8))

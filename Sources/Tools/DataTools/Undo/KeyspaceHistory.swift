@@ -1,15 +1,17 @@
 /// The history of a strong keyspace in a data directory: its oldest snapshot, and the committed frames after that.
 
-import Base
-import CRDT
-import Commands
-import Consensus
-import Core
-import Engine
-import NodeState
-import OS
-import Replication
-import Storage
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2PeerWire
+import A2Storage
+import A2Strong
+import A2ToolSupport
 
 struct KeyspaceHistory {
     let id: KeyspaceID

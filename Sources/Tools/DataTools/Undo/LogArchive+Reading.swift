@@ -1,11 +1,12 @@
 /// Archive queries for undo and history: where to start, and which keys a frame wrote.
 
-import Base
-import CRDT
-import Core
-import OS
-import Replication
-import Storage
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Execution
+import A2OS
+import A2Storage
+import A2ToolSupport
 
 extension LogArchive {
     var title: String { "\(path), node \(identity.owner.node) of cluster '\(identity.clusterName)'" }

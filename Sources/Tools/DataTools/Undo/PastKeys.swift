@@ -1,10 +1,11 @@
 /// Reads the keys of a replayed partition as a client would. Exporting its state and decoding that again would take
 /// several times as long as the replay.
 
-import Base
-import CRDT
-import Core
-import Engine
+import A2Base
+import A2CRDT
+import A2Execution
+import A2Keyspace
+import A2ToolSupport
 
 extension PastSnapshot {
     /// The selected keys, as they were at the moment. `body` must not keep their names.

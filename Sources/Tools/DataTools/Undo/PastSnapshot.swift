@@ -2,14 +2,15 @@
 ///
 /// The tool runs next to the node, whose data may fill memory, so it replays only some partitions at a time.
 
-import Base
-import CRDT
-import Core
-import Engine
-import OS
-import Options
-import Replication
-import Storage
+import A2Base
+import A2CRDT
+import A2Execution
+import A2Keyspace
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
+import A2ToolSupport
 
 /// The keys that `--key` and `--db` name.
 struct KeySelection {

@@ -1,13 +1,14 @@
 /// The point that `--until` names: a time, a flush in the log, or one write of one key.
 
-import Base
-import Consensus
-import Core
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Base
+import A2Consensus
+import A2Execution
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2Storage
+import A2ToolSupport
 
 struct UndoMoment {
     let end: PastEnd

@@ -1,13 +1,13 @@
 /// The plan of an undo: each past key compared with the running node. Planning changes nothing, and carrying it out
 /// writes only the keys that it counted.
 
-import Base
-import CRDT
-import Core
-import Engine
-import OS
-import Options
-import Storage
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2OS
+import A2Options
+import A2Storage
+import A2ToolSupport
 
 struct UndoPlan {
     enum Verdict: Int, CaseIterable {

@@ -1,10 +1,11 @@
 /// The output of an undo: as text, the plan before the first write; as JSON, one document at the end.
 
-import Base
-import CRDT
-import Core
-import OS
-import Storage
+import A2Base
+import A2CRDT
+import A2Execution
+import A2OS
+import A2Storage
+import A2ToolSupport
 
 struct UndoReport {
     let plan: UndoPlan

@@ -1,12 +1,13 @@
 /// The running node that an undo writes to. Finds its directory, checks that it can accept the keys, and waits for its
 /// peers.
 
-import Base
-import Client
-import OS
-import Options
-import RESP
-import Storage
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Storage
+import A2ToolSupport
 
 struct UndoTarget {
     let connection: Connection

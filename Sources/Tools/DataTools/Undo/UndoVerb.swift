@@ -1,15 +1,16 @@
 /// `a2 snapshot restore --until`: restores the keys of a point in time into a running node or a new data directory. All
 /// checks run before the first write.
 
-import Base
-import CRDT
-import Client
-import Core
-import NodeState
-import OS
-import Options
-import Replication
-import Storage
+import A2Base
+import A2CRDT
+import A2Execution
+import A2NodeState
+import A2OS
+import A2Options
+import A2PeerWire
+import A2RESPClient
+import A2Storage
+import A2ToolSupport
 
 enum UndoVerb {
     static func run(until: String, _ tool: Tool) throws -> Int32 {

@@ -1,12 +1,13 @@
 /// Sends past keys to a node with A2.RESTORE, so that concurrent writes on other nodes win.
 
-import Base
-import CRDT
-import Client
-import Engine
-import OS
-import RDB
-import RESP
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2OS
+import A2RDB
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
 
 final class UndoWriter {
     private let connection: Connection

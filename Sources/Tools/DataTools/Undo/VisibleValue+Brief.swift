@@ -1,7 +1,7 @@
 /// A short, single-line summary of a value.
 
-import Base
-import CRDT
+import A2Base
+import A2CRDT
 
 extension VisibleValue {
     private static let partsShownMax = 6

@@ -1,5 +1,5 @@
 /// Completions for bash, zsh and fish, rendered from the tables. The repository keeps the output.
-import Options
+import A2Options
 
 public enum Completions {
     /// Nil for an unsupported shell.

@@ -1,5 +1,5 @@
 /// The output of `a2 generate` for Docker and Compose.
-import Options
+import A2Options
 
 public enum ContainerFiles {
     public static let dockerfile = #"""

@@ -1,5 +1,5 @@
 /// The output of `a2 generate kubernetes`: the three nodes of one region, in one Kubernetes cluster.
-import Options
+import A2Options
 
 public struct KubernetesSet {
     private let regions: [String]

@@ -1,7 +1,7 @@
 /// The output of `a2 serve --generate-unit`: a systemd unit that runs a2 with the other flags given.
 ///
 /// Requires systemd 252. Its sandbox forbids only features that a2 does not need.
-import Options
+import A2Options
 
 public enum ServiceUnit {
     /// Rejects secrets, since units are world-readable, and relative paths, since the working directory differs.

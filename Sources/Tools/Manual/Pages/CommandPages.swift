@@ -1,6 +1,6 @@
 /// a2-commands(7), generated from the command table.
-import Commands
-import NodeState
+import A2Commands
+import A2NodeState
 
 enum CommandPages {
     /// Groups and their commands, in table order.

@@ -1,5 +1,5 @@
 /// Help, rendered from the tables.
-import Options
+import A2Options
 
 public enum Help {
     /// The output of `a2` and `a2 help`.

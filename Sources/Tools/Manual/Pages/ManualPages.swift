@@ -1,5 +1,5 @@
 /// The manual pages that are generated from the tables of options and commands. The output is checked in.
-import Options
+import A2Options
 
 public enum ManualPages {
     /// Written by hand in man/. The binary does not contain them, so that an edit compiles nothing.

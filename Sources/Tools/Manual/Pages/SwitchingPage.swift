@@ -1,5 +1,5 @@
 /// a2-switching(7): the options of the earlier systems, from `ForeignOptionTable`.
-import Options
+import A2Options
 
 enum SwitchingPage {
     private static let paragraphs = [

@@ -1,5 +1,5 @@
 /// The page of a tool, such as a2-bench(1): its verbs and flags, and the notes its table has.
-import Options
+import A2Options
 
 enum ToolPages {
     static func page(_ tool: Subcommand) -> String {

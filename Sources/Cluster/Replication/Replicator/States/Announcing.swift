@@ -1,6 +1,6 @@
 /// Schedules heartbeats, and tracks which of their fences and cuts are durable.
-import Base
-import Replication
+import A2Base
+import A2Membership
 
 struct HeartbeatPace {
     private(set) var nextMilliseconds: Int64 = 0

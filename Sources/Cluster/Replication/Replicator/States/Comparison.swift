@@ -1,8 +1,8 @@
 /// A downstream's comparison with its peer: the peer reports its version vectors, and this node fetches what it lacks.
 ///
 /// Loading, the recovery of a node's own writes, departures and moves all wait for one.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 struct Comparison {
     /// The stream has begun or jumped, or the peer was asked again, and its report has not arrived.

@@ -1,6 +1,6 @@
 /// The progress of departed replicas, from their removal until their names can be reused.
-import Base
-import Replication
+import A2Base
+import A2PeerWire
 
 /// Departed replicas. This node counts each until it has compared with every member that may have more of its writes.
 struct Departures {

@@ -1,7 +1,8 @@
 /// The two ends of a replication stream.
-import Base
-import Engine
-import Replication
+import A2Base
+import A2Keyspace
+import A2Membership
+import A2PeerWire
 
 extension PeerLink {
     /// The upstream's state: the position in the local backlog, and what is queued for the peer.

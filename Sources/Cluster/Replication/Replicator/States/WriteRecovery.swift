@@ -3,6 +3,7 @@
 ///     decided → asking → confirming → opening → decided
 ///
 /// A node that has waited long enough skips the confirmation. A node that is barred from writing is decided at once.
+import A2Execution
 
 struct WriteRecovery {
     enum Phase {

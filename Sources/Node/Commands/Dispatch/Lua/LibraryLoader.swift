@@ -1,7 +1,7 @@
 /// Runs libraries in one thread's Lua state, to examine them for the catalog and to call their functions.
-import Base
-import CLua
-import NodeState
+import A2Base
+import A2CLua
+import A2NodeState
 
 public final class LibraryLoader {
     private struct Loaded {

@@ -1,6 +1,6 @@
 /// The parsed arguments of EVAL, EVALSHA and FCALL.
-import Base
-import NodeState
+import A2Base
+import A2NodeState
 
 public struct ScriptCall {
     /// The kind of the first argument.

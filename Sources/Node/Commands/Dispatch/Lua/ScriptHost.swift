@@ -1,9 +1,9 @@
 /// The callbacks from a running script into the node.
 ///
 /// LuaJIT calls C functions, which cannot be generic, so they call this class, which the executor subclasses.
-import Base
-import CLua
-import NodeState
+import A2Base
+import A2CLua
+import A2NodeState
 
 open class ScriptHost {
     /// Nil unless a library is being loaded.

@@ -1,8 +1,8 @@
 /// One thread's Lua state. It is opened by the first script and caches compiled code.
-import Base
-import CLua
-import NodeState
-import RESP
+import A2Base
+import A2CLua
+import A2NodeState
+import A2RESP
 
 /// A compiled script or function in one thread's Lua state.
 public struct CompiledCode {

@@ -1,8 +1,8 @@
 /// Fills a new data directory from the dump that Redis would have loaded, before `a2 serve` opens it.
 ///
 /// The node either gets all of that data or does not start.
-import OS
-import Options
+import A2OS
+import A2Options
 
 public enum InitialImport {
     private static func exists(_ path: String) -> Bool { Files.permissions(path) != nil }

@@ -1,28 +1,11 @@
-/// The entry point of `a2 snapshot`.
-import Base
-import CRDT
-import Engine
-import OS
-import Options
-import Storage
-
-public enum SnapshotMain {
-    public static func run(_ arguments: Arguments) -> Int32 {
-        Tool.run(arguments) { tool in
-            switch tool.verb {
-            case "save": try SaveVerb.run(tool)
-            case "status": try StatusVerb.run(tool)
-            case "verify": try VerifyVerb.run(tool)
-            case "restore": try RestoreVerb.run(tool)
-            case "diff": try DiffVerb.run(tool)
-            case "convert": try ConvertVerb.run(tool)
-            case "import-rdb": try ImportVerb.run(tool)
-            case "export-rdb": try ExportVerb.run(tool)
-            default: throw UsageError("snapshot needs a verb: save, status, verify, restore, diff, convert, …")
-            }
-        }
-    }
-}
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2OS
+import A2Options
+import A2Storage
+/// `a2 snapshot save`, `convert` and `export-rdb`: the verbs that copy a snapshot to a file.
+import A2ToolSupport
 
 extension Tool {
     /// The output path. Binary output never goes to a terminal.
@@ -41,14 +24,14 @@ extension Tool {
         return SnapshotFormat.named(path) ?? .binary
     }
 
-    func operand(_ index: Int, _ name: String) throws -> String {
+    public func operand(_ index: Int, _ name: String) throws -> String {
         guard index < arguments.operands.count else { throw UsageError("\(verb) needs a \(name)") }
         return arguments.operands[index]
     }
 }
 
-enum SaveVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum SaveVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let format = try tool.format(of: tool.value("output") ?? "")
         let path = try tool.output(isText: format != .binary)
         var source: any SnapshotSource
@@ -116,8 +99,8 @@ private final class KeyCounter: SnapshotTarget {
     }
 }
 
-enum ConvertVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum ConvertVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let format = try tool.format(of: tool.value("output") ?? "")
         let path = try tool.output(isText: format != .binary)
         var source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
@@ -164,8 +147,8 @@ extension ConvertVerb {
     }
 }
 
-enum ExportVerb {
-    static func run(_ tool: Tool) throws -> Int32 {
+public enum ExportVerb {
+    public static func run(_ tool: Tool) throws -> Int32 {
         let path = try tool.output(isText: false)
         let version = Int(try tool.arguments.choice("rdb-version") ?? "10") ?? 10
         let opened = try SnapshotOpening.anything(try tool.operand(0, "FILE"), tool)
