@@ -6,7 +6,7 @@ import A2Options
 
 typealias GeneratedFile = (path: String, text: String)
 
-func generate(_ arguments: Arguments) throws(UsageError) -> Int32 {
+func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
     let kind = arguments.operands[0]
     if kind != "kubernetes", let flag = ["region", "regions", "domain"].first(where: arguments.has) {
         throw arguments.usage("--\(flag) is for kubernetes")

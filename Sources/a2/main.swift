@@ -27,7 +27,7 @@ private func openStreams() {
 
 private func run(_ words: [String]) -> Int32 {
     do throws(UsageError) {
-        let arguments = try Arguments(words)
+        let arguments = try ParsedArguments(words)
         if arguments.has("help") {
             Terminal.print(Help.text(for: arguments.invoked))
             return ExitStatus.success
@@ -64,12 +64,12 @@ private func fail(_ message: String, _ status: Int32) -> Int32 {
 }
 
 /// Help for the program, a subcommand or a verb, as the operands select.
-private func help(_ arguments: Arguments) throws(UsageError) -> Int32 {
+private func help(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
     Terminal.print(try Help.text(forWords: arguments.operands))
     return ExitStatus.success
 }
 
-private func print(_ arguments: Arguments, oneOf names: [String], _ render: (String) -> String?) -> Int32 {
+private func print(_ arguments: ParsedArguments, oneOf names: [String], _ render: (String) -> String?) -> Int32 {
     let name = arguments.operands.first ?? ""
     guard let text = render(name) else {
         let words = names.joined(separator: ", ")
@@ -86,7 +86,7 @@ private func outputPath() -> String {
     return String(decoding: path.prefix(max(count, 0)).map(UInt8.init(bitPattern:)), as: UTF8.self)
 }
 
-private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
+private func serve(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
     if arguments.has("generate-config") {
         let named = arguments.has("json") ? "json" : try arguments.choice("format")
         let format = named.flatMap(ConfigurationFormat.init(rawValue:)) ?? ConfigurationFormat(path: outputPath())

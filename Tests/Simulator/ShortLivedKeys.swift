@@ -18,7 +18,7 @@ struct ShortLivedKeys {
         var earliestEndMilliseconds = Int64.max
     }
 
-    struct Session {
+    struct RenewedKey {
         let key: [UInt8]
         let keeper: Int
         var renewedAt: Int64
@@ -29,7 +29,7 @@ struct ShortLivedKeys {
     /// In the order of their first use.
     fileprivate(set) var names: [[UInt8]] = []
     fileprivate var uses: [[UInt8]: Use] = [:]
-    fileprivate var sessions: [Session] = []
+    fileprivate var sessions: [RenewedKey] = []
 
     fileprivate static let sessionMilliseconds: Int64 = 6000
     /// T stands for a time to live.
@@ -111,7 +111,7 @@ extension Cluster {
         _ = node.core.run([Array("SET".utf8), key, [118], Array("PX".utf8), timeToLive])
         note("\(slots[index].number) opens session \(text(key)) for \(slots[keeper].number)")
         noteUse(of: key, node, endsIn: ShortLivedKeys.sessionMilliseconds)
-        shortLived.sessions.append(ShortLivedKeys.Session(key: key, keeper: keeper, renewedAt: now))
+        shortLived.sessions.append(ShortLivedKeys.RenewedKey(key: key, keeper: keeper, renewedAt: now))
     }
 
     /// Called about once a second.

@@ -44,7 +44,7 @@ public enum ClientSecurity {
     private static let state = Guarded(State())
 
     /// Once, before the first connection.
-    public static func adopt(_ arguments: Arguments) throws(UsageError) {
+    public static func adopt(_ arguments: ParsedArguments) throws(UsageError) {
         guard arguments.invoked.allFlags.contains(where: { $0.name == "tls" }),
             SharedFlags.encryption().contains(where: { arguments.has($0.name) })
         else { return }
@@ -62,7 +62,7 @@ public enum ClientSecurity {
         } catch { throw UsageError(error.description) }
     }
 
-    private static func namesEncryptedNode(_ arguments: Arguments) -> Bool {
+    private static func namesEncryptedNode(_ arguments: ParsedArguments) -> Bool {
         // The console's later operands are the arguments of a command.
         let operands = arguments.operands.prefix(arguments.invoked.stopsAtOperand ? 1 : .max)
         return (["uri", "node", "into"].flatMap(arguments.values) + operands).contains {

@@ -6,7 +6,7 @@ import A2TLS
 import A2ToolSupport
 
 public enum CertificatesMain {
-    public static func run(_ arguments: Arguments) -> Int32 {
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
         Tool.run(arguments) { tool in
             let names = arguments.operands
             if let bad = names.first(where: { $0.isEmpty || $0.contains { "/, ".contains($0) } }) {

@@ -4,7 +4,7 @@ import A2OS
 import A2Options
 
 public enum BenchMain {
-    public static func run(_ arguments: Arguments) -> Int32 {
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
         guard let verb = BenchOptions.Verb(rawValue: arguments.invoked.name) else {
             preconditionFailure("a verb without a meaning: \(arguments.invoked.name)")
         }

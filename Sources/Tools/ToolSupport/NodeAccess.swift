@@ -7,7 +7,7 @@ import A2RESPClient
 
 public enum NodeAccess {
     /// Resolves a node. A missing password comes from flags, variables or a file.
-    public static func endpoint(_ text: String, _ arguments: Arguments) throws -> Endpoint {
+    public static func endpoint(_ text: String, _ arguments: ParsedArguments) throws -> Endpoint {
         var endpoint = try Endpoint(node: text)
         // Flags replace the login of a named connection, unless a lone password may be meant for a second server.
         let hasTwoServers = arguments.has("into") || arguments.operands.count > 1
@@ -28,7 +28,7 @@ public enum NodeAccess {
         return Endpoint.isAddress(text) || (try? Endpoint(node: text))?.name != nil
     }
 
-    private static func password(_ arguments: Arguments) throws -> String? {
+    private static func password(_ arguments: ParsedArguments) throws -> String? {
         if let password = arguments.value("password") { return password }
         if let path = arguments.value("password-file") { return try Files.firstLine(of: path) }
         if arguments.has("askpass") { return try PasswordPrompt.ask() }
@@ -38,7 +38,7 @@ public enum NodeAccess {
     /// A partition's state may be larger than any value.
     private static var replyBytesMax: Int { 1 << 40 }
 
-    public static func connect(_ text: String, _ arguments: Arguments) throws -> Connection {
+    public static func connect(_ text: String, _ arguments: ParsedArguments) throws -> Connection {
         try connect(try endpoint(text, arguments), tool: arguments.subcommand.name)
     }
 
@@ -46,12 +46,12 @@ public enum NodeAccess {
         try Connection(endpoint, protocolVersion: .preferThree, clientName: "a2-\(tool)", replyBytesMax: replyBytesMax)
     }
 
-    public static func namesNode(_ arguments: Arguments) -> Bool {
+    public static func namesNode(_ arguments: ParsedArguments) -> Bool {
         ["node", "host", "port"].contains(where: arguments.has)
     }
 
     /// The nodes named by --node or by -h and -p, or else the default connection, or else the node on this machine.
-    public static func nodes(_ arguments: Arguments) throws -> [String] {
+    public static func nodes(_ arguments: ParsedArguments) throws -> [String] {
         let given = arguments.list("node")
         if arguments.has("host") || arguments.has("port") {
             guard given.isEmpty else { throw arguments.usage("give a node with --node or with -h and -p, not both") }

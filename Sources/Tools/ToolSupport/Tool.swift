@@ -6,14 +6,14 @@ import A2RESPClient
 import A2Storage
 
 public struct Tool {
-    public let arguments: Arguments
+    public let arguments: ParsedArguments
     public let isJSON: Bool
     public let isQuiet: Bool
 
     /// The schema version of every verb's `--json` output.
     public static let schemaVersion = 1
 
-    public init(_ arguments: Arguments) {
+    public init(_ arguments: ParsedArguments) {
         self.arguments = arguments
         isJSON = arguments.has("json")
         isQuiet = arguments.has("quiet")
@@ -52,7 +52,7 @@ public struct Tool {
     public func warn(_ text: String) { Terminal.printError("a2: \(text)\n") }
 
     /// Runs a verb, turning a failure into a message on standard error and an exit status.
-    public static func run(_ arguments: Arguments, _ body: (Tool) throws -> Int32) -> Int32 {
+    public static func run(_ arguments: ParsedArguments, _ body: (Tool) throws -> Int32) -> Int32 {
         let tool = Tool(arguments)
         do {
             return try body(tool)

@@ -126,7 +126,7 @@ final class NodeHarness {
         guard case .command(let range, _) = parser.next(view, into: &list, limits: ParserLimits()) else { return [] }
         return withUnsafeTemporaryAllocation(of: CountedBlock.self, capacity: 1) { none in
             guard let blocks = none.baseAddress else { return [] }
-            let arguments = A2NodeState.Arguments(
+            let arguments = Arguments(
                 ranges: list.pointer(at: range.lowerBound), count: range.count, buffer: view.start,
                 side: list.sideStart, blocks: UnsafePointer(blocks))
             let found = CommandTable.shared.find(arguments[0])

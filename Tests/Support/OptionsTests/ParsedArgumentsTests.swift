@@ -3,7 +3,7 @@ import Testing
 
 @testable import A2Options
 
-@Suite struct ArgumentsTests {
+@Suite struct ParsedArgumentsTests {
     /// A tool with everything a table can say.
     private static let tool = Subcommand(
         "tool", "A tool.",
@@ -33,66 +33,66 @@ import Testing
             (["completions", "--", "bash"], "completions", ["bash"]),
         ] as [([String], String, [String])])
     func subcommands(_ words: [String], _ subcommand: String, _ operands: [String]) throws {
-        let arguments = try Arguments(words)
+        let arguments = try ParsedArguments(words)
         #expect(arguments.subcommand.name == subcommand && arguments.operands == operands)
     }
 
     @Test("Letters, long names, '=' and aliases give the same value; the last one wins")
     func spellings() throws {
         for words in [["-p", "7000"], ["--port", "7000"], ["--port=7000"], ["-p", "1", "--port=7000"]] {
-            let arguments = try Arguments(Self.tool, words)
+            let arguments = try ParsedArguments(Self.tool, words)
             #expect(arguments.value("port") == "7000" && arguments.has("port"), "\(words)")
             #expect(arguments.verb?.name == "run" && arguments.operands.isEmpty)
         }
-        #expect(try Arguments(Self.tool, ["--pass", "x"]).value("password") == "x")
-        #expect(try Arguments(Self.tool, ["--port="]).value("port") == "")
-        #expect(try Arguments(Self.tool, ["--uri=redis://h?a=b"]).value("uri") == "redis://h?a=b")
-        #expect(try Arguments(Self.tool, ["-c", "a b", "--command=c"]).values("command") == ["a b", "c"])
-        #expect(try Arguments(Self.tool, ["-t", "get,set", "-t", "incr"]).list("tests") == ["get", "set", "incr"])
-        let switches = try Arguments(Self.tool, ["-q", "-2", "--json", "-q"])
+        #expect(try ParsedArguments(Self.tool, ["--pass", "x"]).value("password") == "x")
+        #expect(try ParsedArguments(Self.tool, ["--port="]).value("port") == "")
+        #expect(try ParsedArguments(Self.tool, ["--uri=redis://h?a=b"]).value("uri") == "redis://h?a=b")
+        #expect(try ParsedArguments(Self.tool, ["-c", "a b", "--command=c"]).values("command") == ["a b", "c"])
+        #expect(try ParsedArguments(Self.tool, ["-t", "get,set", "-t", "incr"]).list("tests") == ["get", "set", "incr"])
+        let switches = try ParsedArguments(Self.tool, ["-q", "-2", "--json", "-q"])
         #expect(switches.flags == ["quick", "resp2", "json"] && switches.value("quick") == nil)
     }
 
     @Test("A verb has its own flags and those of its subcommand; without one the default verb is meant")
     func verbs() throws {
-        let converge = try Arguments(Self.tool, ["converge", "-l", "3", "--json", "f"])
+        let converge = try ParsedArguments(Self.tool, ["converge", "-l", "3", "--json", "f"])
         #expect(converge.verb?.path == "tool converge" && converge.value("limit") == "3" && converge.has("json"))
-        #expect(try Arguments(Self.tool, ["GET", "k"]).verb?.name == "run")
-        #expect(try Arguments(Self.tool, ["--json"]).verb?.name == "run")
-        #expect(try Arguments(Self.strict, ["save"]).invoked.name == "save")
+        #expect(try ParsedArguments(Self.tool, ["GET", "k"]).verb?.name == "run")
+        #expect(try ParsedArguments(Self.tool, ["--json"]).verb?.name == "run")
+        #expect(try ParsedArguments(Self.strict, ["save"]).invoked.name == "save")
     }
 
     @Test("Help is asked for in every usual way, of the whole or of a verb")
     func help() throws {
         for words in [[], ["--help"], ["-h"], ["help"]] {
-            let arguments = try Arguments(Self.tool, words)
+            let arguments = try ParsedArguments(Self.tool, words)
             #expect(arguments.has("help") && arguments.invoked.name == "tool", "\(words)")
         }
         for words in [["converge", "--help"], ["converge", "-h"], ["help", "converge"], ["converge", "f", "-h"]] {
-            let arguments = try Arguments(Self.tool, words)
+            let arguments = try ParsedArguments(Self.tool, words)
             #expect(arguments.has("help") && arguments.invoked.name == "converge", "\(words)")
         }
-        #expect(try Arguments(Self.strict, ["save", "-h"]).has("help"))
+        #expect(try ParsedArguments(Self.strict, ["save", "-h"]).has("help"))
     }
 
     @Test("-h with a value names the host; at the end it asks for help")
     func host() throws {
-        let host = try Arguments(Self.tool, ["-h", "paris", "-p", "1"])
+        let host = try ParsedArguments(Self.tool, ["-h", "paris", "-p", "1"])
         #expect(host.value("host") == "paris" && !host.has("help"))
-        #expect(try Arguments(Self.tool, ["run", "-p", "1", "-h"]).has("help"))
-        #expect(try Arguments(Self.tool, ["run", "GET", "-h"]).operands == ["GET", "-h"])
+        #expect(try ParsedArguments(Self.tool, ["run", "-p", "1", "-h"]).has("help"))
+        #expect(try ParsedArguments(Self.tool, ["run", "GET", "-h"]).operands == ["GET", "-h"])
         #expect(Self.tool.verbs[0].bareLetterHIsHelp && !Self.tool.verbs[1].bareLetterHIsHelp)
     }
 
     @Test("What follows the first operand belongs to it where the table says so; elsewhere negative numbers do")
     func operands() throws {
-        let run = try Arguments(Self.tool, ["-p", "7", "SET", "k", "-1", "--port", "9", "--"])
+        let run = try ParsedArguments(Self.tool, ["-p", "7", "SET", "k", "-1", "--port", "9", "--"])
         #expect(run.operands == ["SET", "k", "-1", "--port", "9", "--"] && run.value("port") == "7")
-        #expect(try Arguments(Self.tool, ["run", "--", "-q"]).operands == ["-q"])
-        #expect(try Arguments(Self.tool, ["converge", "f", "-1.5"]).operands == ["f", "-1.5"])
-        #expect(try Arguments(Self.tool, ["converge", "-", "--limit", "-1"]).operands == ["-"])
-        #expect(throws: UsageError.self) { try Arguments(Self.tool, ["converge", "-1"]) }
-        #expect(throws: UsageError.self) { try Arguments(Self.tool, ["converge", "f", "-inf"]) }
+        #expect(try ParsedArguments(Self.tool, ["run", "--", "-q"]).operands == ["-q"])
+        #expect(try ParsedArguments(Self.tool, ["converge", "f", "-1.5"]).operands == ["f", "-1.5"])
+        #expect(try ParsedArguments(Self.tool, ["converge", "-", "--limit", "-1"]).operands == ["-"])
+        #expect(throws: UsageError.self) { try ParsedArguments(Self.tool, ["converge", "-1"]) }
+        #expect(throws: UsageError.self) { try ParsedArguments(Self.tool, ["converge", "f", "-inf"]) }
     }
 
     @Test(
@@ -113,7 +113,7 @@ import Testing
             (["help", "a", "b", "c"], "unexpected argument 'c'\nTry 'a2 help help'."),
         ])
     func usageErrors(_ words: [String], _ expected: String) {
-        let error = #expect(throws: UsageError.self) { _ = try Arguments(words) }
+        let error = #expect(throws: UsageError.self) { _ = try ParsedArguments(words) }
         #expect(error?.description == expected)
     }
 
@@ -135,21 +135,21 @@ import Testing
             (["converge", "a", "b", "c"], "unexpected argument 'c'\nTry 'a2 help tool converge'."),
         ])
     func verbErrors(_ words: [String], _ expected: String) {
-        let error = #expect(throws: UsageError.self) { _ = try Arguments(Self.tool, words) }
+        let error = #expect(throws: UsageError.self) { _ = try ParsedArguments(Self.tool, words) }
         #expect(error?.description == expected)
     }
 
     @Test("A subcommand without a default verb wants one it knows")
     func noDefault() {
-        let error = #expect(throws: UsageError.self) { _ = try Arguments(Self.strict, ["svae"]) }
+        let error = #expect(throws: UsageError.self) { _ = try ParsedArguments(Self.strict, ["svae"]) }
         #expect(error?.description == "unknown verb 'svae' of a2 strict; did you mean 'save'?\nTry 'a2 help strict'.")
-        let flag = #expect(throws: UsageError.self) { _ = try Arguments(Self.strict, ["--json"]) }
+        let flag = #expect(throws: UsageError.self) { _ = try ParsedArguments(Self.strict, ["--json"]) }
         #expect(flag?.description == "unknown verb '--json' of a2 strict\nTry 'a2 help strict'.")
     }
 
     @Test("Typed values read; what does not fit is refused with what would")
     func values() throws {
-        func parse(_ port: String) throws -> Arguments { try Arguments(Self.tool, ["--port=" + port]) }
+        func parse(_ port: String) throws -> ParsedArguments { try ParsedArguments(Self.tool, ["--port=" + port]) }
         #expect(try parse("7000").integer("port", in: 1...65535) == 7000)
         #expect(try parse("x").integer("host", in: 1...65535) == nil)
         #expect(try parse("64kb").bytes("port") == 65536)
@@ -159,9 +159,9 @@ import Testing
             ("250us", .microseconds(250)), ("1h", .seconds(3600)), ("1d", .seconds(86400)), ("0", .zero),
         ]
         for (text, duration) in times { #expect(try parse(text).duration("port") == duration, "\(text)") }
-        #expect(try Arguments(Self.tool, ["--mode", "poisson"]).choice("mode") == "poisson")
+        #expect(try ParsedArguments(Self.tool, ["--mode", "poisson"]).choice("mode") == "poisson")
 
-        let refusals: [(text: String, read: (Arguments) throws -> Void, message: String)] = [
+        let refusals: [(text: String, read: (ParsedArguments) throws -> Void, message: String)] = [
             ("x", { _ = try $0.integer("port", in: 1...65535) }, "a whole number between 1 and 65535"),
             ("65536", { _ = try $0.integer("port", in: 1...65535) }, "a whole number between 1 and 65535"),
             ("01", { _ = try $0.integer("port", in: 1...(.max)) }, "a whole number of 1 or more"),
@@ -176,7 +176,7 @@ import Testing
             let error = #expect(throws: UsageError.self) { try read(try parse(text)) }
             #expect(error?.description == "--port takes \(message), not '\(text)'\nTry 'a2 help tool run'.")
         }
-        let mode = #expect(throws: UsageError.self) { try Arguments(Self.tool, ["--mode", "fixd"]).choice("mode") }
+        let mode = #expect(throws: UsageError.self) { try ParsedArguments(Self.tool, ["--mode", "fixd"]).choice("mode") }
         #expect(
             mode?.description == "--mode takes one of fixed, poisson, not 'fixd'; did you mean 'fixed'?"
                 + "\nTry 'a2 help tool run'.")

@@ -145,12 +145,12 @@ import Testing
 
     @Test("A bar outside quotes leads to the shell")
     func pipes() {
-        #expect(Session.splitPipe("GET x | jq .")?.command == "GET x")
-        #expect(Session.splitPipe("GET x | jq .")?.shell == "jq .")
-        #expect(Session.splitPipe("SET x 'a | b'") == nil)
-        #expect(Session.splitPipe("SET x \"a\\\" | b\"") == nil)
-        #expect(Session.splitPipe("SET x a|b") == nil)
-        #expect(Session.splitPipe("GET x |") == nil)
+        #expect(ConsoleSession.splitPipe("GET x | jq .")?.command == "GET x")
+        #expect(ConsoleSession.splitPipe("GET x | jq .")?.shell == "jq .")
+        #expect(ConsoleSession.splitPipe("SET x 'a | b'") == nil)
+        #expect(ConsoleSession.splitPipe("SET x \"a\\\" | b\"") == nil)
+        #expect(ConsoleSession.splitPipe("SET x a|b") == nil)
+        #expect(ConsoleSession.splitPipe("GET x |") == nil)
     }
 
     @Test("A table that is wider than the terminal stays readable")

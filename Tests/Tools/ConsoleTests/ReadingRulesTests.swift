@@ -54,8 +54,8 @@ import Testing
 
     @Test("Only the console's own commands are saved with >")
     func saving() {
-        #expect(Session.splitPipe(":lag >> 'a b'")?.shell == "cat >> 'a b'")
-        #expect(Session.splitPipe("XREADGROUP GROUP g c STREAMS a b > 0") == nil)
+        #expect(ConsoleSession.splitPipe(":lag >> 'a b'")?.shell == "cat >> 'a b'")
+        #expect(ConsoleSession.splitPipe("XREADGROUP GROUP g c STREAMS a b > 0") == nil)
     }
 
     @Test("What a node has kept is drawn at its time, and a gap stays blank")

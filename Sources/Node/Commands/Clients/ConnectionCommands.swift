@@ -114,7 +114,7 @@ public struct HelloRequest {
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
     )
 
-    public init(_ arguments: A2NodeState.Arguments) throws(CommandError) {
+    public init(_ arguments: Arguments) throws(CommandError) {
         if arguments.count > 1 {
             guard let asked = arguments[1].canonicalInteger else {
                 throw .fixed("ERR Protocol version is not an integer or out of range")

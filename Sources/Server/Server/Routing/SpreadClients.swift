@@ -65,7 +65,7 @@ final class SpreadClients {
     /// The fast paths for a command with one key: its partition has its home here, or it joins an open batch.
     @inline(never)
     func runAtHome(
-        _ item: Batch.Prepared, _ arguments: A2NodeState.Arguments, _ slot: Int,
+        _ item: Batch.Prepared, _ arguments: Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>,
         _ loop: EventLoop
     ) -> Bool {
@@ -95,7 +95,7 @@ final class SpreadClients {
     /// False if the command needs the slow path.
     @inline(__always)
     func runPlainly(
-        _ command: Command.Reference, _ arguments: A2NodeState.Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
+        _ command: Command.Reference, _ arguments: Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
         let (session, reply) = (connection.session, connection.reply)
@@ -113,7 +113,7 @@ final class SpreadClients {
     /// after that batch.
     @inline(__always)
     func follow(
-        _ route: Route, _ command: Command.Reference?, _ arguments: A2NodeState.Arguments, _ slot: Int,
+        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
         switch (route, command) {

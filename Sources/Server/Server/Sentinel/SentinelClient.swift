@@ -28,7 +28,7 @@ final class SentinelClient {
     }
 
     /// Returns whether the connection stays open.
-    func answer(_ row: Command.Reference?, _ arguments: A2NodeState.Arguments, nowMilliseconds: Int64) -> Bool {
+    func answer(_ row: Command.Reference?, _ arguments: Arguments, nowMilliseconds: Int64) -> Bool {
         self.row = row
         let name = arguments[0].string.lowercased()
         if name == "post" || name == "host:" { return false }
@@ -47,7 +47,7 @@ final class SentinelClient {
     private var isAdmitted: Bool { hasGivenPassword || node.settings.text(.sentinelPassword).isEmpty }
     private var isInSubscriberMode: Bool { session.pointee.isSubscribed && reply.pointee.protocolVersion == 2 }
 
-    private func run(_ name: String, _ arguments: A2NodeState.Arguments, _ now: Int64) throws(CommandError) {
+    private func run(_ name: String, _ arguments: Arguments, _ now: Int64) throws(CommandError) {
         if !isAdmitted, !["auth", "hello", "quit"].contains(name) { throw .authenticationRequired }
         if isInSubscriberMode, !name.hasSuffix("subscribe"), name != "ping", name != "quit" {
             throw .notForSubscriber(name)
@@ -95,14 +95,14 @@ final class SentinelClient {
         throw .wrongPassword
     }
 
-    private func hello(_ arguments: A2NodeState.Arguments, _ now: Int64) throws(CommandError) {
+    private func hello(_ arguments: Arguments, _ now: Int64) throws(CommandError) {
         let request = try HelloRequest(arguments)
         if let credentials = request.credentials { try logIn(credentials.user, password: credentials.password, now) }
         guard isAdmitted else { throw HelloRequest.notAuthenticated }
         request.apply(to: &session.pointee, &reply.pointee, mode: "sentinel", role: nil)
     }
 
-    private func client(_ arguments: A2NodeState.Arguments) throws(CommandError) {
+    private func client(_ arguments: Arguments) throws(CommandError) {
         switch (arguments[1].string.lowercased(), arguments.count) {
         case ("id", 2): return reply.pointee.integer(Int64(session.pointee.id))
         case ("getname", 2): return reply.pointee.bulk(bytes: session.pointee.name.isEmpty ? nil : session.pointee.name)

@@ -29,7 +29,7 @@ struct SentinelReport {
         return plain == 0 || isEncrypted && encrypted != 0 ? encrypted : plain
     }
 
-    func answer(_ arguments: A2NodeState.Arguments, _ reply: inout ReplyWriter) throws(CommandError) {
+    func answer(_ arguments: Arguments, _ reply: inout ReplyWriter) throws(CommandError) {
         let subcommand = arguments[1].string.lowercased()
         let isKnownName = arguments.count == 3 && arguments[2].string == name
         switch (subcommand, arguments.count) {

@@ -1,6 +1,6 @@
 /// Typed access to flag values. An invalid value throws a UsageError that names the flag and the value.
 
-extension Arguments {
+extension ParsedArguments {
     /// Nil if the flag is absent, here and below.
     public func integer(_ flag: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
         guard let text = value(flag) else { return nil }

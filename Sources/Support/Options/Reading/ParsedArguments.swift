@@ -10,7 +10,7 @@ public struct UsageError: Error, Equatable, CustomStringConvertible {
     public init(_ description: String) { self.description = description }
 }
 
-public struct Arguments: Sendable {
+public struct ParsedArguments: Sendable {
     public let subcommand: Subcommand
     /// `converge` of `a2 bench converge`; nil where a subcommand has no verbs or help is asked for it as a whole.
     public private(set) var verb: Subcommand?

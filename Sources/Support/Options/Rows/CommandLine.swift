@@ -1,4 +1,4 @@
-/// The command line as tables of subcommands, verbs and flags. They drive `Arguments`, help, completions and the
+/// The command line as tables of subcommands, verbs and flags. They drive `ParsedArguments`, help, completions and the
 /// manual.
 ///
 /// To add a tool, in one commit:
@@ -19,7 +19,7 @@ public struct CommandFlag: Sendable {
     public let letter: Character?
     /// The value's placeholder in help, such as PORT; nil for a switch. FILE and DIR complete as paths.
     public let value: String?
-    /// The words a value may be, for completion and for `Arguments.choice`.
+    /// The words a value may be, for completion and for `ParsedArguments.choice`.
     public let words: [String]
     /// Whether each value counts; otherwise the last one given wins, as in Redis' tools.
     public let isRepeatable: Bool

@@ -9,7 +9,7 @@ public enum ClusterMain {
     /// The node first dials each of its peers once more.
     private static let waitMillisecondsMax: Int64 = 30_000
 
-    public static func run(_ arguments: Arguments) -> Int32 {
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
         Tool.run(arguments) { tool in
             switch tool.verb {
             case "init" where arguments.options.contains { $0.option == .region }: try SetupVerbs.initialize(tool)
@@ -62,7 +62,7 @@ public enum ClusterMain {
 }
 
 extension NodeAccess {
-    static func onlyNode(_ arguments: Arguments) throws -> String {
+    static func onlyNode(_ arguments: ParsedArguments) throws -> String {
         let given = try nodes(arguments)
         guard given.count == 1 else { throw arguments.usage("\(arguments.invoked.path) takes one --node") }
         return given[0]

@@ -48,7 +48,7 @@ enum ClusterStatusVerb {
         for problem in problems { tool.print(problem.text + (problem.next.map { "\n  Next: \($0)" } ?? "")) }
     }
 
-    private static func write(_ member: ClusterMember, _ health: ClusterHealth, _ json: inout JSONWriter) {
+    private static func write(_ member: SurveyedMember, _ health: ClusterHealth, _ json: inout JSONWriter) {
         let lag: Int64? = member.peers.compactMap(\.lagMilliseconds).max()
         json.object { json in
             json.field("name", member.name)
@@ -97,7 +97,7 @@ struct ClusterHealth {
 
     init(_ survey: MemberSurvey) { self.survey = survey }
 
-    func state(of member: ClusterMember) -> State {
+    func state(of member: SurveyedMember) -> State {
         let isJoining = survey.reports(on: member).contains(where: \.isJoining)
         guard let info = member.info else { return !survey.hasLink(member) ? .unreachable : isJoining ? .joining : .up }
         if let gate = info["a2_write_gate"], !gate.isEmpty { return gate.hasPrefix("LOADING") ? .loading : .readOnly }
@@ -108,7 +108,7 @@ struct ClusterHealth {
 
     var problems: [Problem] { survey.members.flatMap { problems(of: $0) + linkProblems(of: $0) } }
 
-    private func problems(of member: ClusterMember) -> [Problem] {
+    private func problems(of member: SurveyedMember) -> [Problem] {
         let name = member.name
         let earlier = survey.members.filter { $0.id < member.id && $0.region == member.region }.compactMap(\.info)
         let reported = earlier.flatMap { NodePage($0, []).regionAlarms }
@@ -143,7 +143,7 @@ struct ClusterHealth {
     }
 
     /// Links that the state of neither end explains. Each pair is reported once.
-    private func linkProblems(of member: ClusterMember) -> [Problem] {
+    private func linkProblems(of member: SurveyedMember) -> [Problem] {
         guard survey.hasLink(member) else { return [] }
         return member.peers.compactMap { peer in
             guard let other = survey.members.first(where: { $0.id == peer.id }), survey.hasLink(other) else {

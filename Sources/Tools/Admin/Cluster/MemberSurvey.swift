@@ -46,7 +46,7 @@ struct PeerLine: Sendable {
     }
 }
 
-struct ClusterMember: Sendable {
+struct SurveyedMember: Sendable {
     enum Contact: Sendable {
         case answers(InfoText, peers: [PeerLine])
         /// No connection, or another node has its address.
@@ -94,9 +94,9 @@ struct MemberSurvey {
     let clusterName: String
     let clusterID: String
     /// Ascending by id.
-    let members: [ClusterMember]
+    let members: [SurveyedMember]
     /// The member that was asked first.
-    let first: ClusterMember
+    let first: SurveyedMember
 
     private static let timeoutMilliseconds = 3000
 
@@ -109,14 +109,14 @@ struct MemberSurvey {
         guard let id = info.integer("a2_node_id") else { throw ToolFailure.refused("\(endpoint) is not an a2 node") }
         let clusterID = info["a2_cluster_id"] ?? ""
         (clusterName, self.clusterID) = (info["a2_cluster"] ?? "", clusterID)
-        first = ClusterMember(
+        first = SurveyedMember(
             id: Int(id), name: info["a2_name"] ?? "", region: info["a2_region"] ?? "", peerAddress: "",
             endpoint: endpoint, contact: .answers(info, peers: peers))
-        var listed: [ClusterMember] = []
+        var listed: [SurveyedMember] = []
         // While a node changes its generation, both may be listed.
         for peer in peers.reversed() where peer.id != Int(id) && !listed.contains(where: { $0.id == peer.id }) {
             listed.append(
-                ClusterMember(
+                SurveyedMember(
                     id: peer.id, name: peer.name, region: peer.region, peerAddress: peer.peerAddress,
                     endpoint: endpoint.sibling(peer.clientAddress)))
         }
@@ -124,11 +124,11 @@ struct MemberSurvey {
     }
 
     private final class Answers: Sendable {
-        let members = Guarded<[ClusterMember]>([])
+        let members = Guarded<[SurveyedMember]>([])
     }
 
     /// In parallel, so that the timeouts of silent members do not add up.
-    private static func contacted(_ members: [ClusterMember], clusterID: String) throws -> [ClusterMember] {
+    private static func contacted(_ members: [SurveyedMember], clusterID: String) throws -> [SurveyedMember] {
         let answers = Answers()
         let threads = try members.map { member in
             try Thread.start(name: "a2-survey") {
@@ -141,7 +141,7 @@ struct MemberSurvey {
         return answers.members.withLock { $0 }
     }
 
-    private static func contact(_ endpoint: Endpoint, id: Int, _ clusterID: String) -> ClusterMember.Contact {
+    private static func contact(_ endpoint: Endpoint, id: Int, _ clusterID: String) -> SurveyedMember.Contact {
         do {
             let (info, peers) = try ask(endpoint)
             guard info.integer("a2_node_id") == Int64(id), info["a2_cluster_id"] == clusterID else {
@@ -166,7 +166,7 @@ struct MemberSurvey {
     }
 
     /// By its name, its id or its address.
-    func member(_ text: String) throws(ToolFailure) -> ClusterMember {
+    func member(_ text: String) throws(ToolFailure) -> SurveyedMember {
         let found =
             members.first { $0.name == text }
             ?? members.first {
@@ -179,24 +179,24 @@ struct MemberSurvey {
     }
 
     /// The entries for this member at the members that answer.
-    func reports(on member: ClusterMember) -> [PeerLine] {
+    func reports(on member: SurveyedMember) -> [PeerLine] {
         members.filter { $0.id != member.id }.compactMap { $0.peers.last { $0.id == member.id } }
     }
 
     /// The client address that its peers know, which is more useful than the loopback address of the node that was asked.
-    func address(of member: ClusterMember) -> String? {
+    func address(of member: SurveyedMember) -> String? {
         reports(on: member).map(\.clientAddress).first { !$0.isEmpty } ?? member.endpoint?.description
     }
 
-    func hasLink(_ member: ClusterMember) -> Bool {
+    func hasLink(_ member: SurveyedMember) -> Bool {
         (member.peers + reports(on: member)).contains(where: \.isConnected)
     }
 
     /// Members that answer neither this client nor a peer.
-    var unreachable: [ClusterMember] { members.filter { $0.info == nil && !hasLink($0) } }
+    var unreachable: [SurveyedMember] { members.filter { $0.info == nil && !hasLink($0) } }
 
     /// "for 12 s", or empty if no member has heard from it since its own start.
-    func silence(of member: ClusterMember) -> String {
+    func silence(of member: SurveyedMember) -> String {
         guard let seconds = reports(on: member).compactMap(\.silentMilliseconds).min().map({ $0 / 1000 }) else {
             return ""
         }
@@ -205,14 +205,14 @@ struct MemberSurvey {
     }
 
     /// The writes that exist only on a member that answers but has no link.
-    func exposure(of member: ClusterMember) -> String {
+    func exposure(of member: SurveyedMember) -> String {
         let bytes = member.peers.map(\.pendingBytes).min() ?? 0
         let clients = member.clientCount ?? 0
         return "\(clients) client\(clients == 1 ? "" : "s") and \(String(humanBytes: bytes)) of unreplicated writes"
     }
 
     /// Why a member must not be expelled or replaced, or nil if nothing shows that it runs.
-    func signOfLife(of member: ClusterMember) -> String? {
+    func signOfLife(of member: SurveyedMember) -> String? {
         switch member.contact {
         case .answers where hasLink(member): "\(member.name) is running and linked with its peers"
         case .answers:

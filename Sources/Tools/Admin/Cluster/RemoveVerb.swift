@@ -34,12 +34,12 @@ enum RemoveVerb {
 
     private static func refusal(_ reason: String) -> ToolFailure { .refused(reason + ". Nothing was changed") }
 
-    private static func connect(_ member: ClusterMember) throws -> Connection {
+    private static func connect(_ member: SurveyedMember) throws -> Connection {
         guard let endpoint = member.endpoint else { preconditionFailure("a member that answers has an address") }
         return try NodeAccess.connect(endpoint, tool: "cluster")
     }
 
-    private static func drain(_ member: ClusterMember, _ survey: MemberSurvey, _ tool: Tool) throws {
+    private static func drain(_ member: SurveyedMember, _ survey: MemberSurvey, _ tool: Tool) throws {
         if tool.has("stopped") { throw refusal("\(member.name) is not stopped") }
         let witness = survey.members.first { $0.id != member.id && $0.peers.contains { $0.id == member.id && $0.isUp } }
         guard let witness else {
@@ -68,7 +68,7 @@ enum RemoveVerb {
     }
 
     /// There is no time limit, because the time depends on the amount of data.
-    private static func waitUntilDrained(_ member: ClusterMember, _ connection: Connection, _ tool: Tool) throws {
+    private static func waitUntilDrained(_ member: SurveyedMember, _ connection: Connection, _ tool: Tool) throws {
         let progress = Progress(tool, "moving the partitions of \(member.name)")
         defer { progress.end() }
         while true {
@@ -81,7 +81,7 @@ enum RemoveVerb {
     }
 
     /// A warning if no other node has some of the member's partitions. A2.EXPEL refuses that without FORCE.
-    private static func lastCopies(on member: ClusterMember, _ survey: MemberSurvey, _ tool: Tool) throws -> String {
+    private static func lastCopies(on member: SurveyedMember, _ survey: MemberSurvey, _ tool: Tool) throws -> String {
         guard survey.first.isSpread else { return "" }
         let placement = try connect(survey.first).placement()
         let count = placement.partitions.indices.count { placement.holders(of: $0).allSatisfy { $0.id == member.id } }
@@ -92,14 +92,14 @@ enum RemoveVerb {
     }
 
     /// The strong keyspaces in which a member votes, as A2.KEYSPACE LIST describes them.
-    private static func keyspaces(of member: ClusterMember, _ connection: Connection) throws -> [ReplyValue] {
+    private static func keyspaces(of member: SurveyedMember, _ connection: Connection) throws -> [ReplyValue] {
         (try connection.ask("A2.KEYSPACE", "LIST").elements ?? []).filter { keyspace in
             keyspace["voters"]?.elements?.contains { $0["node"]?.integer == Int64(member.id) } == true
         }
     }
 
     /// A voter is replaced before it leaves, which needs automatic voters and a quorum.
-    private static func checkVotes(of member: ClusterMember, at witness: ClusterMember) throws {
+    private static func checkVotes(of member: SurveyedMember, at witness: SurveyedMember) throws {
         for keyspace in try keyspaces(of: member, connect(witness)) {
             let name = keyspace["name"]?.text ?? ""
             if keyspace["voters-mode"]?.text == "named" {
@@ -114,7 +114,7 @@ enum RemoveVerb {
         }
     }
 
-    private static func expel(_ member: ClusterMember, _ first: MemberSurvey, _ tool: Tool) throws {
+    private static func expel(_ member: SurveyedMember, _ first: MemberSurvey, _ tool: Tool) throws {
         let survey = try surveyOnceGivenUp(member, first, tool)
         try tool.confirm(
             try lastCopies(on: member, survey, tool)
@@ -130,7 +130,7 @@ enum RemoveVerb {
     }
 
     /// A node that is only restarting must not be expelled, so this waits for the failure detector.
-    private static func surveyOnceGivenUp(_ member: ClusterMember, _ first: MemberSurvey, _ tool: Tool) throws
+    private static func surveyOnceGivenUp(_ member: SurveyedMember, _ first: MemberSurvey, _ tool: Tool) throws
         -> MemberSurvey
     {
         let deadline = SystemClock.monotonicMilliseconds + detectionMillisecondsMax
@@ -152,7 +152,7 @@ enum RemoveVerb {
         }
     }
 
-    private static func waitUntilGone(_ member: ClusterMember, at witness: ClusterMember) throws {
+    private static func waitUntilGone(_ member: SurveyedMember, at witness: SurveyedMember) throws {
         let connection = try connect(witness)
         let deadline = SystemClock.monotonicMilliseconds + drainMillisecondsMax
         while (try connection.ask("A2.PEERS").elements ?? []).map(PeerLine.init).contains(where: {
@@ -167,7 +167,7 @@ enum RemoveVerb {
         }
     }
 
-    private static func waitUntilReplacedAsVoter(_ member: ClusterMember, at witness: ClusterMember) throws {
+    private static func waitUntilReplacedAsVoter(_ member: SurveyedMember, at witness: SurveyedMember) throws {
         let connection = try connect(witness)
         let deadline = SystemClock.monotonicMilliseconds + drainMillisecondsMax
         while let name = try keyspaces(of: member, connection).first?["name"]?.text {

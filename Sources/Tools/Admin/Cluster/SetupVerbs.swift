@@ -83,7 +83,7 @@ enum SetupVerbs {
         let words = [
             "restore", "--quiet", "--as-new-writes", "--data-dir", directory, "--node-id", "\(id)", "--", backup,
         ]
-        let restoring = Tool(try Arguments(.snapshot, words))
+        let restoring = Tool(try ParsedArguments(.snapshot, words))
         let clusterName = try SnapshotSurvey(SnapshotOpening.file(backup), restoring).header.clusterName
         guard setup.settings.source(of: .cluster) == .standard || setup.settings.text(.cluster) == clusterName else {
             throw UsageError("\(backup) is of cluster '\(clusterName)': leave --cluster out")

@@ -8,7 +8,7 @@ import A2ToolSupport
 
 enum UpgradeVerb {
     private struct Row {
-        let member: ClusterMember
+        let member: SurveyedMember
         let level: Int64
         let levelMax: Int64
     }

@@ -4,7 +4,7 @@ import A2Options
 import A2ToolSupport
 
 public enum InspectMain {
-    public static func run(_ arguments: Arguments) -> Int32 {
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
         Tool.run(arguments) { tool in
             switch tool.verb {
             case "log": try LogVerb.run(tool)

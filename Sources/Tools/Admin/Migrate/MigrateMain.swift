@@ -11,7 +11,7 @@ import A2RESPClient
 import A2ToolSupport
 
 public enum MigrateMain {
-    public static func run(_ arguments: A2Options.Arguments) -> Int32 {
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
         Tool.run(arguments) { tool in try Move(tool).run() }
     }
 

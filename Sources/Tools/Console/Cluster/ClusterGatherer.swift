@@ -9,7 +9,7 @@ import A2RESP
 import A2RESPClient
 
 final class ClusterGatherer {
-    private var members: [ClusterMember] = []
+    private var members: [GatheredNode] = []
     private var unaddressed: [PeerReading] = []
     private let firstAddress: String
     private let memory: ClusterMemory
@@ -38,12 +38,12 @@ final class ClusterGatherer {
         self.memory = memory
         firstAddress = routes.first?.endpoint.description ?? ""
         for route in routes where member(at: route.endpoint) == nil {
-            members.append(ClusterMember(route))
+            members.append(GatheredNode(route))
             members.last?.isNamed = true
         }
     }
 
-    private func member(at endpoint: Endpoint) -> ClusterMember? {
+    private func member(at endpoint: Endpoint) -> GatheredNode? {
         let address = endpoint.description
         return members.first { $0.link.address == address }
     }
@@ -172,7 +172,7 @@ final class ClusterGatherer {
         for node in memory.nodes {
             let (label, id, region) = (node.reading.label, node.reading.id, node.reading.region)
             guard let known = member(at: node.endpoint) else {
-                members.append(ClusterMember(node.endpoint, label: label, id: id, region: region))
+                members.append(GatheredNode(node.endpoint, label: label, id: id, region: region))
                 continue
             }
             (known.reading.label, known.reading.id, known.reading.region) = (label, known.reading.id ?? id, region)
@@ -227,7 +227,7 @@ final class ClusterGatherer {
                 // The user may have given a different address than the peers use.
                 let isKnown = members.contains { [$0.link.address, $0.ownAddress].contains(endpoint.description) }
                 if isKnown { continue }
-                members.append(ClusterMember(NodeRoute(endpoint: endpoint)))
+                members.append(GatheredNode(NodeRoute(endpoint: endpoint)))
                 members.last?.reading.isShard = true
             }
             for peer in teller.reading.peers where discoversPeers && !ids.contains(peer.id) && peer.isPresent {
@@ -239,12 +239,12 @@ final class ClusterGatherer {
     }
 
     /// Nil if the peer cannot be asked, or if a named node that has not answered yet has its address.
-    private func member(for peer: PeerReading, toldBy teller: ClusterMember) -> ClusterMember? {
+    private func member(for peer: PeerReading, toldBy teller: GatheredNode) -> GatheredNode? {
         let gateway = relays ? members.first { $0.canRelay(to: peer.id) } : nil
         let endpoint = teller.link.endpoint.sibling(peer.clientAddress)
         let holder = endpoint.flatMap(member(at:))
         if let endpoint, holder == nil {
-            let member = ClusterMember(endpoint, label: peer.name, id: peer.id, region: peer.region)
+            let member = GatheredNode(endpoint, label: peer.name, id: peer.id, region: peer.region)
             // Each view would otherwise wait for the same timeout.
             if let gateway,
                 let relay = memory.nodes.first(where: { $0.endpoint == member.link.endpoint })?.reading.relay
@@ -258,7 +258,7 @@ final class ClusterGatherer {
             if !unaddressed.contains(where: { $0.id == peer.id }) { unaddressed.append(peer) }
             return nil
         }
-        let member = ClusterMember(identity, label: peer.name, id: peer.id, region: peer.region)
+        let member = GatheredNode(identity, label: peer.name, id: peer.id, region: peer.region)
         member.hasClientAddress = false
         let reason =
             holder.map { "its client address leads to \($0.reading.label)" } ?? "it announces no client address"
@@ -267,7 +267,7 @@ final class ClusterGatherer {
     }
 
     /// The entries that the answering nodes have for a discovered node that does not answer at its address.
-    private func reports(ofSilent member: ClusterMember) -> [(teller: ClusterMember, peer: PeerReading)] {
+    private func reports(ofSilent member: GatheredNode) -> [(teller: GatheredNode, peer: PeerReading)] {
         guard !member.isNamed, member.reading.condition.isSilent || member.isRelayed else { return [] }
         return members.flatMap { teller in
             teller.reading.peers.filter { $0.id == member.reading.id }.map { (teller, $0) }
@@ -283,14 +283,14 @@ final class ClusterGatherer {
                 let endpoint = linked.teller.link.endpoint.sibling(linked.peer.clientAddress),
                 member(at: endpoint) == nil
             else { return false }
-            members[place] = ClusterMember(
+            members[place] = GatheredNode(
                 endpoint, label: old.reading.label, id: old.reading.id, region: old.reading.region)
             return true
         }
     }
 
     /// It does not answer, and no node that answers counts it as a member.
-    private func hasLeft(_ member: ClusterMember) -> Bool {
+    private func hasLeft(_ member: GatheredNode) -> Bool {
         guard !member.isNamed, member.reading.condition.isSilent, member.reading.id != nil else { return false }
         return members.contains(where: \.reading.isAnswering)
             && !reports(ofSilent: member).contains(where: \.peer.isPresent)

@@ -2,7 +2,7 @@ import A2OS
 /// One node of a `ClusterGatherer`: its latest reading, and whether it is asked directly or through a peer.
 import A2RESPClient
 
-final class ClusterMember {
+final class GatheredNode {
     private(set) var link: ClusterLink
     var reading: NodeReading
     /// The commands that list its peers, set once its type is known, because a server counts unknown commands as
@@ -44,7 +44,7 @@ final class ClusterMember {
     }
 
     /// `reason`: why the node is not asked directly.
-    func relay(through gateway: ClusterMember, reason: String) {
+    func relay(through gateway: GatheredNode, reason: String) {
         guard let id = reading.id else { return }
         link = ClusterLink(NodeRoute(endpoint: link.endpoint, relay: .init(gateway: gateway.link.endpoint, nodeID: id)))
         reading.relay = NodeReading.Relay(gateway: gateway.reading.label, reason: reason)

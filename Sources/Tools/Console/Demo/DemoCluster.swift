@@ -175,7 +175,7 @@ final class DemoCluster {
     /// Throws on an error reply.
     @discardableResult
     func run(_ commands: [[[UInt8]]], on node: Int) throws(ClientError) -> [ReplyValue] {
-        let connection = try Connection(endpoint(node), clientName: "a2-demo", isGivenUp: Session.isSignalled)
+        let connection = try Connection(endpoint(node), clientName: "a2-demo", isGivenUp: ConsoleSession.isSignalled)
         let replies = try connection.pipeline(commands, timeoutMilliseconds: Int(Self.patienceMilliseconds))
         if let error = replies.lazy.compactMap(\.errorText).first { throw .refused("\(names[node]): \(error)") }
         return replies
@@ -204,7 +204,7 @@ final class DemoCluster {
     private func wait(for node: Int, _ goal: String, until isMet: (Int) throws -> Bool) throws {
         let deadline = SystemClock.monotonicMilliseconds + Self.patienceMilliseconds
         while (try? isMet(node)) != true {
-            if Session.isSignalled() { throw ClientError.interrupted }
+            if ConsoleSession.isSignalled() { throw ClientError.interrupted }
             if let ended = nodes.first(where: { processes[$0]?.exitStatus != nil }) {
                 processes[ended] = nil
                 let line = (try? Files.read(logPath(ended)))?.split(separator: 0x0A).last ?? []

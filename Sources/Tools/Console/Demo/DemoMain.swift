@@ -7,7 +7,7 @@ import Glibc
 import Synchronization
 
 public enum DemoMain {
-    public static func run(_ arguments: Arguments) -> Int32 {
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
         do {
             var words = arguments.values("command").map { "--command=" + $0 }
             words += ["json", "quiet"].filter(arguments.has).map { "--" + $0 }
@@ -15,7 +15,7 @@ public enum DemoMain {
             // Without HOME, no named connection of the user can be mistaken for a node of the demo.
             let environment = DemoCluster.environment.filter { !["HOME", "XDG_CONFIG_HOME"].contains($0.key) }
             var plan = try ConsolePlan(
-                Arguments(.console, ["--port", "1"] + words),
+                ParsedArguments(.console, ["--port", "1"] + words),
                 environment: environment.merging(["A2_CONFIG": "/dev/null"]) { $1 })
             let cluster = try DemoCluster(isSpread: arguments.has("spread"))
             defer { cluster.end() }
@@ -73,7 +73,7 @@ struct Demo {
     }
 
     /// Nil if the demo has no such command.
-    func run(_ name: String, _ words: [[UInt8]], _ session: Session) -> Int32? {
+    func run(_ name: String, _ words: [[UInt8]], _ session: ConsoleSession) -> Int32? {
         guard let row = ConsoleCommand.demo.first(where: { $0.name == name }) else { return nil }
         let texts = words.map { String(decoding: $0, as: UTF8.self) }
         if let unknown = texts.first(where: { !cluster.names.contains($0) }), !row.arguments.isEmpty {
@@ -105,7 +105,7 @@ struct Demo {
         } catch { return session.fail("\(error)", ExitStatus.negative) }
     }
 
-    private func kill(_ node: Int, _ session: Session) throws(ClientError) -> String {
+    private func kill(_ node: Int, _ session: ConsoleSession) throws(ClientError) -> String {
         let name = cluster.names[node]
         guard cluster.isRunning(node) else { throw .refused("\(name) is not running; :start \(name) starts it") }
         cluster.kill(node)

@@ -6,7 +6,7 @@ import A2RESPClient
 
 struct DemoTour {
     let demo: Demo
-    let session: Session
+    let session: ConsoleSession
 
     private enum Action {
         case line(String)

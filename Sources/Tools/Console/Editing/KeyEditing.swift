@@ -7,7 +7,7 @@ import A2RESP
 import A2RESPClient
 
 struct KeyEditing {
-    private let session: Session
+    private let session: ConsoleSession
     private let key: [UInt8]
     private let file: EditedFile
     /// The value before editing.
@@ -16,7 +16,7 @@ struct KeyEditing {
     private static let elementsMax: Int64 = 100_000
 
     @Sendable
-    static func run(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+    static func run(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         guard words.count == 1 else { return session.fail(usageOf: "edit") }
         if session.settings.isReadOnly { return session.fail("read-only: :edit writes", ExitStatus.negative) }
         guard session.prompt.isPlain, !session.prompt.isWatching else {
@@ -37,7 +37,7 @@ struct KeyEditing {
         }
     }
 
-    private init(_ key: [UInt8], _ session: Session) throws {
+    private init(_ key: [UInt8], _ session: ConsoleSession) throws {
         (self.key, self.session) = (key, session)
         let type = try session.askOwner(request("TYPE", key)).text ?? ""
         guard let form = type == "none" ? .string : EditableValue.Form(rawValue: type) else {

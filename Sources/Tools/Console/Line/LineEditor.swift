@@ -20,7 +20,7 @@ final class LineEditor {
         case complete(line: String)
     }
 
-    let session: Session
+    let session: ConsoleSession
     private(set) var editor: OpaquePointer?
     var input = TerminalInput()
     var pasted = PastedLines()
@@ -50,7 +50,7 @@ final class LineEditor {
     private var lookup: NameLookup?
     let status: StatusLine?
 
-    init?(_ session: Session, status: StatusLine?) {
+    init?(_ session: ConsoleSession, status: StatusLine?) {
         self.session = session
         self.status = status
         isDumb = !session.settings.hasCursor

@@ -6,12 +6,12 @@ import A2OS
 import A2RESPClient
 
 final class StatusLine {
-    private let session: Session
+    private let session: ConsoleSession
     private var asked: [Endpoint] = []
     private var status: ClusterStatus?
     private var beginsAt = SystemClock.monotonicMilliseconds + 200
 
-    init(_ session: Session) { self.session = session }
+    init(_ session: ConsoleSession) { self.session = session }
 
     func text(columns: Int) -> String { status?.text(columns: columns) ?? "" }
 

@@ -4,7 +4,7 @@ import A2CEdit
 import A2OS
 import A2Options
 
-extension Session {
+extension ConsoleSession {
     func paged<Result>(_ write: () -> Result) -> Result {
         guard isInteractive, !output.isCapturing else { return write() }
         unshown = []

@@ -15,7 +15,7 @@ struct KeyShowing {
     private var groups: [ReplyValue] = []
 
     @Sendable
-    static func run(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+    static func run(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         let keys = words.filter { [$0] != request("--json") }
         guard keys.count == 1 else { return session.fail(usageOf: "show") }
         guard session.prompt.isPlain else {
@@ -35,7 +35,7 @@ struct KeyShowing {
         return ExitStatus.success
     }
 
-    private init?(_ key: [UInt8], _ session: Session) throws(CallFailure) {
+    private init?(_ key: [UInt8], _ session: ConsoleSession) throws(CallFailure) {
         self.key = key
         type = ViewText.plain(try session.askOwner(request("TYPE", key)).text ?? "none")
         if type == "none" { return nil }
@@ -49,7 +49,7 @@ struct KeyShowing {
         groups = (try session.askOwner(request("XINFO GROUPS", key)).elements ?? []).map { .map($0.entries ?? []) }
     }
 
-    private func read(_ session: Session) throws(CallFailure) -> ReplyValue {
+    private func read(_ session: ConsoleSession) throws(CallFailure) -> ReplyValue {
         let limit = ClusterKey.elementsMax
         switch type {
         case "string": return try session.askOwner(request("GET", key))
@@ -68,7 +68,7 @@ struct KeyShowing {
 
     private var shownCount: Int { value.bytes?.count ?? value.elements?.count ?? value.entries?.count ?? 0 }
 
-    private func write(_ session: Session) {
+    private func write(_ session: ConsoleSession) {
         let (output, style) = (session.output, session.style)
         var facts = [type]
         if let size, let unit = KeyModes.sizes[type]?.unit {

@@ -10,9 +10,9 @@ import A2RESPClient
 struct ColonCommand: Sendable {
     let row: ConsoleCommand
     /// Takes the words after the name; returns the exit status.
-    let run: @Sendable (Session, [[UInt8]]) -> Int32
+    let run: @Sendable (ConsoleSession, [[UInt8]]) -> Int32
 
-    private init(_ name: String, run: @escaping @Sendable (Session, [[UInt8]]) -> Int32) {
+    private init(_ name: String, run: @escaping @Sendable (ConsoleSession, [[UInt8]]) -> Int32) {
         row = ConsoleCommand.named(name)
         self.run = run
     }
@@ -69,7 +69,7 @@ struct ColonCommand: Sendable {
     /// From all tables.
     static var names: [String] { (all.map(\.name) + ColonViews.names + Demo.commands.map(\.name)).sorted() }
 
-    static func run(_ words: [[UInt8]], _ session: Session) -> Int32 {
+    static func run(_ words: [[UInt8]], _ session: ConsoleSession) -> Int32 {
         let name = String(decoding: (words.first ?? []).dropFirst(), as: UTF8.self).lowercased()
         let rest = Array(words.dropFirst())
         if let own = all.first(where: { $0.name == name }) { return own.run(session, rest) }
@@ -80,7 +80,7 @@ struct ColonCommand: Sendable {
     }
 
     @Sendable
-    private static func set(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+    private static func set(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         for word in words {
             let text = String(decoding: word, as: UTF8.self).lowercased()
             guard session.settings.set(text) else {
@@ -96,7 +96,7 @@ struct ColonCommand: Sendable {
     }
 
     @Sendable
-    private static func connect(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+    private static func connect(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         let texts = words.map { String(decoding: $0, as: UTF8.self) }
         guard texts.count == 1 || texts.count == 2 else {
             return session.fail("Usage: connect HOST PORT, or :connect NODE", ExitStatus.usage)
@@ -121,7 +121,7 @@ struct ColonCommand: Sendable {
     }
 
     @Sendable
-    private static func history(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+    private static func history(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         let count = words.first.flatMap { Int(String(decoding: $0, as: UTF8.self)) } ?? 20
         let lines = HistoryFile.standard(Environment.all)?.load() ?? []
         for line in lines.suffix(max(count, 0)) { session.output.append(line + "\n") }

@@ -6,7 +6,7 @@ import A2Options
 
 enum CommandWatch {
     @Sendable
-    static func run(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+    static func run(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         let texts = words.prefix(2).map { String(decoding: $0, as: UTF8.self) }
         let rounds = texts.last.flatMap { Int($0) }
         let command = Array(words.dropFirst(rounds == nil ? 1 : 2))
@@ -43,7 +43,7 @@ enum CommandWatch {
         }
     }
 
-    private static func capture(_ command: [[UInt8]], _ session: Session) -> (Int32, [String]) {
+    private static func capture(_ command: [[UInt8]], _ session: ConsoleSession) -> (Int32, [String]) {
         let usesColor = exchange(&session.settings.usesColor, with: false)
         defer { session.settings.usesColor = usesColor }
         session.output.capture()

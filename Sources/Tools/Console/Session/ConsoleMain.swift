@@ -11,7 +11,7 @@ import A2RESPClient
 #endif
 
 public enum ConsoleMain {
-    public static func run(_ arguments: Arguments) -> Int32 {
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
         do {
             let plan = try ConsolePlan(arguments, environment: Environment.all)
             return try run(plan)
@@ -29,7 +29,7 @@ public enum ConsoleMain {
         plan.settings.isUnicode = a2_editor_locale() != 0
         let signals = a2_console_signals_open()
         guard signals >= 0 else { throw .usage("cannot watch for signals") }
-        let session = Session(
+        let session = ConsoleSession(
             plan.endpoint, settings: plan.settings, nodes: plan.nodes, givenNodes: plan.givenNodes,
             version: plan.version, timeoutMilliseconds: plan.timeoutMilliseconds,
             isInteractive: plan.way == .lines && plan.isOnTerminal, signals: signals)
@@ -42,7 +42,7 @@ public enum ConsoleMain {
         return status == ExitStatus.success ? failure.exitStatus : status
     }
 
-    private static func run(_ plan: ConsolePlan, _ session: Session) throws(ClientError) -> Int32 {
+    private static func run(_ plan: ConsolePlan, _ session: ConsoleSession) throws(ClientError) -> Int32 {
         switch plan.way {
         case .lines where plan.isOnTerminal: return InteractiveConsole.run(session)
         case .lines:
@@ -58,7 +58,7 @@ public enum ConsoleMain {
 
     /// An error ends the script, unless --no-fail is given. After a view has found a fault, only further views run: a
     /// report should be complete, but a command may depend on the check before it.
-    private static func run(_ session: Session, namesLine: Bool, next: () -> String?) -> Int32 {
+    private static func run(_ session: ConsoleSession, namesLine: Bool, next: () -> String?) -> Int32 {
         var (number, result) = (0, ExitStatus.success)
         func stop(_ status: Int32, _ place: String) -> Int32 {
             if namesLine, number > 1 { Terminal.printError("a2: stopped \(place) line \(number) of the input\n") }
@@ -81,7 +81,7 @@ public enum ConsoleMain {
         return result
     }
 
-    private static func repeated(_ words: [[UInt8]], _ plan: ConsolePlan, _ session: Session) throws(ClientError)
+    private static func repeated(_ words: [[UInt8]], _ plan: ConsolePlan, _ session: ConsoleSession) throws(ClientError)
         -> Int32
     {
         var left = plan.repetitions
@@ -98,7 +98,7 @@ public enum ConsoleMain {
     }
 }
 
-extension Session {
+extension ConsoleSession {
     /// Waits; false when a signal ended it.
     func pause(milliseconds: Int) -> Bool { (try? wait(milliseconds: milliseconds)) != nil }
 

@@ -8,7 +8,7 @@ enum ConsoleMode: String, CaseIterable {
     case stat, latency, bigkeys, memkeys, hotkeys, scan, pipe
     case latencyHistory = "latency-history"
 
-    func run(_ session: Session, _ plan: ConsolePlan) throws(ClientError) -> Int32 {
+    func run(_ session: ConsoleSession, _ plan: ConsolePlan) throws(ClientError) -> Int32 {
         try session.connect()
         let failure: CallFailure
         do throws(CallFailure) {

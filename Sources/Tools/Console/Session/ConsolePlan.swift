@@ -26,7 +26,7 @@ struct ConsolePlan {
     var count = 0
     let isOnTerminal: Bool
 
-    init(_ arguments: Arguments, environment: [String: String]) throws {
+    init(_ arguments: ParsedArguments, environment: [String: String]) throws {
         isOnTerminal = Terminal.isTerminal(0) && Terminal.isTerminal(1)
         nodes = try NamedNodes.load(environment)
         var operands = arguments.operands
@@ -44,7 +44,7 @@ struct ConsolePlan {
     }
 
     private mutating func readEndpoint(
-        _ arguments: Arguments, _ environment: [String: String], _ operands: inout [String]
+        _ arguments: ParsedArguments, _ environment: [String: String], _ operands: inout [String]
     ) throws {
         givenNodes = try arguments.values("node").map { try nodes.resolve($0) }
         if let uri = arguments.value("uri") {
@@ -79,11 +79,11 @@ struct ConsolePlan {
     }
 
     /// Whether the first operand is a node. With --eval it is a key, which may look like HOST:PORT.
-    private func namesNode(_ operand: String, _ arguments: Arguments) -> Bool {
+    private func namesNode(_ operand: String, _ arguments: ParsedArguments) -> Bool {
         nodes.find(operand) != nil || operand.contains("://") || Endpoint.isAddress(operand) && !arguments.has("eval")
     }
 
-    private func password(_ arguments: Arguments, _ environment: [String: String]) throws -> String? {
+    private func password(_ arguments: ParsedArguments, _ environment: [String: String]) throws -> String? {
         if let given = arguments.value("password") { return given }
         if let path = arguments.value("password-file") {
             do { return try Files.firstLine(of: path) } catch { throw arguments.usage("--password-file: \(error)") }
@@ -98,7 +98,7 @@ struct ConsolePlan {
         return nil
     }
 
-    private mutating func readSettings(_ arguments: Arguments, _ environment: [String: String]) throws {
+    private mutating func readSettings(_ arguments: ParsedArguments, _ environment: [String: String]) throws {
         let formats = ["raw", "json", "csv", "table"].filter { arguments.has($0) }
         if formats.count + (arguments.has("no-raw") ? 1 : 0) > 1 {
             throw arguments.usage("--raw, --no-raw, --json, --csv and --table exclude each other")
@@ -125,7 +125,7 @@ struct ConsolePlan {
     }
 
     /// The bytes of an argument. With --quoted-input it is unquoted as on a console line.
-    private func word(_ text: String, _ arguments: Arguments) throws(UsageError) -> [UInt8] {
+    private func word(_ text: String, _ arguments: ParsedArguments) throws(UsageError) -> [UInt8] {
         guard arguments.has("quoted-input") else { return Array(text.utf8) }
         guard let words = Quoting.words(of: text), words.count == 1 else {
             throw arguments.usage("--quoted-input: \(text) is not one word; write \"...\" around it")
@@ -134,7 +134,7 @@ struct ConsolePlan {
     }
 
     /// `a2 top` is the view `:top` without a prompt.
-    private mutating func readTop(_ arguments: Arguments, _ operands: [String]) throws {
+    private mutating func readTop(_ arguments: ParsedArguments, _ operands: [String]) throws {
         if let node = operands.first { throw arguments.usage("'\(node)' is neither an address nor the name of a node") }
         let flags = try ["interval", "timeout"].compactMap { flag in
             try arguments.duration(flag).map { " --\(flag) \($0.milliseconds)ms" }
@@ -142,7 +142,7 @@ struct ConsolePlan {
         way = .commands([":top" + flags.joined()])
     }
 
-    private mutating func readWay(_ arguments: Arguments, _ operands: [String]) throws {
+    private mutating func readWay(_ arguments: ParsedArguments, _ operands: [String]) throws {
         if arguments.subcommand.name == "top" { return try readTop(arguments, operands) }
         let modes = ConsoleMode.allCases.filter { arguments.has($0.rawValue) }
         let lines = arguments.values("command")

@@ -10,7 +10,7 @@ import A2RESPClient
     import Glibc
 #endif
 
-extension Session {
+extension ConsoleSession {
     /// Runs a line as typed. Returns the status it would end a script with.
     func run(line: String) -> Int32 {
         let text = line.trimmingBlanks

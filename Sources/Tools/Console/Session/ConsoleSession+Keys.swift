@@ -3,7 +3,7 @@ import A2RESP
 /// Finds the nodes to SCAN: the connected server, or every shard of a Redis Cluster. An a2 node has all keys.
 import A2RESPClient
 
-extension Session {
+extension ConsoleSession {
     /// Other than the connected server. A replica is scanned alone, because users choose one to spare the masters.
     func shardsToWalk() throws(CallFailure) -> [Endpoint] {
         var node = NodeReading(label: endpoint.label, address: endpoint.description)

@@ -9,7 +9,7 @@ import A2Options
 import A2RESP
 import A2RESPClient
 
-extension Session {
+extension ConsoleSession {
     /// The nodes named with --node or in [console.nodes].
     private var ownNodes: [Endpoint] { givenNodes + nodes.endpoints }
 

@@ -15,7 +15,7 @@ enum CallFailure: Error {
     case ended
 }
 
-final class Session {
+final class ConsoleSession {
     var settings: ConsoleSettings
     let nodes: NamedNodes
     /// Those given with --node, for views and @all.
@@ -35,7 +35,7 @@ final class Session {
     /// Receives unsolicited messages, in batches.
     var showPushes: ([ReplyValue]) -> Void = { _ in }
     /// Handlers for the replies to internal commands, which precede the user's.
-    private var background: [(Session, ReplyValue) -> Void] = []
+    private var background: [(ConsoleSession, ReplyValue) -> Void] = []
     /// Prompts for one line; nil without a terminal.
     var askLine: ((String) -> String?)?
     /// Connections of `@name`.

@@ -7,7 +7,7 @@ import A2RESP
 import A2RESPClient
 
 enum InteractiveConsole {
-    static func run(_ session: Session) -> Int32 {
+    static func run(_ session: ConsoleSession) -> Int32 {
         let status = StatusLine(session)
         guard let editor = LineEditor(session, status: status) else {
             Terminal.printError("a2: this terminal cannot be edited on\n")
@@ -39,7 +39,7 @@ enum InteractiveConsole {
         return loop(session, editor, history)
     }
 
-    private static func loop(_ session: Session, _ editor: LineEditor, _ history: HistoryFile?) -> Int32 {
+    private static func loop(_ session: ConsoleSession, _ editor: LineEditor, _ history: HistoryFile?) -> Int32 {
         while !session.isQuitting {
             guard let line = editor.read() else {
                 if editor.isEnding {
@@ -66,7 +66,7 @@ enum InteractiveConsole {
     }
 
     /// Discards type-ahead and pastes after Ctrl-C or a lost connection.
-    private static func stopAhead(_ status: Int32, _ session: Session, _ editor: LineEditor) {
+    private static func stopAhead(_ status: Int32, _ session: ConsoleSession, _ editor: LineEditor) {
         guard session.output.isStopped || status == 130 || status == ExitStatus.network else { return }
         let dropped = editor.dropAhead()
         if dropped > 0 { Terminal.print("\(dropped) pasted lines were not run.\n") }
@@ -78,12 +78,12 @@ enum InteractiveConsole {
     }
 
     /// Reconnects, which ends subscriptions and MONITOR and loses nothing else.
-    private static func leaveMode(_ session: Session) {
+    private static func leaveMode(_ session: ConsoleSession) {
         guard session.prompt.isSubscribed || session.prompt.isMonitoring else { return }
         try? session.connect()
     }
 
-    private static func readAnswer(_ session: Session) -> String? {
+    private static func readAnswer(_ session: ConsoleSession) -> String? {
         var answer: [UInt8] = []
         while true {
             var interests = [Readiness(0), Readiness(session.signals)]
@@ -103,7 +103,7 @@ enum InteractiveConsole {
     }
 
     /// ~/.a2consolerc, or the file A2_CONSOLE_RC names: lines as typed, `:set` without its colon too.
-    private static func runFile(_ session: Session) {
+    private static func runFile(_ session: ConsoleSession) {
         let named = Environment.all["A2_CONSOLE_RC"]
         guard let path = named ?? Environment.all["HOME"].map({ $0 + "/.a2consolerc" }), !path.isEmpty,
             let contents = try? Files.read(path)
@@ -117,7 +117,7 @@ enum InteractiveConsole {
     }
 
     /// Formats pushes for display above the prompt.
-    private static func text(of pushes: [ReplyValue], _ session: Session) -> String {
+    private static func text(of pushes: [ReplyValue], _ session: ConsoleSession) -> String {
         let output = Output()
         output.capture()
         // Lines of MONITOR are whole texts, messages are lists.

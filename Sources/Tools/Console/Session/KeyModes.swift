@@ -12,7 +12,7 @@ enum KeyModes {
 
     /// Calls `body` for every batch. SCAN may return a key twice.
     private static func walk(
-        _ session: Session, _ plan: ConsolePlan, _ body: ([[UInt8]], Connection) throws(CallFailure) -> Void
+        _ session: ConsoleSession, _ plan: ConsolePlan, _ body: ([[UInt8]], Connection) throws(CallFailure) -> Void
     ) throws(CallFailure) {
         let shards = try session.shardsToWalk()
         guard let own = session.connection else { throw .client(.closed("not connected")) }
@@ -21,7 +21,7 @@ enum KeyModes {
     }
 
     private static func walk(
-        _ holder: Connection, _ session: Session, _ plan: ConsolePlan,
+        _ holder: Connection, _ session: ConsoleSession, _ plan: ConsolePlan,
         _ body: ([[UInt8]], Connection) throws(CallFailure) -> Void
     ) throws(CallFailure) {
         var cursor: [UInt8] = [0x30]
@@ -43,7 +43,7 @@ enum KeyModes {
         } while cursor != [0x30]
     }
 
-    static func scan(_ session: Session, _ plan: ConsolePlan) throws(CallFailure) -> Int32 {
+    static func scan(_ session: ConsoleSession, _ plan: ConsolePlan) throws(CallFailure) -> Int32 {
         try walk(session, plan) { keys, _ throws(CallFailure) in
             for key in keys {
                 switch session.format {
@@ -86,7 +86,7 @@ enum KeyModes {
         "hash": ("HLEN", "fields"), "zset": ("ZCARD", "members"), "stream": ("XLEN", "entries"),
     ]
 
-    static func largest(_ session: Session, _ plan: ConsolePlan, by measure: Measure) throws(CallFailure) -> Int32 {
+    static func largest(_ session: ConsoleSession, _ plan: ConsolePlan, by measure: Measure) throws(CallFailure) -> Int32 {
         var tallies: [String: Tally] = [:]
         var keyCount: Int64 = 0
         var nameBytes = 0
@@ -135,7 +135,7 @@ enum KeyModes {
     private static func superlative(_ measure: Measure) -> String { measure == .frequency ? "Most used" : "Largest" }
 
     private static func note(
-        _ tally: inout Tally, _ type: String, _ key: [UInt8], _ size: Int64, _ measure: Measure, _ session: Session
+        _ tally: inout Tally, _ type: String, _ key: [UInt8], _ size: Int64, _ measure: Measure, _ session: ConsoleSession
     ) {
         guard tally.add(size, key, keeping: measure == .frequency ? 16 : 5) else { return }
         if session.isTerminalOutput, session.settings.format == nil, !session.settings.isQuiet {
@@ -146,7 +146,7 @@ enum KeyModes {
     }
 
     private static func summarize(
-        _ session: Session, _ tallies: [String: Tally], _ keyCount: Int64, _ nameBytes: Int, _ measure: Measure
+        _ session: ConsoleSession, _ tallies: [String: Tally], _ keyCount: Int64, _ nameBytes: Int, _ measure: Measure
     ) {
         let types = tallies.keys.sorted()
         if session.format == .json {

@@ -7,7 +7,7 @@ import A2RESPClient
 
 enum LibraryEditing {
     @Sendable
-    static func run(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+    static func run(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         let texts = words.map { String(decoding: $0, as: UTF8.self) }
         do {
             if texts.count == 2, texts[0] == "edit" { return try edit(texts[1], session) }
@@ -22,15 +22,15 @@ enum LibraryEditing {
         }
     }
 
-    private static func load(_ text: [UInt8], _ session: Session) -> Int32 {
+    private static func load(_ text: [UInt8], _ session: ConsoleSession) -> Int32 {
         session.run(words: ["FUNCTION", "LOAD", "REPLACE"].map { Array($0.utf8) } + [text])
     }
 
-    private static func text(of name: String, _ session: Session) throws -> [UInt8]? {
+    private static func text(of name: String, _ session: ConsoleSession) throws -> [UInt8]? {
         try session.ask("FUNCTION", "LIST", "WITHCODE", "LIBRARYNAME", name).elements?.first?["library_code"]?.bytes
     }
 
-    private static func edit(_ name: String, _ session: Session) throws -> Int32 {
+    private static func edit(_ name: String, _ session: ConsoleSession) throws -> Int32 {
         let stored = try text(of: name, session)
         let before = stored ?? Array("#!lua name=\(name)\n".utf8)
         let file = EditedFile(suffix: "lua")

@@ -11,7 +11,7 @@ import A2RESPClient
 enum PipeMode {
     private static let waitingBytesMax = 1 << 20
 
-    static func run(_ session: Session) throws(CallFailure) -> Int32 {
+    static func run(_ session: ConsoleSession) throws(CallFailure) -> Int32 {
         if session.settings.isReadOnly {
             return session.fail("read-only: --pipe sends its input unread", ExitStatus.negative)
         }
@@ -56,7 +56,7 @@ enum PipeMode {
         }
     }
 
-    private static func finish(_ session: Session, _ replies: Int, _ errors: Int) -> Int32 {
+    private static func finish(_ session: ConsoleSession, _ replies: Int, _ errors: Int) -> Int32 {
         if session.format == .json {
             session.output.append("{\"schema_version\":1,\"replies\":\(replies),\"errors\":\(errors)}\n")
         } else {

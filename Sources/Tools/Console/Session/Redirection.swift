@@ -31,7 +31,7 @@ struct Redirection: Equatable {
     }
 }
 
-extension Session {
+extension ConsoleSession {
     /// Nodes that disagree would redirect forever.
     private static let redirectionsMax = 8
 

@@ -11,7 +11,7 @@ enum WatchModes {
     }
 
     /// redis-cli's columns, with the header repeated every twenty lines.
-    static func stat(_ session: Session, _ plan: ConsolePlan) throws(CallFailure) -> Int32 {
+    static func stat(_ session: ConsoleSession, _ plan: ConsolePlan) throws(CallFailure) -> Int32 {
         var former: Int64 = 0
         var line = 0
         while true {
@@ -49,7 +49,7 @@ enum WatchModes {
 
     /// PING, a hundred times a second. Without a terminal a summary when it ends, or a line per window.
     static func latency(
-        _ session: Session, _ plan: ConsolePlan, windowMilliseconds: Int?
+        _ session: ConsoleSession, _ plan: ConsolePlan, windowMilliseconds: Int?
     ) throws(CallFailure) -> Int32 {
         let window = windowMilliseconds.map { Int64($0 > 0 ? $0 : 15_000) }
         let isLive = session.isTerminalOutput && session.settings.format == nil

@@ -19,7 +19,7 @@ private struct SlowCommand {
     /// An internal command of a console.
     var isOfConsole: Bool {
         client.hasSuffix(ClusterLink.clientName)
-            || client.hasSuffix(Session.clientName) && words.hasPrefix("COMMAND")
+            || client.hasSuffix(ConsoleSession.clientName) && words.hasPrefix("COMMAND")
     }
 
     var took: String {

@@ -26,7 +26,7 @@ final class KeyListSurvey: Survey {
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         guard node.holdsKeys(forConsoleAt: address) else { return [] }
         let walk = walks[node.address] ?? Walk(keys: [largest])
-        let glob = pattern.flatMap { $0 == UInt8(ascii: "*") ? [$0] : Session.globEscaped([$0]) }
+        let glob = pattern.flatMap { $0 == UInt8(ascii: "*") ? [$0] : ConsoleSession.globEscaped([$0]) }
         return walk.keys.flatMap { [request("TYPE", $0), request("MEMORY USAGE", $0), request("PTTL", $0)] }
             + (walk.cursor.map { [request("SCAN", $0) + request("COUNT 1000 MATCH", glob)] } ?? [])
     }

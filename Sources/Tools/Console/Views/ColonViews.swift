@@ -12,7 +12,7 @@ enum ColonViews {
     static var help: [(usage: String, summary: String)] { ViewCommand.all.map { ($0.usage, $0.row.summary) } }
 
     /// Nil when there is no view of that name.
-    static func run(_ name: String, _ words: [[UInt8]], _ session: Session) -> Int32? {
+    static func run(_ name: String, _ words: [[UInt8]], _ session: ConsoleSession) -> Int32? {
         guard let command = ViewCommand.named(name) else { return nil }
         if session.settings.isReadOnly, name == "probe" {
             return session.fail("read-only: :probe writes", ExitStatus.negative)
@@ -51,7 +51,7 @@ enum ColonViews {
     }
 }
 
-extension Session {
+extension ConsoleSession {
     /// Those given with --node, or the one connected to; the views find the others.
     var viewedNodes: [Endpoint] {
         if givenNodes.isEmpty { return [endpoint] }

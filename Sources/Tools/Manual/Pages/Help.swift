@@ -68,13 +68,13 @@ public enum Help {
             if (ManualPages.handwritten + ManualPages.generated).contains("a2-\(name).7") {
                 return "This topic is a manual page: man a2-\(name)\n"
             }
-            let hint = Arguments.didYouMean(name, Subcommand.visible.map(\.name) + Guide.all.map(\.name))
+            let hint = ParsedArguments.didYouMean(name, Subcommand.visible.map(\.name) + Guide.all.map(\.name))
             throw UsageError("unknown subcommand '\(name)'" + hint + "\nTry 'a2 help'.")
         }
         guard words.count > 1 else { return text(for: subcommand) }
         if subcommand.verbs.isEmpty { throw UsageError("a2 \(name) has no verbs\nTry 'a2 help \(name)'.") }
         guard let verb = subcommand.verb(named: words[1]) else {
-            let hint = Arguments.didYouMean(words[1], subcommand.visibleVerbs.map(\.name))
+            let hint = ParsedArguments.didYouMean(words[1], subcommand.visibleVerbs.map(\.name))
             throw UsageError("unknown verb '\(words[1])' of a2 \(name)" + hint + "\nTry 'a2 help \(name)'.")
         }
         return text(for: verb)
