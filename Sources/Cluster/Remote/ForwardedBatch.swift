@@ -11,7 +11,7 @@ import A2Strong
 final class ForwardedBatch {
     enum Target {
         case slot(Int)
-        /// See `SlotPlacement.shared`.
+        /// See `SlotRoute.shared`.
         case shared(slot: Int)
         /// The homes of all these. The piece is divided before it is sent.
         case partitions(PartitionSet)
@@ -120,7 +120,7 @@ final class ForwardedBatch {
 
     /// Appends a command. For EXEC it ends the session's transaction and its watch.
     func append(
-        _ placement: SlotPlacement, _ command: Command.Reference, _ arguments: Arguments,
+        _ slotRoute: SlotRoute, _ command: Command.Reference, _ arguments: Arguments,
         _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>,
         _ code: inout CodeLookup, _ executor: inout Executor<some PartitionLocking>
     ) {
@@ -132,7 +132,7 @@ final class ForwardedBatch {
                 Piece(bytes: encode(flags) { $0.append(command: arguments) }, target: target, mayWrite: mayWrite))
             isComplete = true
         }
-        switch placement {
+        switch slotRoute {
         case .slot(let slot): appendKeyed(.slot(slot), command, arguments, flags, session, &code, &executor)
         case .shared(let slot): appendKeyed(.shared(slot: slot), command, arguments, flags, session, &code, &executor)
         case .split(let merge, let step):
@@ -146,7 +146,7 @@ final class ForwardedBatch {
             }
         case .scan(let partition):
             appendWhole(.scan(partition: partition))
-            guard SlotPlacement.isPlainScan(command), let count = SlotPlacement.progress(ofScan: arguments)?.count
+            guard SlotRoute.isPlainScan(command), let count = SlotRoute.progress(ofScan: arguments)?.count
             else { break }
             (item.merge, scan) = (.scan, Scan(words: arguments.words, missingCount: count))
         case .writtenHomes:
@@ -248,7 +248,7 @@ final class ForwardedBatch {
         var places = [Int?](repeating: nil, count: Slots.partitionCount + 1)
         let order = stride(from: 1, to: arguments.count, by: step).map { index in
             let slot = Slots.slot(of: arguments[index])
-            let isShared = SlotPlacement.isShared(arguments[index])
+            let isShared = SlotRoute.isShared(arguments[index])
             let place = isShared ? Slots.partitionCount : slot / Slots.perPartition
             let group = places[place] ?? groups.count
             if group == groups.count { groups.append((isShared ? .shared(slot: slot) : .slot(slot), [])) }
@@ -329,7 +329,7 @@ final class ForwardedBatch {
 
     private func continueScan(after reply: ByteView) {
         guard var scan = scan.take(), let page = ReplyMerge.Page(reply), page.keyCount < scan.missingCount,
-            let partition = SlotPlacement.partition(beginningAt: page.cursor)
+            let partition = SlotRoute.partition(beginningAt: page.cursor)
         else { return }
         scan.words[1] = page.cursor.array
         scan.missingCount -= Int64(page.keyCount)

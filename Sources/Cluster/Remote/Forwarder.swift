@@ -64,7 +64,7 @@ public final class Forwarder {
 
     /// Appends a command that `Admission` has forwarded. Returns whether `send` has to follow at once.
     public func append(
-        _ placement: SlotPlacement, _ command: Command.Reference, _ arguments: Arguments,
+        _ slotRoute: SlotRoute, _ command: Command.Reference, _ arguments: Arguments,
         session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, consistency: Consistency,
         _ executor: inout Executor<some PartitionLocking>
     ) -> Bool {
@@ -76,8 +76,8 @@ public final class Forwarder {
         }
         // It began to watch before the data was spread.
         if session.pointee.isWatching { client(of: session).watchLink = nil }
-        batch.append(placement, command, arguments, session, reply, &code, &executor)
-        if case .writtenHomes = placement {
+        batch.append(slotRoute, command, arguments, session, reply, &code, &executor)
+        if case .writtenHomes = slotRoute {
             client(of: session).aimWait(
                 batch, writtenHere: exchange(&session.pointee.spread.written, with: PartitionSet()))
         }

@@ -158,7 +158,7 @@ public final class HostedSession {
 
     /// The origin has checked this, unless it runs another version.
     private func mayRun(_ command: Command.Reference, _ request: ForwardedRequest) -> Bool {
-        request.scope == nil ? command.pointee.hasKeys : SlotPlacement.takesScope(command)
+        request.scope == nil ? command.pointee.hasKeys : SlotRoute.takesScope(command)
     }
 
     private func refuseCommand() {

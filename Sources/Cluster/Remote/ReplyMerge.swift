@@ -58,7 +58,7 @@ enum ReplyMerge {
         }
     }
 
-    init(_ merge: SlotPlacement.Merge, order: [Int]) {
+    init(_ merge: SlotRoute.Merge, order: [Int]) {
         switch merge {
         case .values: self = .values(order: order)
         case .sum: self = .sum

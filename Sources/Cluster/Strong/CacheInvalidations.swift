@@ -74,14 +74,14 @@ final class CacheInvalidations {
 /// A node's side: it repeats its subscription to each new owner, and ends it after its last tracking client.
 struct CacheSubscriptions {
     private var announcedGeneration: UInt64 = 0
-    private var routes: [KeyspaceID: KeyspaceRoute] = [:]
+    private var routes: [KeyspaceID: VoterRoute] = [:]
     private var served: Set<KeyspaceID> = []
 
     /// The keyspaces that have an owner, ascending.
     var reachable: [KeyspaceID] { routes.filter { $0.value.owner != nil }.keys.sorted() }
 
     /// `isInCharge` is true on one loop of the node.
-    mutating func setRoute(_ route: KeyspaceRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [Parcel] {
+    mutating func setRoute(_ route: VoterRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [Parcel] {
         let former = routes.updateValue(route, forKey: id)
         // Before the first owner no client has read a key here, and the first read subscribes.
         let isFirst = route.owner != nil && served.insert(id).inserted

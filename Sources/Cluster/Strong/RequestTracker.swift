@@ -42,7 +42,7 @@ final class RequestTracker {
     private(set) var nextTickMilliseconds = Int64.max
     private(set) var pendingCount = 0
     private let node: Node
-    private var routes: [KeyspaceID: KeyspaceRoute] = [:]
+    private var routes: [KeyspaceID: VoterRoute] = [:]
     /// By lane index.
     private var pending: [Pending?] = []
     private var nextNumber: UInt64
@@ -109,7 +109,7 @@ final class RequestTracker {
         nextTickMilliseconds = min(nextTickMilliseconds, deadline)
     }
 
-    private func destination(of pending: Pending, _ route: KeyspaceRoute?) -> UInt8? {
+    private func destination(of pending: Pending, _ route: VoterRoute?) -> UInt8? {
         guard pending.request.allowsStaleState else { return route?.owner }
         return pending.readMode == .local ? route?.local : route?.nearest
     }
@@ -137,7 +137,7 @@ final class RequestTracker {
         send(pending, now: now)
     }
 
-    func setRoute(_ route: KeyspaceRoute, of id: KeyspaceID, now: Int64) {
+    func setRoute(_ route: VoterRoute, of id: KeyspaceID, now: Int64) {
         let former = routes.updateValue(route, forKey: id)
         // In the order in which they began, so that blocked clients keep their places at the new owner.
         let affected = pending.compactMap { $0 }.filter { pending in

@@ -97,7 +97,7 @@ import Testing
         let member = Member()
         member.create("s", prefix: "s:")
         member.run()
-        member.keeper.handle(.route(member.opened[0], KeyspaceRoute()), now: 200)
+        member.keeper.handle(.route(member.opened[0], VoterRoute()), now: 200)
         member.keeper.submit(.recover(member.opened[0]), ticket: 2, now: 200)
         member.keeper.step(&member.harness.executor, adoptedGeneration: .max, mayWrite: true, now: 200)
         guard case .recover(_, let new)? = member.keeper.inputs.last else { return #expect(Bool(false)) }

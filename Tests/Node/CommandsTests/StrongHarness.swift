@@ -112,7 +112,7 @@ final class StrongHarness {
 
     /// Voters have the node ids from 1 on.
     func announceRoute(hasOwner: Bool = true) {
-        var route = KeyspaceRoute()
+        var route = VoterRoute()
         (route.owner, route.epoch, route.nearest) = (hasOwner ? UInt8(owner + 1) : nil, epoch, UInt8(reader + 1))
         origin.handle(.route(Self.id, route), now: steadyMilliseconds)
         collectFromOrigin()

@@ -8,7 +8,7 @@ import A2Consensus
 public final class ToyApplication: VotingApplication {
     private final class Process {
         var runners: [KeyspaceID: ToyRunner] = [:]
-        var routes: [KeyspaceID: KeyspaceRoute] = [:]
+        var routes: [KeyspaceID: VoterRoute] = [:]
         var calls: [Call] = []
     }
 

@@ -50,7 +50,7 @@ public enum ConsensusEvent: Sendable {
     /// `failure` is a whole error reply without the dash, or nil after the change has taken effect.
     case changed(ticket: UInt64, failure: String?)
     case received([UInt8], from: LinkEnd)
-    case route(KeyspaceID, KeyspaceRoute)
+    case route(KeyspaceID, VoterRoute)
     /// A direct link has opened. Links through a relay are not announced.
     case linkOpened(LinkEnd)
     /// Parcels in either direction may have been lost.
@@ -60,7 +60,7 @@ public enum ConsensusEvent: Sendable {
 }
 
 /// The nodes to which an origin sends its requests.
-public struct KeyspaceRoute: Equatable, Sendable {
+public struct VoterRoute: Equatable, Sendable {
     /// Nil while no serving owner is known, or there is no link to it.
     public var owner: UInt8?
     /// Changes whenever requests that were sent to the owner may have been dropped, even if `owner` is the same.

@@ -9,7 +9,7 @@ public final class ConsensusNode {
     private struct Opening {
         var first: Configuration?
         var answersPrepare = false
-        var route = KeyspaceRoute()
+        var route = VoterRoute()
         /// Only the last of the requested openings counts.
         var requestCount = 0
     }
@@ -116,7 +116,7 @@ public final class ConsensusNode {
         case .drop(let keyspace, let keepsFolder):
             if let participant = participant(keyspace) {
                 close(participant)
-                var route = KeyspaceRoute()
+                var route = VoterRoute()
                 route.epoch = participant.view.route.epoch + 1
                 context.output.events.append(.route(keyspace, route))
             }

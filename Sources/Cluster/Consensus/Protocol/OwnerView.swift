@@ -19,12 +19,12 @@ final class OwnerView {
     private var context: ProtocolContext { log.context }
     /// The latest report of the highest ballot, which may be this node's own.
     private(set) var latest: (report: OwnerReport, node: UInt8, milliseconds: Int64)?
-    private(set) var route: KeyspaceRoute
+    private(set) var route: VoterRoute
     private var service: Service?
     private var pending: [PendingChange] = []
 
     /// `route` is the last one that the node has announced for this keyspace.
-    init(_ log: VoterLog, route: KeyspaceRoute) {
+    init(_ log: VoterLog, route: VoterRoute) {
         self.log = log
         self.route = route
     }

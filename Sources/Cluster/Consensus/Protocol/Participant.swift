@@ -57,7 +57,7 @@ final class Participant {
     /// Something has happened since the last `flush`.
     var needsFlush = true
 
-    init(_ log: VoterLog, route: KeyspaceRoute) {
+    init(_ log: VoterLog, route: VoterRoute) {
         self.log = log
         context = log.context
         acceptMilliseconds = log.context.now

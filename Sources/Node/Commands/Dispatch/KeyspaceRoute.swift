@@ -57,7 +57,7 @@ public enum CommandReach: Sendable {
     }
 }
 
-public enum KeyspacePlacement {
+public enum KeyspaceTarget {
     case local
     case keyspace(Keyspace)
     /// It runs in each of these keyspaces, and then on the CRDT keys.
@@ -66,7 +66,7 @@ public enum KeyspacePlacement {
 }
 
 /// Collects the places that one or more commands touch.
-public struct KeyPlacement {
+public struct KeyspaceRoute {
     private let map: KeyspaceMap
     private var database: Int
     private var keyspace: Keyspace?
@@ -80,30 +80,30 @@ public struct KeyPlacement {
     /// For a client's command, which has a valid arity.
     public static func of(
         _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in map: KeyspaceMap
-    ) -> KeyspacePlacement {
+    ) -> KeyspaceTarget {
         if let replies = session.strong.gathered {
             let failure = replies.first { $0.first == UInt8(ascii: "-") }
             return failure.map { .refused(.bytes(Array($0.dropFirst().dropLast(2)))) } ?? .local
         }
-        var placement = KeyPlacement(map, database: session.database)
+        var keyspaceRoute = KeyspaceRoute(map, database: session.database)
         guard command.pointee.flags.contains(.runsTransaction) else {
-            placement.add(command, arguments)
-            guard CommandReach(command) == .watch else { return placement.result }
-            placement.addWatches(of: session)
+            keyspaceRoute.add(command, arguments)
+            guard CommandReach(command) == .watch else { return keyspaceRoute.result }
+            keyspaceRoute.addWatches(of: session)
             // The handler rejects a WATCH inside MULTI.
-            return session.transaction == nil ? placement.result : .local
+            return session.transaction == nil ? keyspaceRoute.result : .local
         }
         guard let transaction = session.transaction, !transaction.isBroken else { return .local }
-        placement.addWatches(of: session)
-        transaction.forEach { placement.add($0, $1) }
-        if placement.needsThisNode, placement.keyspace != nil {
+        keyspaceRoute.addWatches(of: session)
+        transaction.forEach { keyspaceRoute.add($0, $1) }
+        if keyspaceRoute.needsThisNode, keyspaceRoute.keyspace != nil {
             return .refused(
                 .fixed("CROSSKEYSPACE A transaction on strong keys cannot select another database or manage the node"))
         }
-        return placement.atomicResult
+        return keyspaceRoute.atomicResult
     }
 
-    public var result: KeyspacePlacement {
+    public var result: KeyspaceTarget {
         if let refusal { return .refused(refusal) }
         guard let keyspace else { return spanned.isEmpty ? .local : .spanning(spanned) }
         guard keyspace.isOpen else { return .refused(.keyspaceNotOpen) }
@@ -111,7 +111,7 @@ public struct KeyPlacement {
     }
 
     /// For a transaction or a script, which cannot run in several places.
-    public var atomicResult: KeyspacePlacement { spanned.isEmpty ? result : .refused(.crossKeyspace) }
+    public var atomicResult: KeyspaceTarget { spanned.isEmpty ? result : .refused(.crossKeyspace) }
 
     private mutating func addWatches(of session: borrowing Session) {
         if session.isWatching || session.spread.watch != nil { touchesCRDTKeys = true }

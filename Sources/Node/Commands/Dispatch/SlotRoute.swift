@@ -8,7 +8,7 @@ import A2NodeState
 import A2PeerWire
 import A2RESP
 
-public enum SlotPlacement {
+public enum SlotRoute {
     /// How the replies of a command's parts become one.
     public enum Merge: Sendable {
         /// An array with one element for each key.
@@ -105,7 +105,7 @@ public enum SlotPlacement {
 
     /// For a client's command, which has a valid arity.
     public init(_ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session) {
-        var watched = SlotPlacement.nodeAsked
+        var watched = SlotRoute.nodeAsked
         if let watch = session.spread.watch { watched = watch.isShared ? .shared(slot: watch.slot) : .slot(watch.slot) }
         if command.pointee.flags.contains(.runsTransaction) {
             guard let transaction = session.transaction, !transaction.isBroken else {
@@ -140,14 +140,14 @@ public enum SlotPlacement {
 
     public static func isShared(_ key: ByteView) -> Bool { Slots.tag(of: key) == sharedTag }
 
-    private static func alone(_ command: Command.Reference, _ arguments: Arguments) -> SlotPlacement {
+    private static func alone(_ command: Command.Reference, _ arguments: Arguments) -> SlotRoute {
         switch kinds[command.pointee.index] {
         case .split(let merge, let step):
             // The handler rejects a key without its value.
             guard (arguments.count - 1) % step == 0 else { return .nodeAsked }
-            let placement = ofKeys(command, arguments)
-            if case .refused = placement { return .split(merge, step: step) }
-            return placement
+            let slotRoute = ofKeys(command, arguments)
+            if case .refused = slotRoute { return .split(merge, step: step) }
+            return slotRoute
         case .everyHome(let merge): return .everyHome(merge)
         case .scan: return ScanCursor.partition(ofScan: arguments).map { .scan(partition: $0) } ?? .nodeAsked
         case .clusterScan:
@@ -159,14 +159,14 @@ public enum SlotPlacement {
     }
 
     /// For a command inside a transaction or a script, which runs on one node.
-    private static func nested(_ command: Command.Reference, _ arguments: Arguments) -> SlotPlacement {
+    private static func nested(_ command: Command.Reference, _ arguments: Arguments) -> SlotRoute {
         switch kinds[command.pointee.index] {
         case .keyless: return .nodeAsked
         case .keys, .copy, .split: return ofKeys(command, arguments)
         case .sort: return ofKeys(command, arguments).joined(with: ofPatterns(arguments))
         case .quota:
-            let placement = ofKeys(command, arguments)
-            guard case .slot(let slot) = placement else { return placement }
+            let slotRoute = ofKeys(command, arguments)
+            guard case .slot(let slot) = slotRoute else { return slotRoute }
             if slot / Slots.perPartition == StoredCode.partition { return .shared(slot: slot) }
             return .refused(
                 .fixed("ERR While copies is set, a quota needs a key that every node holds, such as {a2}name"))
@@ -178,18 +178,18 @@ public enum SlotPlacement {
         }
     }
 
-    private static func of(_ transaction: Transaction, watching watched: SlotPlacement) -> SlotPlacement {
-        var placement = watched
+    private static func of(_ transaction: Transaction, watching watched: SlotRoute) -> SlotRoute {
+        var slotRoute = watched
         var ofThisNode: Command.Reference?
         transaction.forEach { command, arguments in
-            placement = placement.joined(with: nested(command, arguments))
+            slotRoute = slotRoute.joined(with: nested(command, arguments))
             guard case .keyless = kinds[command.pointee.index] else { return }
             let reach = CommandReach(command)
             if reach != .anyNode, reach != .select { ofThisNode = ofThisNode ?? command }
         }
-        guard let name = ofThisNode?.pointee.fullName else { return placement }
-        switch placement {
-        case .nodeAsked, .refused: return placement
+        guard let name = ofThisNode?.pointee.fullName else { return slotRoute }
+        switch slotRoute {
+        case .nodeAsked, .refused: return slotRoute
         default:
             return .refused(
                 .built(
@@ -198,30 +198,30 @@ public enum SlotPlacement {
         }
     }
 
-    private static func ofKeys(_ command: Command.Reference, _ arguments: Arguments) -> SlotPlacement {
-        var placement = SlotPlacement.nodeAsked
+    private static func ofKeys(_ command: Command.Reference, _ arguments: Arguments) -> SlotRoute {
+        var slotRoute = SlotRoute.nodeAsked
         command.pointee.forEachKey(arguments) { index, _ in
             let slot = Slots.slot(of: arguments[index])
             let isShared = slot / Slots.perPartition == StoredCode.partition && Self.isShared(arguments[index])
-            placement = placement.joined(with: isShared ? .shared(slot: slot) : .slot(slot))
+            slotRoute = slotRoute.joined(with: isShared ? .shared(slot: slot) : .slot(slot))
         }
-        return placement
+        return slotRoute
     }
 
     /// A pattern of SORT stays in one slot if its hash tag ends before the `*`.
-    private static func ofPatterns(_ arguments: Arguments) -> SlotPlacement {
-        var placement = SlotPlacement.nodeAsked
+    private static func ofPatterns(_ arguments: Arguments) -> SlotRoute {
+        var slotRoute = SlotRoute.nodeAsked
         for index in 2..<max(arguments.count - 1, 2)
         where arguments.isWord(index, "by") || arguments.isWord(index, "get") {
             guard let star = arguments[index + 1].firstIndex(of: UInt8(ascii: "*")) else { continue }
             let prefix = arguments[index + 1].slice(0, star)
             guard Slots.tag(of: prefix).count < prefix.count else { return .refused(.crossSlot) }
-            placement = placement.joined(with: .slot(Slots.slot(of: prefix)))
+            slotRoute = slotRoute.joined(with: .slot(Slots.slot(of: prefix)))
         }
-        return placement
+        return slotRoute
     }
 
-    private func joined(with other: SlotPlacement) -> SlotPlacement {
+    private func joined(with other: SlotRoute) -> SlotRoute {
         switch (self, other) {
         case (.refused, _), (_, .nodeAsked): self
         case (_, .refused), (.nodeAsked, _): other

@@ -17,7 +17,7 @@ public enum Route {
     /// Ask again later. The client's later commands wait too.
     case wait(WaitReason)
     /// Append it to the client's batch for the homes of spread data.
-    indirect case forward(SlotPlacement)
+    indirect case forward(SlotRoute)
     /// Append it to the client's request for the owner of this strong keyspace.
     case propose(Keyspace)
     /// Run it in each of these keyspaces, and then ask again.
@@ -215,19 +215,19 @@ struct Admission {
         throws(CommandError)
         -> Route?
     {
-        let placement = hasValidArity ? KeyPlacement.of(command, arguments, session.pointee, in: keyspaces) : .local
-        if let open = session.pointee.strong.openKeyspace, !joinsRequest(for: open, placement) {
+        let target = hasValidArity ? KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces) : .local
+        if let open = session.pointee.strong.openKeyspace, !joinsRequest(for: open, target) {
             return .wait(.earlierReplies)
         }
-        if case .local = placement { return nil }
+        if case .local = target { return nil }
         // A script on this node has to be killable without a quorum.
         if CommandReach(command) == .kill, node.scripts.isAnyLong { return nil }
-        if case .spanning = placement, isQueued || !canWait && !flags.mayWrite { return nil }
+        if case .spanning = target, isQueued || !canWait && !flags.mayWrite { return nil }
         try checkClient(protocolVersion)
         if node.isLoading { throw .loading }
         try checkMemory(flags.union(executed?.flags ?? []), isOutOfMemory)
         if try joinsTransaction() { return .queue }
-        switch placement {
+        switch target {
         case .refused(let error): throw error
         case .keyspace(let keyspace) where canWait: return .propose(keyspace)
         case .spanning(let all) where canWait: return .gather(all)
@@ -236,9 +236,9 @@ struct Admission {
     }
 
     /// MULTI and queued commands change only the session, so they may run ahead of the request.
-    private func joinsRequest(for open: KeyspaceID, _ placement: KeyspacePlacement) -> Bool {
+    private func joinsRequest(for open: KeyspaceID, _ target: KeyspaceTarget) -> Bool {
         if isQueued || CommandReach(command) == .multi { return true }
-        guard case .keyspace(let keyspace) = placement else { return false }
+        guard case .keyspace(let keyspace) = target else { return false }
         return keyspace.id == open && !CommandReach.mayBlock(command, arguments)
     }
 
@@ -255,7 +255,7 @@ struct Admission {
             command: command, arguments: arguments, session: session, node: node, routes: routes)
         if let keyspaces {
             if session.pointee.spread.isBatchOpen, !isQueued, hasValidArity {
-                guard case .local = KeyPlacement.of(command, arguments, session.pointee, in: keyspaces) else {
+                guard case .local = KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces) else {
                     return .wait(.earlierReplies)
                 }
             }

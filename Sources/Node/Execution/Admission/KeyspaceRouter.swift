@@ -60,7 +60,7 @@ public struct KeyspaceRouter: ~Copyable {
         return isPlain && session.pointee.strong.openKeyspace == nil ? nil : copy
     }
 
-    /// True only where `KeyPlacement` would find no keyspace.
+    /// True only where `KeyspaceRoute` would find no keyspace.
     private func isPlain(_ command: Command.Reference, _ arguments: Arguments, _ database: Int) -> Bool {
         if command.pointee.hasSingleKey {
             return arguments.count <= command.pointee.firstKey
@@ -105,11 +105,11 @@ public struct KeyspaceRouter: ~Copyable {
         on node: Node
     ) -> Interruption? {
         guard scope != nil || follow(node) && !isPlain(command, arguments, session.pointee.database) else { return nil }
-        var placement = KeyPlacement(scope?.map ?? copy, database: session.pointee.database)
-        placement.add(command, arguments)
-        switch placement.atomicResult {
+        var keyspaceRoute = KeyspaceRoute(scope?.map ?? copy, database: session.pointee.database)
+        keyspaceRoute.add(command, arguments)
+        switch keyspaceRoute.atomicResult {
         case .refused(let error): return .failed(error)
-        case .local, .spanning: return scope != nil && placement.touchesCRDTKeys ? .failed(.crossKeyspace) : nil
+        case .local, .spanning: return scope != nil && keyspaceRoute.touchesCRDTKeys ? .failed(.crossKeyspace) : nil
         case .keyspace(let keyspace):
             if scope != nil { return nil }
             guard !hasKeys, case .allowed = session.pointee.strong.redirect else { return .failed(.crossKeyspace) }

@@ -20,13 +20,13 @@ public struct SpreadAdmission {
     var route: Route? {
         // MIGRATE has run at the owner of its strong keys.
         if session.pointee.strong.gathered != nil, CommandReach(command) == .migrate { return nil }
-        let placement = SlotPlacement(command, arguments, session.pointee)
-        if case .refused(let error) = placement { return .reject(error) }
+        let slotRoute = SlotRoute(command, arguments, session.pointee)
+        if case .refused(let error) = slotRoute { return .reject(error) }
         if isQueued { return nil }
-        if session.pointee.spread.isBatchOpen { return joinBatch(placement) }
-        switch placement {
+        if session.pointee.spread.isBatchOpen { return joinBatch(slotRoute) }
+        switch slotRoute {
         case .nodeAsked, .refused: return runHere(PartitionSet(StoredCode.partition), confinement: .noKey)
-        case .shared(let slot): return keepsStateAtHome ? .forward(placement) : runHere(slot: slot)
+        case .shared(let slot): return keepsStateAtHome ? .forward(slotRoute) : runHere(slot: slot)
         case .slot(let slot): return route(slot: slot)
         case .split(_, let step):
             var partitions = PartitionSet()
@@ -34,14 +34,14 @@ public struct SpreadAdmission {
                 partitions.insert(Slots.partition(of: arguments[index]))
             }
             if partitions.intersects(routes.down) { return .reject(.clusterDown) }
-            return partitions.isSubset(of: local) ? runHere(partitions, confinement: .noKey) : .forward(placement)
+            return partitions.isSubset(of: local) ? runHere(partitions, confinement: .noKey) : .forward(slotRoute)
         // A script on this node has to be killable whatever has happened to the others.
         case .everyHome(.anySucceeds) where node.scripts.isAnyLong || !routes.down.isEmpty: return nil
         case .everyHome, .scan:
-            if mayRedirect, node.cluster.routing.listsOwnSlots, SlotPlacement.isSentToEveryNode(command) { return nil }
-            if case .everyHome = placement, !routes.down.isEmpty { return .reject(.clusterDown) }
-            return .forward(placement)
-        case .writtenHomes: return .forward(placement)
+            if mayRedirect, node.cluster.routing.listsOwnSlots, SlotRoute.isSentToEveryNode(command) { return nil }
+            if case .everyHome = slotRoute, !routes.down.isEmpty { return .reject(.clusterDown) }
+            return .forward(slotRoute)
+        case .writtenHomes: return .forward(slotRoute)
         }
     }
 
@@ -62,13 +62,13 @@ public struct SpreadAdmission {
     }
 
     /// Commands for this node's own partitions join too, so that the parts of a pipeline run side by side.
-    private func joinBatch(_ placement: SlotPlacement) -> Route? {
+    private func joinBatch(_ slotRoute: SlotRoute) -> Route? {
         if CommandReach(command) == .multi { return nil }
-        let hasOtherRoutes = Self.hasOtherRoutes(session, node, routes) || SlotPlacement.describesCopy(command)
-        switch placement {
+        let hasOtherRoutes = Self.hasOtherRoutes(session, node, routes) || SlotRoute.describesCopy(command)
+        switch slotRoute {
         case .slot, .shared, .split:
             return hasOtherRoutes || CommandReach.mayBlock(command, arguments)
-                ? .wait(.earlierReplies) : .forward(placement)
+                ? .wait(.earlierReplies) : .forward(slotRoute)
         default: return .wait(.earlierReplies)
         }
     }
@@ -87,7 +87,7 @@ public struct SpreadAdmission {
 
     private var local: PartitionSet {
         let readsAnywhere = session.pointee.spread.readsAtAnyHolder && flags.contains(.readOnly)
-        return readsAnywhere || SlotPlacement.describesCopy(command) ? routes.served : routes.atHome
+        return readsAnywhere || SlotRoute.describesCopy(command) ? routes.served : routes.atHome
     }
 
     /// WATCH, MIGRATE and blocking commands go through the loopback, so that a change of home finds them all there.

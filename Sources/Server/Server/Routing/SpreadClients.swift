@@ -69,7 +69,7 @@ final class SpreadClients {
         _ connection: UnsafeMutablePointer<Connection>,
         _ loop: EventLoop
     ) -> Bool {
-        guard !wasLoading, let command = item.command, item.partition >= 0, SlotPlacement.followsKey(command),
+        guard !wasLoading, let command = item.command, item.partition >= 0, SlotRoute.followsKey(command),
             connection.pointee.refusal == nil
         else { return loop.runSlowPath(item.command, arguments, slot, connection) }
         if connection.session.pointee.spread.isBatchOpen, item.partition != StoredCode.partition, !loop.isWatched,
@@ -120,9 +120,9 @@ final class SpreadClients {
         case (.wait, _) where connection.session.pointee.spread.isBatchOpen:
             send(slot, connection, loop)
             return true
-        case (.forward(let placement), let command?):
+        case (.forward(let slotRoute), let command?):
             let isFull = forwarder.append(
-                placement, command, arguments, session: connection.session, reply: connection.reply,
+                slotRoute, command, arguments, session: connection.session, reply: connection.reply,
                 consistency: connection.session.pointee.consistency ?? loop.limits.consistency, &loop.executor)
             isBatchComplete = isFull || connection.pointee.clientProtocol != nil
         default: break
