@@ -76,7 +76,7 @@ public final class ForwardingWorld {
     private var users: [User] = []
     private var now: Int64 = 1
     private var events: [Int64: [() -> Void]] = [:]
-    /// By sender and receiver: when the last parcel, or the last frame, arrives.
+    /// By sender and receiver: when the last message, or the last frame, arrives.
     private var arrivals: [[Int]: Int64] = [:]
     private var lastLink = 0
     /// The nodes that take clients for each of `tags`.
@@ -206,7 +206,7 @@ public final class ForwardingWorld {
         let peer = peers[index]
         peer.forwarder.tick(now: now, isBusyHere: false)
         let answers = peer.handovers.answers(now: now) { peer.sim.executor.versions($0) }
-        for (link, bytes) in answers + peer.forwarder.takeParcels() { send(bytes, on: link, from: index) }
+        for (link, bytes) in answers + peer.forwarder.takeMessages() { send(bytes, on: link, from: index) }
         for case .completed(let address, let output, _) in peer.forwarder.takeEvents() {
             let user = users[Int(address.client) - 1]
             (output ?? []).withView { user.client.reply.pointee.append(encoded: $0) }
@@ -236,7 +236,7 @@ public final class ForwardingWorld {
 
     private func receive(_ bytes: [UInt8], on link: LinkEnd, at index: Int) {
         let peer = peers[index]
-        guard let message = ForwardedMessage(decoding: bytes) else { return failures.append("a malformed parcel") }
+        guard let message = ForwardedMessage(decoding: bytes) else { return failures.append("a malformed message") }
         switch message.content {
         case .request(let request):
             let (key, fresh) = ([link.link, Int(message.id)], ScratchClient(client: 100 + message.id))

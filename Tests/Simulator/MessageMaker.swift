@@ -179,7 +179,7 @@ public struct MessageMaker {
                         Acknowledgement(
                             appliedPosition: number(), durablePosition: number(),
                             echoedUnixMilliseconds: Int64(bitPattern: number()), frameCount: number()))
-                case .piece: .piece(of: LinkLane.allCases[random.below(2)], view)
+                case .piece: .piece(of: LinkChannel.allCases[random.below(2)], view)
                 case .members: .members(Array(entries.prefix(random.below(3))))
                 case .versionsRequest: .versionsRequest
                 case .versions: .versions(VersionsReport(applied: heartbeat().applied, partitions: versions()))

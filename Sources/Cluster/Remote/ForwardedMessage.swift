@@ -1,12 +1,12 @@
 import A2Base
 import A2Consensus
 import A2NodeState
-/// The parcels between the node that a client has asked, the *origin*, and the home of a partition.
+/// The messages between the node that a client has asked, the *origin*, and the home of a partition.
 ///
 /// They travel on one direct link, in order, and all that follow a lost one are lost too. Nothing is sent twice, so
 /// requests need no numbers: a client has one under way on a link, and gets one reply.
 ///
-///     parcel   = kind(1) loop id …            `loop` is the origin's; `id` is its client, or a handover
+///     message   = kind(1) loop id …            `loop` is the origin's; `id` is its client, or a handover
 ///     request  = database(1) protocol(1) consistency(1) flags(1) address user hashes texts codeVersions scope slots body
 ///     reply    = ending(1) database(1) restitution replies
 ///     versions = count (partition(1) count stamp(8) …) …
@@ -97,7 +97,7 @@ public struct ForwardedMessage {
         case stopped
     }
 
-    /// They follow those of `ParcelKind`.
+    /// They follow those of `StrongMessageKind`.
     private enum Kind: UInt8 {
         case request = 32
         case cancel, release, askVersions, awaitVersions
@@ -112,7 +112,7 @@ public struct ForwardedMessage {
 
     public init(loop: Int, id: UInt64, _ content: Content) { (self.loop, self.id, self.content) = (loop, id, content) }
 
-    /// The loop that handles a parcel from `sender`; nil if the parcel is of another protocol.
+    /// The loop that handles a message from `sender`; nil if the message is of another protocol.
     public static func receivingLoop(of bytes: [UInt8], from sender: UInt8, loopCount: Int) -> Int? {
         bytes.withView { bytes in
             var reader = ByteReader(bytes)

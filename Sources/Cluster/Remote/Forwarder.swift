@@ -45,7 +45,7 @@ public final class Forwarder {
     /// The clients whose next round waits for a home, and the earliest timeout of a blocked one.
     private var waiting: [ForwardingClient] = []
     private var nextTimeoutMilliseconds = Int64.max
-    private var parcels: [(link: LinkEnd, bytes: [UInt8])] = []
+    private var messages: [(link: LinkEnd, bytes: [UInt8])] = []
     private var events: [ForwarderEvent] = []
 
     /// How often a refused batch is sent again, and a handover looks at the requests under way.
@@ -56,8 +56,8 @@ public final class Forwarder {
     }
 
     public var isIdle: Bool { batchCount == 0 }
-    public var hasOutputs: Bool { !parcels.isEmpty || !events.isEmpty }
-    public func takeParcels() -> [(link: LinkEnd, bytes: [UInt8])] { exchange(&parcels, with: []) }
+    public var hasOutputs: Bool { !messages.isEmpty || !events.isEmpty }
+    public func takeMessages() -> [(link: LinkEnd, bytes: [UInt8])] { exchange(&messages, with: []) }
     public func takeEvents() -> [ForwarderEvent] { exchange(&events, with: []) }
 
     // MARK: Commands
@@ -171,7 +171,7 @@ public final class Forwarder {
     }
 
     private func post(_ content: ForwardedMessage.Content, id: UInt64, on link: LinkEnd) {
-        parcels.append((link, ForwardedMessage(loop: loop, id: id, content).encoded))
+        messages.append((link, ForwardedMessage(loop: loop, id: id, content).encoded))
     }
 
     // MARK: Rounds

@@ -238,7 +238,7 @@ public struct HandoverService {
 
     /// The answers that are due. `versions` returns nil for a partition that is locked for long.
     public mutating func answers(now: Int64, versions: (Int) -> VersionVector?) -> [(link: LinkEnd, bytes: [UInt8])] {
-        var parcels: [(link: LinkEnd, bytes: [UInt8])] = []
+        var messages: [(link: LinkEnd, bytes: [UInt8])] = []
         questions.removeAll { question in
             let isLate = now >= question.untilMilliseconds
             let answer: ForwardedMessage.Content
@@ -255,9 +255,9 @@ public struct HandoverService {
             default: return true
             }
             let message = ForwardedMessage(loop: question.message.loop, id: question.message.id, answer)
-            parcels.append((question.link, message.encoded))
+            messages.append((question.link, message.encoded))
             return true
         }
-        return parcels
+        return messages
     }
 }

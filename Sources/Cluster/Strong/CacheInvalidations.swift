@@ -40,7 +40,7 @@ final class CacheInvalidations {
     /// Nil stands for all links.
     func forget(_ sender: LinkEnd?) { subscribers.removeAll { sender == nil || $0.sender == sender } }
 
-    func takeParcels() -> [Parcel] {
+    func takeMessages() -> [AddressedMessage] {
         if subscribers.isEmpty, writes.keys.isEmpty { return [] }
         defer {
             writes.removeAll()
@@ -50,12 +50,12 @@ final class CacheInvalidations {
             let (node, isEverything) = (subscriber.sender.node, writes.hasFlushed || subscriber.hasMissedWrites)
             guard isEverything || !writes.keys.isEmpty else { return nil }
             var bytes = ByteBuffer()
-            bytes.append([ParcelKind.invalidations.rawValue, isEverything ? 1 : 0])
+            bytes.append([StrongMessageKind.invalidations.rawValue, isEverything ? 1 : 0])
             for (key, writer) in writes.keys {
                 bytes.append(varint: writer.flatMap { $0.node == node ? $0.client : nil } ?? 0)
                 bytes.appendCounted(key)
             }
-            return Parcel(node: node, bytes: bytes.array)
+            return AddressedMessage(node: node, bytes: bytes.array)
         }
     }
 
@@ -81,7 +81,7 @@ struct CacheSubscriptions {
     var reachable: [KeyspaceID] { routes.filter { $0.value.owner != nil }.keys.sorted() }
 
     /// `isInCharge` is true on one loop of the node.
-    mutating func setRoute(_ route: VoterRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [Parcel] {
+    mutating func setRoute(_ route: VoterRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [AddressedMessage] {
         let former = routes.updateValue(route, forKey: id)
         // Before the first owner no client has read a key here, and the first read subscribes.
         let isFirst = route.owner != nil && served.insert(id).inserted
@@ -93,7 +93,7 @@ struct CacheSubscriptions {
     }
 
     /// For the loop that is in charge.
-    mutating func tick(_ node: Node) -> [Parcel] {
+    mutating func tick(_ node: Node) -> [AddressedMessage] {
         let generation = node.listeners.tracking.generation
         if generation == 0 { return [] }
         node.listeners.tracking.trimStrongKeys(node)
@@ -103,11 +103,11 @@ struct CacheSubscriptions {
         return resubscriptions(to: reachable, node)
     }
 
-    func resubscriptions(to ids: [KeyspaceID], _ node: Node) -> [Parcel] {
+    func resubscriptions(to ids: [KeyspaceID], _ node: Node) -> [AddressedMessage] {
         ids.compactMap { id in
-            var request = StrongRequest(keyspace: id, lane: Lane(loop: 0, index: 0))
+            var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: 0, index: 0))
             (request.intent, request.trackingGeneration) = (.resubscribe, node.listeners.tracking.generation)
-            return routes[id]?.owner.map { Parcel(node: $0, bytes: request.encoded) }
+            return routes[id]?.owner.map { AddressedMessage(node: $0, bytes: request.encoded) }
         }
     }
 }

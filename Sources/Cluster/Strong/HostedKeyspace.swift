@@ -195,10 +195,10 @@ final class HostedKeyspace {
             if let owner {
                 owner.answerStaleRead(queued, outcome)
             } else {
-                let parcel = StrongReply.parcel(
+                let message = StrongReply.message(
                     queued.id, index: state.index, keyCount: state.keyCount, outcome: outcome.encoded,
                     details: runner.takeDetails())
-                outputs.append(.send(parcel))
+                outputs.append(.send(message))
             }
         }
         if let owner { return propose(owner, needsRound: false) }

@@ -15,11 +15,11 @@ struct QueuedRequest {
     let sender: LinkEnd
     let arrivalMilliseconds: Int64
 
-    var id: RequestID { RequestID(node: sender.node, lane: request.lane, number: request.number) }
+    var id: RequestID { RequestID(node: sender.node, requestSlot: request.requestSlot, number: request.number) }
 }
 
 final class KeyspaceOwner {
-    /// A lane that has a waiter or a watch.
+    /// A request slot that has a waiter or a watch.
     private struct Client {
         var id: RequestID
         var sender: LinkEnd
@@ -33,7 +33,7 @@ final class KeyspaceOwner {
     private let scope: KeyspaceScope
     private let invalidations: CacheInvalidations
     private let runner: RequestExecutor
-    /// By lane key.
+    /// By request slot key.
     private var clients: [UInt64: Client] = [:]
     /// Waiters that the passing of time can make ready.
     private var timedWaiters: [Waiter] = []
@@ -93,17 +93,17 @@ final class KeyspaceOwner {
             rows.removeAll()
             rows.shrink(to: 1 << 20)
         }
-        let invalidations = invalidations.takeParcels()
+        let invalidations = invalidations.takeMessages()
         if payload.isEmpty, answers.isEmpty, scope.publications.isEmpty, invalidations.isEmpty { return nil }
         let keyCount = state.keyCount
         let replies = answers.map {
-            StrongReply.parcel($0.id, index: state.index, keyCount: keyCount, outcome: $0.outcome, details: $0.details)
+            StrongReply.message($0.id, index: state.index, keyCount: keyCount, outcome: $0.outcome, details: $0.details)
         }
         answers.removeAll(keepingCapacity: true)
         var proposal = Proposal(ballot: ballot, payload: payload, needsRound: needsRound, replies: replies)
         if !scope.publications.isEmpty {
             let bytes = HeldPublications.encoded(exchange(&scope.publications, with: []))
-            proposal.notices = [Parcel(node: runner.node.replica.node, bytes: bytes)]
+            proposal.notices = [AddressedMessage(node: runner.node.replica.node, bytes: bytes)]
         }
         proposal.notices += invalidations
         return proposal
@@ -132,9 +132,9 @@ final class KeyspaceOwner {
         state.partition.pointee.hasTrackers = scope.writes.isWanted
         if request.intent == .resubscribe { return }
         if let outcome = earlierOutcome(of: queued) { return answers.append((id, outcome, RunDetails())) }
-        var client = clients.removeValue(forKey: id.laneKey) ?? Client(id: id, sender: queued.sender)
+        var client = clients.removeValue(forKey: id.slotKey) ?? Client(id: id, sender: queued.sender)
         if let waiter = client.waiter.take(), waiter.claim() { runner.executor.dequeue(waiter) }
-        if client.watch != request.watch || request.intent == .release { runner.unwatch(id.laneKey, &client.watch) }
+        if client.watch != request.watch || request.intent == .release { runner.unwatch(id.slotKey, &client.watch) }
         (client.id, client.sender) = (id, queued.sender)
         let frameBytes = runner.frames.bytes.count
         if let outcome = outcome(of: request, &client, failure: failure) {
@@ -145,22 +145,22 @@ final class KeyspaceOwner {
                 answer(id, outcome, leavesRow: request.mayWrite && !isOmitted, runner.takeDetails())
             }
         }
-        if client.watch != nil || client.waiter != nil { clients[id.laneKey] = client }
+        if client.watch != nil || client.waiter != nil { clients[id.slotKey] = client }
         collectServed()
         if state.isClosed { failWaiters() }
     }
 
-    /// The answer to a retry, or to a request that a later one of its lane has overtaken.
+    /// The answer to a retry, or to a request that a later one of its request slot has overtaken.
     private func earlierOutcome(of queued: QueuedRequest) -> [UInt8]? {
-        let (id, row) = (queued.id, state.rows[queued.id.laneKey])
+        let (id, row) = (queued.id, state.rows[queued.id.slotKey])
         if let row, row.number == id.number { return row.outcome.isEmpty ? Outcome.forgotten.encoded : row.outcome }
-        let client = clients[id.laneKey]
+        let client = clients[id.slotKey]
         let latest = max(row?.number ?? 0, client?.id.number ?? 0)
         if id.number < latest, !faults.contains(.runsOlderRequests) { return Outcome.outdated(latest).encoded }
         guard let waiter = client?.waiter, client?.id.number == id.number, queued.request.intent == .run else {
             return nil
         }
-        clients[id.laneKey]?.sender = queued.sender
+        clients[id.slotKey]?.sender = queued.sender
         return notice(of: waiter)
     }
 
@@ -206,8 +206,8 @@ final class KeyspaceOwner {
         answers.append((id, bytes, details))
         guard leavesRow else { return }
         let row = RequestRows.Row(number: id.number, outcome: bytes, timeMilliseconds: state.timeMilliseconds)
-        state.rows[id.laneKey] = row
-        if !faults.contains(.omitsRows) { row.write(id.laneKey, to: &rows) }
+        state.rows[id.slotKey] = row
+        if !faults.contains(.omitsRows) { row.write(id.slotKey, to: &rows) }
     }
 
     // MARK: Waiters and watches
@@ -231,17 +231,17 @@ final class KeyspaceOwner {
 
     private func finish(_ waiter: Waiter, _ outcome: Outcome) {
         runner.executor.dequeue(waiter)
-        let laneKey = waiter.client.client
-        guard var client = clients.removeValue(forKey: laneKey), client.waiter.take() === waiter else {
-            preconditionFailure("a waiter without a lane")
+        let slotKey = waiter.client.client
+        guard var client = clients.removeValue(forKey: slotKey), client.waiter.take() === waiter else {
+            preconditionFailure("a waiter without a request slot")
         }
-        if client.watch != nil { clients[laneKey] = client }
+        if client.watch != nil { clients[slotKey] = client }
         answer(client.id, outcome, leavesRow: waiter.command.hasWrites)
     }
 
     private func failWaiters() {
-        for laneKey in clients.keys.sorted() {
-            guard let waiter = clients[laneKey]?.waiter, waiter.claim() else { continue }
+        for slotKey in clients.keys.sorted() {
+            guard let waiter = clients[slotKey]?.waiter, waiter.claim() else { continue }
             finish(waiter, .refused(CommandError.keyspaceNotOpen.text))
         }
     }
@@ -251,10 +251,10 @@ final class KeyspaceOwner {
         runner.enter(state, scope)
         invalidations.forget(sender)
         state.partition.pointee.hasTrackers = scope.writes.isWanted
-        for laneKey in clients.keys.sorted() where sender == nil || clients[laneKey]?.sender == sender {
-            guard var client = clients.removeValue(forKey: laneKey) else { continue }
+        for slotKey in clients.keys.sorted() where sender == nil || clients[slotKey]?.sender == sender {
+            guard var client = clients.removeValue(forKey: slotKey) else { continue }
             if let waiter = client.waiter, waiter.claim() { runner.executor.dequeue(waiter) }
-            runner.unwatch(laneKey, &client.watch)
+            runner.unwatch(slotKey, &client.watch)
         }
     }
 }

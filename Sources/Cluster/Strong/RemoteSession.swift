@@ -10,7 +10,7 @@ import A2NodeState
 import A2RESP
 import Synchronization
 
-public enum OriginEvent {
+public enum RemoteSessionEvent {
     /// The client's command waits at the owner.
     case blocked(ClientAddress)
     case completed(ClientAddress, Completion)
@@ -24,7 +24,7 @@ public struct Completion {
     public fileprivate(set) var uncachedKeys: [[UInt8]] = []
     /// For MONITOR: the commands that the request's scripts have called.
     public fileprivate(set) var scriptCalls: [[[UInt8]]] = []
-    /// More commands of the request have not run yet. Call `Origin.resume` once the client has read enough.
+    /// More commands of the request have not run yet. Call `RemoteSession.resume` once the client has read enough.
     public fileprivate(set) var isPartial = false
     fileprivate var watch: (keyspace: KeyspaceID, token: WatchToken)?
     fileprivate var gathered: [[UInt8]]?
@@ -35,11 +35,11 @@ public struct Completion {
     }
 }
 
-public final class Origin {
+public final class RemoteSession {
     private final class Client {
         /// Nil once it has disconnected.
         var address: ClientAddress?
-        var lane: Int
+        var requestSlot: Int
         var task = Task.none
         /// For each keyspace, the entries in the latest state that it has seen.
         var seenIndexes: [KeyspaceID: Int] = [:]
@@ -51,7 +51,7 @@ public final class Origin {
         /// The commands of `task`, for the case that only the first ones run.
         var unfinished: (request: StrongRequest, mode: ReadMode, scripts: [Script], scriptMilliseconds: Int64?)?
 
-        init(_ address: ClientAddress?, lane: Int) { (self.address, self.lane) = (address, lane) }
+        init(_ address: ClientAddress?, requestSlot: Int) { (self.address, self.requestSlot) = (address, requestSlot) }
     }
 
     private enum Task {
@@ -73,11 +73,11 @@ public final class Origin {
     private let tracker: RequestTracker
     private let builder = RequestBuilder()
     private var subscriptions = CacheSubscriptions()
-    /// By client id, and by lane.
+    /// By client id, and by request slot.
     private var clients: [UInt64: Client] = [:]
-    private var lanes: [Client?] = []
-    private var freeLanes: [Int] = []
-    private var events: [OriginEvent] = []
+    private var clientsBySlot: [Client?] = []
+    private var freeSlots: [Int] = []
+    private var events: [RemoteSessionEvent] = []
 
     /// `leaseMilliseconds` is later than any time at which an earlier process of this node ran.
     public init(node: Node, loop: Int, statistics: LoopStatistics, leaseMilliseconds: Int64) {
@@ -91,11 +91,11 @@ public final class Origin {
     }
 
     public var isIdle: Bool { tracker.pendingCount == 0 }
-    public var hasOutputs: Bool { !tracker.parcels.isEmpty || !events.isEmpty }
+    public var hasOutputs: Bool { !tracker.messages.isEmpty || !events.isEmpty }
     public var nextTickMilliseconds: Int64 { tracker.nextTickMilliseconds }
 
-    public func takeParcels() -> [Parcel] { exchange(&tracker.parcels, with: []) }
-    public func takeEvents() -> [OriginEvent] { exchange(&events, with: []) }
+    public func takeMessages() -> [AddressedMessage] { exchange(&tracker.messages, with: []) }
+    public func takeEvents() -> [RemoteSessionEvent] { exchange(&events, with: []) }
 
     // MARK: Commands
 
@@ -150,7 +150,7 @@ public final class Origin {
         request.minimumIndex = client.seenIndexes[request.keyspace] ?? 0
         tracker.start(request, mode, scripts: scripts, now: now)
         if let scriptMilliseconds {
-            tracker.watchScript(lane: client.lane, unixMilliseconds: scriptMilliseconds, now: now)
+            tracker.watchScript(requestSlot: client.requestSlot, unixMilliseconds: scriptMilliseconds, now: now)
         }
     }
 
@@ -184,7 +184,7 @@ public final class Origin {
             let address = client.address
         else { return }
         guard let id = rest.popFirst() else { return events.append(.completed(address, Completion(output: reply))) }
-        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
         (request.intent, request.trackingGeneration) = (.subscribe, node.listeners.tracking.generation)
         if id == watch?.keyspace { request.watch = watch?.token }
         client.task = .subscribing(rest: rest, watch: watch, reply: reply)
@@ -219,7 +219,7 @@ public final class Origin {
         for id: KeyspaceID, _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> StrongRequest {
         let client = client(of: session)
-        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
         (request.database, request.protocolVersion) = (session.pointee.database, reply.pointee.protocolVersion)
         (request.isNoTouch, request.events) = (session.pointee.isNoTouch, node.listeners.audience.events)
         (request.minimumIndex, request.isOriginFull) = (client.seenIndexes[id] ?? 0, node.memory.isFullForStrongKeys)
@@ -234,19 +234,19 @@ public final class Origin {
         return client.user?.rules ?? []
     }
 
-    // MARK: Clients and lanes
+    // MARK: Clients and request slots
 
     private func client(of session: UnsafeMutablePointer<Session>) -> Client {
         if let known = clients[session.pointee.id] { return known }
-        let client = Client(session.pointee.place, lane: 0)
-        assignLane(to: client)
+        let client = Client(session.pointee.place, requestSlot: 0)
+        assignSlot(to: client)
         clients[session.pointee.id] = client
         return client
     }
 
-    private func assignLane(to client: Client) {
-        client.lane = freeLanes.popLast() ?? lanes.count
-        if client.lane == lanes.count { lanes.append(client) } else { lanes[client.lane] = client }
+    private func assignSlot(to client: Client) {
+        client.requestSlot = freeSlots.popLast() ?? clientsBySlot.count
+        if client.requestSlot == clientsBySlot.count { clientsBySlot.append(client) } else { clientsBySlot[client.requestSlot] = client }
     }
 
     /// The command that the client is blocked in.
@@ -259,7 +259,7 @@ public final class Origin {
     public func unblock(_ id: UInt64, with error: CommandError?, now: Int64) {
         guard let client = clients[id], case .commands(let plan, let version, _) = client.task else { return }
         client.task = .commands(plan, protocolVersion: version, unblocked: error)
-        tracker.cancel(lane: client.lane, now: now)
+        tracker.cancel(requestSlot: client.requestSlot, now: now)
     }
 
     /// The client has disconnected. Its request still runs, unless it may block.
@@ -267,18 +267,18 @@ public final class Origin {
         guard !clients.isEmpty, let client = clients.removeValue(forKey: id) else { return }
         client.address = nil
         if case .commands(let plan, _, _) = client.task, plan.blockingCommand != nil {
-            tracker.cancel(lane: client.lane, now: now)
+            tracker.cancel(requestSlot: client.requestSlot, now: now)
         }
-        if !tracker.isPending(lane: client.lane) { retire(client, now: now) }
+        if !tracker.isPending(requestSlot: client.requestSlot) { retire(client, now: now) }
     }
 
-    /// Releases the watches of a client that has gone, one after the other, and then its lane.
+    /// Releases the watches of a client that has gone, one after the other, and then its request slot.
     private func retire(_ client: Client, now: Int64) {
         guard let id = client.watched.popLast() else {
-            lanes[client.lane] = nil
-            return freeLanes.append(client.lane)
+            clientsBySlot[client.requestSlot] = nil
+            return freeSlots.append(client.requestSlot)
         }
-        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
         (request.intent, client.task) = (.release, .cleanup)
         tracker.start(request, now: now)
     }
@@ -288,7 +288,7 @@ public final class Origin {
     public func handle(_ event: ConsensusEvent, now: Int64) {
         switch event {
         case .route(let id, let route):
-            tracker.parcels += subscriptions.setRoute(route, of: id, isInCharge: loop == 0, node)
+            tracker.messages += subscriptions.setRoute(route, of: id, isInCharge: loop == 0, node)
             tracker.setRoute(route, of: id, now: now)
         case .received(let bytes, let sender):
             bytes.withView { receive($0, from: sender.node, now: now) }
@@ -298,32 +298,32 @@ public final class Origin {
     }
 
     private func receive(_ bytes: ByteView, from sender: UInt8, now: Int64) {
-        switch bytes.raw.first.flatMap(ParcelKind.init(rawValue:)) {
+        switch bytes.raw.first.flatMap(StrongMessageKind.init(rawValue:)) {
         case .reply: if let reply = StrongReply(decoding: bytes) { tracker.receive(reply, from: sender, now: now) }
         case .publications: HeldPublications.publish(bytes, on: node)
         case .invalidations: CacheInvalidations.deliver(bytes, on: node)
         case .kill:
             guard let request = StrongRequest(decoding: bytes) else { return }
-            let id = RequestID(node: sender, lane: request.lane, number: request.number)
+            let id = RequestID(node: sender, requestSlot: request.requestSlot, number: request.number)
             var outcome = Outcome.busy(node.scripts.strong.withLock { $0?.kind })
             if let kind = request.intent.killedKind {
                 let reply = Array((node.scripts.killStrong(kind) ? "+OK\r\n" : ":0\r\n").utf8)
                 outcome = .done(replies: [UInt8(reply.count)] + reply)
             }
-            tracker.parcels.append(StrongReply.parcel(id, index: 0, keyCount: 0, outcome: outcome.encoded))
+            tracker.messages.append(StrongReply.message(id, index: 0, keyCount: 0, outcome: outcome.encoded))
         case .request, nil: break
         }
     }
 
     public func tick(now: Int64) {
-        if loop == 0 { tracker.parcels += subscriptions.tick(node) }
+        if loop == 0 { tracker.messages += subscriptions.tick(node) }
         tracker.tick(now: now)
         followProgress(now: now)
     }
 
     private func followProgress(now: Int64) {
-        for (lane, id, progress) in exchange(&tracker.progress, with: []) {
-            guard let client = lanes[lane] else { preconditionFailure("a request without a client") }
+        for (requestSlot, id, progress) in exchange(&tracker.progress, with: []) {
+            guard let client = clientsBySlot[requestSlot] else { preconditionFailure("a request without a client") }
             switch progress {
             case .blocked: if let address = client.address { events.append(.blocked(address)) }
             case .answered(let reply):
@@ -332,7 +332,7 @@ public final class Origin {
                 follow(reply.outcome, reply.details, of: client, id, now: now)
             case .unanswered(let sent): giveUp(client, id, sent: sent, now: now)
             }
-            if client.address == nil, lanes[client.lane] === client, !tracker.isPending(lane: client.lane) {
+            if client.address == nil, clientsBySlot[client.requestSlot] === client, !tracker.isPending(requestSlot: client.requestSlot) {
                 retire(client, now: now)
             }
         }
@@ -344,7 +344,7 @@ public final class Origin {
         guard client.address == nil, case .done(_, _, let restitution) = outcome, !restitution.isEmpty else {
             return complete(client, id, outcome, details)
         }
-        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
         var body = ByteBuffer()
         body.append(ItemFlags().rawValue)
         body.append(words: restitution)
@@ -355,7 +355,7 @@ public final class Origin {
     private func giveUp(_ client: Client, _ id: KeyspaceID, sent: StrongRequest?, now: Int64) {
         if case .cleanup = client.task { return client.task = .none }
         if case .subscribing = client.task {
-            tracker.parcels += subscriptions.resubscriptions(to: [id], node)
+            tracker.messages += subscriptions.resubscriptions(to: [id], node)
             return continueSubscribing(client, now: now)
         }
         let isUncertain = sent?.mayWrite == true
@@ -367,10 +367,10 @@ public final class Origin {
         let error = (isUncertain ? CommandError.uncertain : .noQuorum).text
         if case .gathering = client.task { return continueGathering(client, after: .refused(error), now: now) }
         if let sent, case .commands(let plan, _, _) = client.task, plan.blockingCommand != nil {
-            let orphan = Client(nil, lane: client.lane)
+            let orphan = Client(nil, requestSlot: client.requestSlot)
             (orphan.task, orphan.database, orphan.watched) = (.cleanup, client.database, client.watched)
-            lanes[client.lane] = orphan
-            assignLane(to: client)
+            clientsBySlot[client.requestSlot] = orphan
+            assignSlot(to: client)
             tracker.keepCancelling(sent, now: now)
         }
         complete(client, id, .refused(error), readError: CommandError.noQuorum.text)

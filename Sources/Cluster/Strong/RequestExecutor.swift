@@ -71,10 +71,10 @@ final class RequestExecutor {
 
     // MARK: Running
 
-    /// `watch` is the token under which the lane watches keys here. `ballot` is nil for a read of a committed state.
+    /// `watch` is the token under which the request slot watches keys here. `ballot` is nil for a read of a committed state.
     func run(_ request: StrongRequest, _ id: RequestID, watch: inout WatchToken?, ballot: Ballot?) -> Result {
         let (session, reply) = (client.session, client.reply)
-        session.pointee = Session(id: id.laneKey, isAuthenticated: true)
+        session.pointee = Session(id: id.slotKey, isAuthenticated: true)
         session.pointee.database = request.database
         (session.pointee.strong.isHosted, session.pointee.migration) = (true, request.migration)
         if request.reportsReads { session.pointee.tracking = Tracking() }
@@ -228,8 +228,8 @@ final class RequestExecutor {
         serveChangedKeys()
     }
 
-    func unwatch(_ laneKey: UInt64, _ watch: inout WatchToken?) {
-        if watch.take() != nil { executor.partitions[0].pointee.unwatch(client: laneKey) }
+    func unwatch(_ slotKey: UInt64, _ watch: inout WatchToken?) {
+        if watch.take() != nil { executor.partitions[0].pointee.unwatch(client: slotKey) }
     }
 
     /// Runs the blocked commands of keys that have changed without a push, as by a flush or an expiry.

@@ -1,7 +1,7 @@
-/// The last request of each lane that may have written, and its outcome. Rows are part of the replicated state, so
+/// The last request of each request slot that may have written, and its outcome. Rows are part of the replicated state, so
 /// that a retry finds its outcome on any owner and never runs twice.
 ///
-///     row = laneKey(8) number(8) outcome      the outcome is counted, and empty once it is forgotten
+///     row = slotKey(8) number(8) outcome      the outcome is counted, and empty once it is forgotten
 import A2Base
 import A2NodeState
 
@@ -11,8 +11,8 @@ struct RequestRows {
         var outcome: [UInt8]
         let timeMilliseconds: Int64
 
-        func write(_ laneKey: UInt64, to bytes: inout ByteBuffer) {
-            bytes.append(littleEndian: laneKey)
+        func write(_ slotKey: UInt64, to bytes: inout ByteBuffer) {
+            bytes.append(littleEndian: slotKey)
             bytes.append(littleEndian: number)
             bytes.appendCounted(outcome)
         }
@@ -34,11 +34,11 @@ struct RequestRows {
         outcomeBytes > 1 << 16 && now - agedMilliseconds >= Self.keptMilliseconds / 4
     }
 
-    subscript(laneKey: UInt64) -> Row? {
-        get { rows[laneKey] }
+    subscript(slotKey: UInt64) -> Row? {
+        get { rows[slotKey] }
         set {
             outcomeBytes +=
-                (newValue?.outcome.count ?? 0) - (exchange(&rows[laneKey], with: newValue)?.outcome.count ?? 0)
+                (newValue?.outcome.count ?? 0) - (exchange(&rows[slotKey], with: newValue)?.outcome.count ?? 0)
         }
     }
 
@@ -46,8 +46,8 @@ struct RequestRows {
     mutating func read(_ bytes: ByteView, timeMilliseconds: Int64) -> Bool {
         var reader = ByteReader(bytes)
         while !reader.isAtEnd {
-            let (laneKey, number) = (reader.littleEndian(UInt64.self), reader.littleEndian(UInt64.self))
-            self[laneKey] = Row(
+            let (slotKey, number) = (reader.littleEndian(UInt64.self), reader.littleEndian(UInt64.self))
+            self[slotKey] = Row(
                 number: number, outcome: reader.lengthPrefixed().array, timeMilliseconds: timeMilliseconds)
         }
         return reader.isValid
@@ -55,7 +55,7 @@ struct RequestRows {
 
     var encoded: [UInt8] {
         var bytes = ByteBuffer()
-        for (laneKey, row) in rows.sorted(by: { $0.key < $1.key }) { row.write(laneKey, to: &bytes) }
+        for (slotKey, row) in rows.sorted(by: { $0.key < $1.key }) { row.write(slotKey, to: &bytes) }
         return bytes.array
     }
 

@@ -36,14 +36,14 @@ final class RequestTracker {
     }
 
     var faults: StrongFaults = []
-    var parcels: [Parcel] = []
-    var progress: [(lane: Int, keyspace: KeyspaceID, progress: Progress)] = []
+    var messages: [AddressedMessage] = []
+    var progress: [(requestSlot: Int, keyspace: KeyspaceID, progress: Progress)] = []
     /// A lower bound on the monotonic time at which `tick` has work.
     private(set) var nextTickMilliseconds = Int64.max
     private(set) var pendingCount = 0
     private let node: Node
     private var routes: [KeyspaceID: VoterRoute] = [:]
-    /// By lane index.
+    /// By request slot index.
     private var pending: [Pending?] = []
     private var nextNumber: UInt64
 
@@ -55,37 +55,37 @@ final class RequestTracker {
 
     init(_ node: Node, firstNumber: UInt64) { (self.node, nextNumber) = (node, firstNumber) }
 
-    func isPending(lane: Int) -> Bool { lane < pending.count && pending[lane] != nil }
+    func isPending(requestSlot: Int) -> Bool { requestSlot < pending.count && pending[requestSlot] != nil }
 
     /// `scripts` are those that the request names, in case the voter asks for their texts.
     func start(
         _ request: consuming StrongRequest, _ readMode: ReadMode = .consistent, scripts: [Script] = [], now: Int64
     ) {
-        let lane = request.lane.index
+        let requestSlot = request.requestSlot.index
         request.number = takeNumber()
-        while pending.count <= lane { pending.append(nil) }
-        precondition(pending[lane] == nil, "a lane has two requests under way")
+        while pending.count <= requestSlot { pending.append(nil) }
+        precondition(pending[requestSlot] == nil, "a request slot has two requests under way")
         let started = Pending(request, readMode, scripts, startMilliseconds: now)
-        pending[lane] = started
+        pending[requestSlot] = started
         pendingCount += 1
         awaitOutcome(of: started, now: now)
         send(started, now: now)
     }
 
     /// Call after `start`. While the script runs for longer than `busy-reply-threshold`, PING on this node says BUSY.
-    func watchScript(lane: Int, unixMilliseconds: Int64, now: Int64) {
-        pending[lane]?.startUnixMilliseconds = unixMilliseconds
+    func watchScript(requestSlot: Int, unixMilliseconds: Int64, now: Int64) {
+        pending[requestSlot]?.startUnixMilliseconds = unixMilliseconds
         let due = now + max(node.scripts.busyMilliseconds, Self.probeMillisecondsMin)
-        pending[lane]?.probeMilliseconds = due
+        pending[requestSlot]?.probeMilliseconds = due
         nextTickMilliseconds = min(nextTickMilliseconds, due)
     }
 
     private func probeScript(of pending: Pending, now: Int64) {
         pending.probeMilliseconds = now + Self.probeMillisecondsMin
         guard let destination = destination(of: pending, routes[pending.request.keyspace]) else { return }
-        var probe = StrongRequest(keyspace: pending.request.keyspace, lane: pending.request.lane)
+        var probe = StrongRequest(keyspace: pending.request.keyspace, requestSlot: pending.request.requestSlot)
         (probe.number, probe.intent) = (pending.request.number, .probeScript)
-        parcels.append(Parcel(node: destination, bytes: probe.encoded))
+        messages.append(AddressedMessage(node: destination, bytes: probe.encoded))
     }
 
     private func noteOverdue(_ kind: ScriptKind?, of pending: Pending) {
@@ -94,7 +94,7 @@ final class RequestTracker {
         let script = kind.flatMap {
             pending.request.firstScript(of: $0, startMilliseconds: pending.startUnixMilliseconds)
         }
-        node.scripts.setOverdueStrong(script, lane: pending.request.lane.key(onNode: 0))
+        node.scripts.setOverdueStrong(script, requestSlot: pending.request.requestSlot.key(onNode: 0))
     }
 
     private func takeNumber() -> UInt64 {
@@ -121,7 +121,7 @@ final class RequestTracker {
             node.cluster.keyspaces.retries.add(1, ordering: .relaxed)
         }
         pending.sendCount += 1
-        parcels.append(Parcel(node: destination, bytes: pending.request.encoded))
+        messages.append(AddressedMessage(node: destination, bytes: pending.request.encoded))
     }
 
     private func setTimer(of pending: Pending, to milliseconds: Int64) {
@@ -130,8 +130,8 @@ final class RequestTracker {
     }
 
     /// Ends the wait of a blocking command. Only the owner can say whether it has been served meanwhile.
-    func cancel(lane: Int, now: Int64) {
-        guard let pending = pending[lane], pending.request.intent == .run else { return }
+    func cancel(requestSlot: Int, now: Int64) {
+        guard let pending = pending[requestSlot], pending.request.intent == .run else { return }
         (pending.request.intent, pending.request.body, pending.timerMilliseconds) = (.cancel, [], .max)
         awaitOutcome(of: pending, now: now)
         send(pending, now: now)
@@ -151,8 +151,8 @@ final class RequestTracker {
     }
 
     func receive(_ reply: StrongReply, from sender: UInt8, now: Int64) {
-        let lane = reply.lane.index
-        guard lane < pending.count, let pending = pending[lane], pending.request.number == reply.number else { return }
+        let requestSlot = reply.requestSlot.index
+        guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.number == reply.number else { return }
         switch reply.outcome {
         case .blocked(let timeoutMilliseconds, let body):
             guard pending.request.intent == .run, sender == routes[pending.request.keyspace]?.owner else { return }
@@ -161,7 +161,7 @@ final class RequestTracker {
             if timeoutMilliseconds > 0 {
                 setTimer(of: pending, to: pending.startMilliseconds + timeoutMilliseconds + 1)
             }
-            progress.append((lane, pending.request.keyspace, .blocked))
+            progress.append((requestSlot, pending.request.keyspace, .blocked))
         case .needsScripts:
             guard pending.request.scriptTexts.isEmpty else { return }
             pending.request.scriptTexts = pending.scripts.map(\.text)
@@ -182,21 +182,21 @@ final class RequestTracker {
 
     private func finish(_ finished: Pending, _ result: Progress) {
         noteOverdue(nil, of: finished)
-        pending[finished.request.lane.index] = nil
+        pending[finished.request.requestSlot.index] = nil
         pendingCount -= 1
-        progress.append((finished.request.lane.index, finished.request.keyspace, result))
+        progress.append((finished.request.requestSlot.index, finished.request.keyspace, result))
     }
 
     /// Keeps trying to cancel a blocking command that was given up, for as long as a row keeps its outcome: the owner
     /// may still have the waiter, or have popped an element for it.
     func keepCancelling(_ request: consuming StrongRequest, now: Int64) {
-        let lane = request.lane.index
+        let requestSlot = request.requestSlot.index
         (request.intent, request.body) = (.cancel, [])
         let orphan = Pending(request, .consistent, [], startMilliseconds: now)
         orphan.giveUpMilliseconds = now + RequestRows.keptMilliseconds / 2
         orphan.sendCount = 1
         nextTickMilliseconds = min(nextTickMilliseconds, now + RequestRows.keptMilliseconds / 2)
-        pending[lane] = orphan
+        pending[requestSlot] = orphan
         pendingCount += 1
         send(orphan, now: now)
     }
@@ -219,8 +219,8 @@ final class RequestTracker {
     private func fireTimer(of pending: Pending, now: Int64) {
         let request = pending.request
         if request.allowsStaleState { return send(pending, now: now) }
-        guard faults.contains(.timesOutAtOrigin) else { return cancel(lane: request.lane.index, now: now) }
-        let reply = StrongReply(lane: request.lane, number: request.number, index: 0, keyCount: 0, outcome: .cancelled)
+        guard faults.contains(.timesOutAtOrigin) else { return cancel(requestSlot: request.requestSlot.index, now: now) }
+        let reply = StrongReply(requestSlot: request.requestSlot, number: request.number, index: 0, keyCount: 0, outcome: .cancelled)
         finish(pending, .answered(reply))
     }
 }

@@ -1,6 +1,6 @@
 /// The replies that a keyspace's voter sends to origins, and the messages that it publishes.
 ///
-///     reply        = 2 lane number(8) index keyCount readKeys calls outcome
+///     reply        = 2 slot number(8) index keyCount readKeys calls outcome
 ///     publications = 3 (isSharded(1) channel payload) …
 import A2Backlog
 import A2Base
@@ -8,26 +8,26 @@ import A2Consensus
 import A2NodeState
 import A2PeerWire
 
-enum ParcelKind: UInt8 {
+enum StrongMessageKind: UInt8 {
     case request = 1
     case reply, publications, kill
     case invalidations = 16
 }
 
-/// The thread that handles a parcel.
-public enum ParcelReceiver: Equatable {
+/// The thread that handles a message.
+public enum ReceivingThread: Equatable {
     case runner
     case loop(Int)
 
-    /// Nil for a parcel of a later version.
+    /// Nil for a message of a later version.
     public init?(_ bytes: [UInt8]) {
-        switch bytes.first.flatMap(ParcelKind.init) {
+        switch bytes.first.flatMap(StrongMessageKind.init) {
         case .request: self = .runner
         case .publications, .kill, .invalidations: self = .loop(0)
         case .reply:
             self = bytes.withView {
                 var reader = ByteReader($0.dropFirst(1))
-                return .loop(Lane(reading: &reader).loop)
+                return .loop(RequestSlot(reading: &reader).loop)
             }
         case nil: return nil
         }
@@ -46,7 +46,7 @@ enum Outcome {
     /// It has run, and its replies need too much memory.
     case overflowed
     case needsScripts
-    /// Dropped, because the lane has a row with this higher number.
+    /// Dropped, because the request slot has a row with this higher number.
     case outdated(UInt64)
     /// It has run, so long ago that its row has no reply any more.
     case forgotten
@@ -99,10 +99,10 @@ enum Outcome {
 /// Identifies a request in the cluster.
 struct RequestID {
     let node: UInt8
-    let lane: Lane
+    let requestSlot: RequestSlot
     let number: UInt64
 
-    var laneKey: UInt64 { lane.key(onNode: node) }
+    var slotKey: UInt64 { requestSlot.key(onNode: node) }
 }
 
 /// The details of a run that its origin has asked for. Rows do not store them.
@@ -113,7 +113,7 @@ struct RunDetails {
 }
 
 struct StrongReply {
-    let lane: Lane
+    let requestSlot: RequestSlot
     let number: UInt64
     /// The entries and the keys in the state that the request left.
     let index: Int
@@ -121,12 +121,12 @@ struct StrongReply {
     let outcome: Outcome
     var details = RunDetails()
 
-    static func parcel(_ id: RequestID, index: Int, keyCount: Int, outcome: [UInt8], details: RunDetails = RunDetails())
-        -> Parcel
+    static func message(_ id: RequestID, index: Int, keyCount: Int, outcome: [UInt8], details: RunDetails = RunDetails())
+        -> AddressedMessage
     {
         var bytes = ByteBuffer(capacity: 48 + outcome.count)
-        bytes.append(ParcelKind.reply.rawValue)
-        id.lane.write(to: &bytes)
+        bytes.append(StrongMessageKind.reply.rawValue)
+        id.requestSlot.write(to: &bytes)
         bytes.append(littleEndian: id.number)
         bytes.append(varint: index)
         bytes.append(varint: keyCount)
@@ -134,15 +134,15 @@ struct StrongReply {
         bytes.append(varint: details.calls.count)
         for call in details.calls { bytes.append(words: call) }
         bytes.append(outcome)
-        return Parcel(node: id.node, bytes: bytes.array)
+        return AddressedMessage(node: id.node, bytes: bytes.array)
     }
 }
 
 extension StrongReply {
     init?(decoding bytes: ByteView) {
         var reader = ByteReader(bytes)
-        guard reader.byte() == ParcelKind.reply.rawValue else { return nil }
-        lane = Lane(reading: &reader)
+        guard reader.byte() == StrongMessageKind.reply.rawValue else { return nil }
+        requestSlot = RequestSlot(reading: &reader)
         number = reader.littleEndian(UInt64.self)
         (index, keyCount) = (reader.figure(), reader.figure())
         details.readKeys = reader.words()
@@ -156,7 +156,7 @@ extension StrongReply {
 enum HeldPublications {
     static func encoded(_ publications: [Publication]) -> [UInt8] {
         var bytes = ByteBuffer()
-        bytes.append(ParcelKind.publications.rawValue)
+        bytes.append(StrongMessageKind.publications.rawValue)
         for publication in publications {
             bytes.append(UInt8(publication.channel.kind == .shardChannel ? 1 : 0))
             bytes.appendCounted(publication.channel.name)

@@ -1,6 +1,6 @@
 /// The request from an origin to a keyspace's voter.
 ///
-///     request = 1 keyspace(8) lane number(8) intent(1) flags(1) database(1) protocol(1) events(2) minimumIndex
+///     request = 1 keyspace(8) slot number(8) intent(1) flags(1) database(1) protocol(1) events(2) minimumIndex
 ///               trackingGeneration quietClient watch user hashes texts codeVersions migration body
 ///     body    = item …                item = flags(1) [count] command …          command = count (length bytes) …
 import A2Base
@@ -10,9 +10,9 @@ import A2Keyspace
 import A2NodeState
 import A2RESP
 
-/// A sequence of requests of which one is under way at a time. A connection keeps its lane, and lanes are reused, so
+/// A sequence of requests of which one is under way at a time. A connection keeps its request slot, and request slots are reused, so
 /// the rows that voters keep for them are bounded by the number of simultaneous connections.
-struct Lane: Hashable {
+struct RequestSlot: Hashable {
     let loop: Int
     let index: Int
 
@@ -28,7 +28,7 @@ struct Lane: Hashable {
         bytes.append(varint: index)
     }
 
-    /// Identifies the lane in the whole cluster.
+    /// Identifies the request slot in the whole cluster.
     func key(onNode node: UInt8) -> UInt64 { UInt64(node) << 48 | UInt64(loop) << 32 | UInt64(index) }
 }
 
@@ -47,15 +47,15 @@ struct StrongRequest {
         case probeScript
         /// Do nothing but note `trackingGeneration`.
         case subscribe
-        /// The same without a lane or a reply, from a node that may have missed invalidations.
+        /// The same without a request slot or a reply, from a node that may have missed invalidations.
         case resubscribe
 
         var killedKind: ScriptKind? { self == .killScript ? .script : self == .killFunction ? .function : nil }
     }
 
     var keyspace: KeyspaceID
-    var lane: Lane
-    /// Rises within a lane, also across restarts. A retry has the same.
+    var requestSlot: RequestSlot
+    /// Rises within a request slot, also across restarts. A retry has the same.
     var number: UInt64 = 0
     var intent = Intent.run
     var mayWrite = false
@@ -91,7 +91,7 @@ struct StrongRequest {
     var migration: MigrationOutcome?
     var body: [UInt8] = []
 
-    init(keyspace: KeyspaceID, lane: Lane) { (self.keyspace, self.lane) = (keyspace, lane) }
+    init(keyspace: KeyspaceID, requestSlot: RequestSlot) { (self.keyspace, self.requestSlot) = (keyspace, requestSlot) }
 
     func firstScript(of kind: ScriptKind, startMilliseconds: Int64) -> LongScript? {
         body.withView { bytes in
@@ -114,9 +114,9 @@ struct StrongRequest {
 
     var encoded: [UInt8] {
         var bytes = ByteBuffer(capacity: 64 + body.count)
-        bytes.append((intent.killedKind == nil && intent != .probeScript ? ParcelKind.request : .kill).rawValue)
+        bytes.append((intent.killedKind == nil && intent != .probeScript ? StrongMessageKind.request : .kill).rawValue)
         bytes.append(littleEndian: keyspace.rawValue)
-        lane.write(to: &bytes)
+        requestSlot.write(to: &bytes)
         bytes.append(littleEndian: number)
         bytes.append(intent.rawValue)
         let flags: UInt8 = (mayWrite ? 1 : 0) | (allowsStaleState ? 2 : 0)
@@ -141,10 +141,10 @@ struct StrongRequest {
 
     init?(decoding bytes: ByteView) {
         var reader = ByteReader(bytes)
-        let kind = ParcelKind(rawValue: reader.byte())
+        let kind = StrongMessageKind(rawValue: reader.byte())
         guard kind == .request || kind == .kill else { return nil }
         keyspace = KeyspaceID(rawValue: reader.littleEndian(UInt64.self))
-        lane = Lane(reading: &reader)
+        requestSlot = RequestSlot(reading: &reader)
         number = reader.littleEndian(UInt64.self)
         guard let intent = Intent(rawValue: reader.byte()) else { return nil }
         self.intent = intent

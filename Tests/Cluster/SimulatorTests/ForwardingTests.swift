@@ -66,8 +66,8 @@ import Testing
         #expect(failures.contains { $0.contains("has run twice") })
     }
 
-    @Test("Damaged parcels are rejected or decoded, and never trap")
-    func damagedParcels() {
+    @Test("Damaged messages are rejected or decoded, and never trap")
+    func damagedMessages() {
         var random = SeededRandom(seed: 1)
         for _ in 0..<20_000 {
             let rest = (0..<random.below(24)).map { _ in

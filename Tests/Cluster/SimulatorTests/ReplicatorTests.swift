@@ -31,8 +31,8 @@ final class Desk {
     /// The names it gave to be kept.
     var names: [(replica: Replica, isUnsure: Bool)] = []
     private var links = 0
-    /// Of each lane of a link, what has not made a whole message yet.
-    private var pieces: [Int: [LinkLane: [UInt8]]] = [:]
+    /// Of each channel of a link, what has not made a whole message yet.
+    private var pieces: [Int: [LinkChannel: [UInt8]]] = [:]
     let peer: PeerIdentity
 
     /// With a log, and what was written before there was anybody to ask, where something is `recovered`.
@@ -116,8 +116,8 @@ final class Desk {
         while let (message, count, _) = try LinkMessage.decode(
             output.pointee.view, bytesMax: MessageEnvelope.bytesMax)
         {
-            if case .piece(let lane, let bytes) = message {
-                found += try heard(bytes, of: lane, link, look)
+            if case .piece(let channel, let bytes) = message {
+                found += try heard(bytes, of: channel, link, look)
             } else if let wanted = look(message) {
                 found.append(wanted)
             }
@@ -127,17 +127,17 @@ final class Desk {
     }
 
     private func heard<Found>(
-        _ bytes: ByteView, of lane: LinkLane, _ link: Int, _ look: (LinkMessage) -> Found?
+        _ bytes: ByteView, of channel: LinkChannel, _ link: Int, _ look: (LinkMessage) -> Found?
     ) throws -> [Found] {
         var buffer = ByteBuffer()
         var found: [Found] = []
-        buffer.append(pieces[link]?[lane] ?? [])
+        buffer.append(pieces[link]?[channel] ?? [])
         buffer.append(bytes)
         while let (message, count, _) = try LinkMessage.decode(buffer.view, bytesMax: MessageEnvelope.bytesMax) {
             if let wanted = look(message) { found.append(wanted) }
             buffer.consume(count)
         }
-        pieces[link, default: [:]][lane] = buffer.array
+        pieces[link, default: [:]][channel] = buffer.array
         return found
     }
 

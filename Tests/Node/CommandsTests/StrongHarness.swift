@@ -1,5 +1,5 @@
 /// Origins and runners of one keyspace, with a scripted stand-in for the protocol: a test decides who owns the
-/// keyspace, when entries commit, and which parcels arrive.
+/// keyspace, when entries commit, and which messages arrive.
 import A2Base
 import A2Commands
 import A2Consensus
@@ -31,15 +31,15 @@ final class StrongHarness {
 
     static let id = KeyspaceID(rawValue: 0x700)
     let base: NodeHarness
-    let origin: Origin
+    let remoteSession: RemoteSession
     private(set) var voters: [Voter] = []
     private(set) var log: [[UInt8]] = []
     /// Sent by the origin, and not yet delivered.
-    var requests: [Parcel] = []
+    var requests: [AddressedMessage] = []
     /// Released by the commit, and not yet delivered.
-    var replies: [Parcel] = []
+    var replies: [AddressedMessage] = []
     /// Sent without waiting for a commit.
-    private(set) var unheld: [Parcel] = []
+    private(set) var unheld: [AddressedMessage] = []
     private(set) var snapshot: (chunks: [[UInt8]], firstIndex: Int, isComplete: Bool) = ([], 0, false)
     private(set) var resignations = 0
     private(set) var owner = 0
@@ -52,8 +52,8 @@ final class StrongHarness {
     init(faults: StrongFaults = [], voters count: Int = 3) throws {
         base = NodeHarness(databaseCount: Limits.storedDatabases)
         let statistics = base.executor.statistics
-        origin = Origin(node: base.node, loop: 0, statistics: statistics, leaseMilliseconds: 1)
-        origin.faults = faults
+        remoteSession = RemoteSession(node: base.node, loop: 0, statistics: statistics, leaseMilliseconds: 1)
+        remoteSession.faults = faults
         var catalog = KeyspaceCatalog()
         let voter = A2Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")
         let first = Configuration(VoterSet(zones: [[voter]], zoneFailures: 0), scope: .automatic, founder: 1)
@@ -114,7 +114,7 @@ final class StrongHarness {
     func announceRoute(hasOwner: Bool = true) {
         var route = VoterRoute()
         (route.owner, route.epoch, route.nearest) = (hasOwner ? UInt8(owner + 1) : nil, epoch, UInt8(reader + 1))
-        origin.handle(.route(Self.id, route), now: steadyMilliseconds)
+        remoteSession.handle(.route(Self.id, route), now: steadyMilliseconds)
         collectFromOrigin()
     }
 
@@ -134,26 +134,26 @@ final class StrongHarness {
                 snapshot.chunks.append(chunk)
                 snapshot.isComplete = isLast
             case .runner(_, .resign): resignations += 1
-            case .send(let parcel):
-                unheld.append(parcel)
-                replies.append(parcel)
+            case .send(let message):
+                unheld.append(message)
+                replies.append(message)
             default: break
             }
         }
     }
 
     func deliverRequests() throws {
-        let parcels = exchange(&requests, with: [])
-        for parcel in parcels where ParcelReceiver(parcel.bytes) == .runner {
-            let voter = Int(parcel.node) - 1
-            try voters[voter].runner.handle(.received(parcel.bytes, from: LinkEnd(node: 1)), now(at: voter))
+        let messages = exchange(&requests, with: [])
+        for message in messages where ReceivingThread(message.bytes) == .runner {
+            let voter = Int(message.node) - 1
+            try voters[voter].runner.handle(.received(message.bytes, from: LinkEnd(node: 1)), now(at: voter))
         }
-        for voter in Set(parcels.map { Int($0.node) - 1 }).filter(voters.indices.contains).sorted() { step(voter) }
+        for voter in Set(messages.map { Int($0.node) - 1 }).filter(voters.indices.contains).sorted() { step(voter) }
     }
 
     func deliverReplies() {
-        for parcel in exchange(&replies, with: []) {
-            origin.handle(.received(parcel.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: steadyMilliseconds)
+        for message in exchange(&replies, with: []) {
+            remoteSession.handle(.received(message.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: steadyMilliseconds)
         }
         collectFromOrigin()
     }
@@ -168,7 +168,7 @@ final class StrongHarness {
     /// Lets time pass at the origin.
     func pass(milliseconds: Int64) {
         steadyMilliseconds += milliseconds
-        origin.tick(now: steadyMilliseconds)
+        remoteSession.tick(now: steadyMilliseconds)
         collectFromOrigin()
     }
 
@@ -180,7 +180,7 @@ final class StrongHarness {
     }
 
     func disconnect(_ client: Client) {
-        origin.forget(client.scratch.session.pointee.id, now: steadyMilliseconds)
+        remoteSession.forget(client.scratch.session.pointee.id, now: steadyMilliseconds)
         collectFromOrigin()
     }
 
@@ -194,16 +194,16 @@ final class StrongHarness {
                     command, arguments, session, from: .client(protocolVersion: 2, LoopConditions()))
                 switch route {
                 case .propose(let keyspace):
-                    _ = origin.append(command, arguments, for: keyspace, session: session, reply: reply, &base.executor)
+                    _ = remoteSession.append(command, arguments, for: keyspace, session: session, reply: reply, &base.executor)
                 case .gather(let keyspaces):
-                    origin.gather(
+                    remoteSession.gather(
                         command, arguments, from: keyspaces, session: session, reply: reply, now: steadyMilliseconds)
                 default: _ = base.executor.follow(route, command, arguments, reply: reply, session: session)
                 }
             }
         }
         if session.pointee.strong.openKeyspace != nil {
-            origin.send(session: session, reply: reply, now: steadyMilliseconds)
+            remoteSession.send(session: session, reply: reply, now: steadyMilliseconds)
         }
         client.output += Self.shown(reply.pointee.takeAll())
         collectFromOrigin()
@@ -225,8 +225,8 @@ final class StrongHarness {
     }
 
     private func collectFromOrigin() {
-        requests += origin.takeParcels()
-        for event in origin.takeEvents() {
+        requests += remoteSession.takeMessages()
+        for event in remoteSession.takeEvents() {
             switch event {
             case .blocked(let address): clients[Int(address.client) - 1].isBlocked = true
             case .completed(let address, let completion):

@@ -143,7 +143,7 @@ import Testing
             try world.deliverRequests()
             world.disconnect(client)
             _ = try world.finish(other)
-            #expect(world.origin.isIdle)
+            #expect(world.remoteSession.isIdle)
             return try world.run(other, "LRANGE q 0 -1")
         }
     }
@@ -198,14 +198,14 @@ import Testing
         let reply = world.replies[0]
         var random = SeededRandom(seed: 1)
         for _ in 0..<2000 {
-            var parcels = [request, reply]
-            for index in parcels.indices {
+            var messages = [request, reply]
+            for index in messages.indices {
                 for _ in 0..<3 {
-                    parcels[index].bytes[random.below(parcels[index].bytes.count)] = UInt8(random.below(256))
+                    messages[index].bytes[random.below(messages[index].bytes.count)] = UInt8(random.below(256))
                 }
-                parcels[index].bytes.removeLast(random.below(2) * random.below(8))
+                messages[index].bytes.removeLast(random.below(2) * random.below(8))
             }
-            (world.requests, world.replies) = ([parcels[0]], [parcels[1]])
+            (world.requests, world.replies) = ([messages[0]], [messages[1]])
             try world.settle()
         }
         try world.catchUp(1)

@@ -22,7 +22,7 @@
     final class StrongChecker {
         struct Name: Hashable {
             let node: UInt8
-            let lane: Lane
+            let requestSlot: RequestSlot
             let number: UInt64
         }
 
@@ -45,7 +45,7 @@
 
         private struct Batch {
             let payload: [UInt8]
-            let replies: [Parcel]
+            let replies: [AddressedMessage]
             let contents: StrongContents?
         }
 
@@ -81,7 +81,7 @@
         /// Returns the name and first command of a request that is seen for the first time.
         func noteRequest(_ bytes: [UInt8], from node: UInt8) -> (Name, firstCommand: [[UInt8]])? {
             guard let sent = bytes.withView({ StrongRequest(decoding: $0) }) else { return nil }
-            let name = Name(node: node, lane: sent.lane, number: sent.number)
+            let name = Name(node: node, requestSlot: sent.requestSlot, number: sent.number)
             guard requests[name] == nil else { return nil }
             let items = sent.body.withView { body in
                 var reader = ByteReader(body)
@@ -97,7 +97,7 @@
             }
             requests[name] = Request(
                 items: items, mayWrite: sent.mayWrite, allowsStaleState: sent.allowsStaleState,
-                indexMin: sent.allowsStaleState ? seenIndexes[[Int(node), sent.lane.loop]] ?? 0 : index)
+                indexMin: sent.allowsStaleState ? seenIndexes[[Int(node), sent.requestSlot.loop]] ?? 0 : index)
             return (name, items.first?.commands.first ?? [])
         }
 
@@ -157,11 +157,11 @@
             let time = payload.withView { Int64($0.word64(at: 1).littleEndian) }
             model.now = time
             model.keys = model.keys.filter { $0.value.deadline ?? .max > time }
-            for parcel in batch.replies {
-                guard let reply = parcel.bytes.withView({ StrongReply(decoding: $0) }),
+            for message in batch.replies {
+                guard let reply = message.bytes.withView({ StrongReply(decoding: $0) }),
                     let given = replies(of: reply.outcome)
                 else { continue }
-                judge(given, of: Name(node: parcel.node, lane: reply.lane, number: reply.number), &model)
+                judge(given, of: Name(node: message.node, requestSlot: reply.requestSlot, number: reply.number), &model)
             }
             models.append(model)
             if let contents = batch.contents, contents.index == index, let keyspace {
@@ -202,14 +202,14 @@
 
         // MARK: Replies
 
-        /// A parcel has reached an origin.
+        /// A message has reached an origin.
         func noteDelivery(_ bytes: [UInt8], at node: UInt8) {
-            if bytes.first == ParcelKind.publications.rawValue {
+            if bytes.first == StrongMessageKind.publications.rawValue {
                 let isCommitted = published.contains { bytes.reversed().starts(with: $0.reversed()) }
                 return isCommitted ? () : world.fail("a message is published before its commit")
             }
             guard let reply = bytes.withView({ StrongReply(decoding: $0) }), let given = replies(of: reply.outcome),
-                case let name = Name(node: node, lane: reply.lane, number: reply.number), let request = requests[name]
+                case let name = Name(node: node, requestSlot: reply.requestSlot, number: reply.number), let request = requests[name]
             else { return }
             guard reply.index <= index else { return world.fail("\(text(request)) is answered before its commit") }
             if reply.index < request.indexMin { world.fail("\(text(request)) has seen a stale state") }
@@ -244,7 +244,7 @@
                 let request = requests[name]
             else { return }
             replyCount += 1
-            let session = [Int(name.node), name.lane.loop]
+            let session = [Int(name.node), name.requestSlot.loop]
             seenIndexes[session] = max(seenIndexes[session] ?? 0, request.seenIndex)
             guard last == .nullArray, request.items.first?.commands[0][0].text == "BLPOP" else {
                 let isDelivered = request.delivered.contains { replies.suffix($0.count).elementsEqual($0) }

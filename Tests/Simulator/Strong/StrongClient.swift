@@ -14,7 +14,7 @@
         private unowned let process: StrongProcess
         private unowned let system: StrongSystem
         private var world: VotingWorld { system.world }
-        private let origin: Origin
+        private let remoteSession: RemoteSession
         private let loop: Int
         private var connection = ScratchClient(client: 1)
         private var workload: Workload
@@ -27,10 +27,10 @@
 
         init(_ process: StrongProcess, loop: Int, _ system: StrongSystem) {
             (self.process, self.loop, self.system) = (process, loop, system)
-            origin = Origin(
+            remoteSession = RemoteSession(
                 node: process.core.node, loop: loop, statistics: process.core.node.statistics.loops[0],
                 leaseMilliseconds: system.unixMilliseconds + 1)
-            origin.faults = system.faults
+            remoteSession.faults = system.faults
             workload = Workload(random: SeededRandom(seed: system.world.random.next()))
             workload.types = workload.chance(50) ? .listsAndSortedSets : .setsAndHashes
         }
@@ -102,7 +102,7 @@
         /// Disconnects in the middle of a call.
         private func reconnect() {
             guard completion.take() != nil else { return }
-            origin.forget(connection.session.pointee.id, now: steadyMilliseconds)
+            remoteSession.forget(connection.session.pointee.id, now: steadyMilliseconds)
             system.checker.forgetSession(node: process.machine.node, loop: loop)
             connection = ScratchClient(client: connection.session.pointee.id + 1)
             flush()
@@ -129,11 +129,11 @@
                     }
                     _ = core.executor.follow(route, command, arguments, reply: reply, session: session)
                     guard case .propose(let keyspace) = route else { return }
-                    _ = origin.append(command, arguments, for: keyspace, session: session, reply: reply, &core.executor)
+                    _ = remoteSession.append(command, arguments, for: keyspace, session: session, reply: reply, &core.executor)
                 }
             }
             guard session.pointee.strong.openKeyspace != nil else { return finish([]) }
-            origin.send(session: session, reply: reply, now: steadyMilliseconds)
+            remoteSession.send(session: session, reply: reply, now: steadyMilliseconds)
             flush()
         }
 
@@ -145,35 +145,35 @@
         }
 
         func take(_ event: ConsensusEvent) {
-            origin.handle(event, now: steadyMilliseconds)
+            remoteSession.handle(event, now: steadyMilliseconds)
             flush()
         }
 
         private func flush() {
-            for parcel in origin.takeParcels() {
+            for message in remoteSession.takeMessages() {
                 // The origin also sends requests of its own, such as the push that undoes a pop.
-                if let (name, command) = system.checker.noteRequest(parcel.bytes, from: process.machine.node),
+                if let (name, command) = system.checker.noteRequest(message.bytes, from: process.machine.node),
                     commands.contains(command)
                 {
                     requests.append(name)
                 }
-                process.send(parcel)
+                process.send(message)
                 // A copy from an earlier link, or one that was queued at a former owner, may arrive much later.
                 guard world.hasFaults, world.random.below(20) == 0 else { continue }
-                process.machine.after(world.delay(150_000)) { [unowned self] in process.send(parcel) }
+                process.machine.after(world.delay(150_000)) { [unowned self] in process.send(message) }
             }
-            for case .completed(let address, let result) in origin.takeEvents()
+            for case .completed(let address, let result) in remoteSession.takeEvents()
             where address.client == connection.session.pointee.id {
                 result.update(&connection.session.pointee)
                 finish(result.output ?? [])
             }
-            let due = max(origin.nextTickMilliseconds, steadyMilliseconds + 1)
+            let due = max(remoteSession.nextTickMilliseconds, steadyMilliseconds + 1)
             guard due < timerMilliseconds else { return }
             timerMilliseconds = due
             process.machine.after((due - steadyMilliseconds) * 1000) { [unowned self] in
                 guard timerMilliseconds == due else { return }
                 timerMilliseconds = .max
-                origin.tick(now: steadyMilliseconds)
+                remoteSession.tick(now: steadyMilliseconds)
                 flush()
             }
         }

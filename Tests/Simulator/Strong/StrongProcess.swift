@@ -66,18 +66,18 @@
             case .runner, .linkClosed: toRunner(event)
             case .route: for client in clients { client.take(event) }
             case .received(let bytes, _):
-                if ParcelReceiver(bytes) == .runner { return toRunner(event) }
+                if ReceivingThread(bytes) == .runner { return toRunner(event) }
                 system.checker.noteDelivery(bytes, at: machine.node)
-                if case .loop(let loop) = ParcelReceiver(bytes), loop < clients.count { clients[loop].take(event) }
+                if case .loop(let loop) = ReceivingThread(bytes), loop < clients.count { clients[loop].take(event) }
             default:
                 keeper.handle(event, now: now.monotonicMilliseconds)
                 stepCatalog()
             }
         }
 
-        func send(_ parcel: Parcel) {
-            guard parcel.node == machine.node else { return machine.post(.send(parcel)) }
-            toRunner(.received(parcel.bytes, from: LinkEnd(node: parcel.node)))
+        func send(_ message: AddressedMessage) {
+            guard message.node == machine.node else { return machine.post(.send(message)) }
+            toRunner(.received(message.bytes, from: LinkEnd(node: message.node)))
         }
 
         // MARK: The runner

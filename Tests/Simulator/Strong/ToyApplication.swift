@@ -175,7 +175,7 @@ public final class ToyApplication: VotingApplication {
             let node = request.kind == .localRead ? route.local : route.owner
         else { return }
         if node == machine.node { return receive(request, from: node, process) }
-        machine.post(.send(Parcel(node: node, bytes: request.bytes)))
+        machine.post(.send(AddressedMessage(node: node, bytes: request.bytes)))
     }
 
     private func receive(_ message: ToyRequest, from node: UInt8, _ process: Process) {

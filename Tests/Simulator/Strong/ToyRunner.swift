@@ -126,11 +126,11 @@ final class ToyRunner {
     }
 
     func run(_ request: ToyRequest, from node: UInt8) {
-        func parcel(_ kind: ToyRequest.Kind) -> Parcel {
-            Parcel(node: node, bytes: ToyRequest(kind, keyspace, number: request.number, summary: state.summary).bytes)
+        func message(_ kind: ToyRequest.Kind) -> AddressedMessage {
+            AddressedMessage(node: node, bytes: ToyRequest(kind, keyspace, number: request.number, summary: state.summary).bytes)
         }
         guard let ballot else {
-            return request.kind == .localRead && allowsReads ? machine.post(.send(parcel(.reply))) : ()
+            return request.kind == .localRead && allowsReads ? machine.post(.send(message(.reply))) : ()
         }
         if isPaused { return waiting.append((request, node)) }
         var payload: [UInt8] = []
@@ -141,7 +141,7 @@ final class ToyRunner {
         report(
             .propose(
                 Proposal(
-                    ballot: ballot, payload: payload, needsRound: request.kind != .localRead, replies: [parcel(.reply)],
-                    notices: request.number % 4 == 0 ? [parcel(.notice)] : [])))
+                    ballot: ballot, payload: payload, needsRound: request.kind != .localRead, replies: [message(.reply)],
+                    notices: request.number % 4 == 0 ? [message(.notice)] : [])))
     }
 }

@@ -1,7 +1,7 @@
 /// The direct links of simulated nodes. Every message passes through the real codec.
 ///
 /// A link is FIFO, as TCP is. The protocol's own messages may also vanish from it, which is harsher than TCP. A lost
-/// parcel ends the connection, because the origins rely on hearing of that.
+/// application message ends the connection, because the origins rely on hearing of that.
 import A2Base
 import A2Consensus
 
@@ -10,7 +10,7 @@ final class VotingNetwork {
         let number: Int
         /// By direction: from the lower node, and from the higher.
         var arrivals: [Int64] = [0, 0]
-        var hasLostParcel = false
+        var hasLostMessage = false
         var isOpen = true
 
         init(number: Int) { self.number = number }
@@ -97,11 +97,11 @@ final class VotingNetwork {
         guard let connection = adopted[Self.key(from.node, node)], connection.isOpen else { return }
         let to = world.machine(node)
         let isBlocked = blocked.contains(Self.key(from.node, node))
-        if case .parcel = message {
-            if isBlocked, !exchange(&connection.hasLostParcel, with: true) {
+        if case .application = message {
+            if isBlocked, !exchange(&connection.hasLostMessage, with: true) {
                 world.after(world.delay(200_000)) { [unowned self] in if connection.isOpen { reset(from, to) } }
             }
-            if connection.hasLostParcel { return }
+            if connection.hasLostMessage { return }
         } else if isBlocked || world.hasFaults && world.random.below(100) < world.plan.lossPercent {
             return
         }

@@ -7,13 +7,13 @@
 ///     keyspace u64   for voting messages
 ///     fields         in the order of their declaration, but entries and chunks last; see `ValueCoding`
 ///
-/// A message that ends with a large entry, chunk or parcel is sent in pieces, each in an envelope of its own. The first
+/// A message that ends with a large entry, chunk or payload is sent in pieces, each in an envelope of its own. The first
 /// has the length of those bytes and the message without them, and the others have the bytes.
 import A2Base
 
 enum DirectMessageKind: UInt8 {
     case ping = 1
-    case pong, parcel, piece, lastPiece, relayed
+    case pong, application, piece, lastPiece, relayed
     case probe = 16
     case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
     case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
@@ -56,8 +56,8 @@ extension DirectMessage {
         case .pong(let milliseconds):
             out.append(Kind.pong.rawValue)
             out.append(varint: Int(milliseconds))
-        case .parcel(let bytes):
-            out.append(Kind.parcel.rawValue)
+        case .application(let bytes):
+            out.append(Kind.application.rawValue)
             out.append(bytes)
         case .voting(let keyspace, let message):
             let kindOffset = out.count
@@ -92,7 +92,7 @@ extension DirectMessage {
             case nil, .piece, .lastPiece: throw Malformed()
             case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
             case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
-            case .parcel: .parcel(reader.view(reader.remaining).array)
+            case .application: .application(reader.view(reader.remaining).array)
             case .relayed: .relayed(try RelayedMessage(reading: &reader))
             case let kind?: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
             }
@@ -255,7 +255,7 @@ extension ByteBuffer {
 extension ByteReader {
     fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
         switch kind {
-        case .probe, .ping, .pong, .parcel, .piece, .lastPiece, .relayed: .probe
+        case .probe, .ping, .pong, .application, .piece, .lastPiece, .relayed: .probe
         case .probeReply: .probeReply(voterID(), promised: ballot())
         case .prepare: .prepare(ballot())
         case .promise:

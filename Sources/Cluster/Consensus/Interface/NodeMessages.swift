@@ -35,7 +35,7 @@ public enum ConsensusInput: Sendable {
     case change(KeyspaceID, KeyspaceChange, ticket: UInt64)
     case runner(KeyspaceID, RunnerReport)
     /// Send at once, without waiting for a commit.
-    case send(Parcel)
+    case send(AddressedMessage)
     /// All members, including this node.
     case members([ClusterMember])
     /// The process is stopping: hand over every keyspace, and stand for none.
@@ -53,7 +53,7 @@ public enum ConsensusEvent: Sendable {
     case route(KeyspaceID, VoterRoute)
     /// A direct link has opened. Links through a relay are not announced.
     case linkOpened(LinkEnd)
-    /// Parcels in either direction may have been lost.
+    /// Messages in either direction may have been lost.
     case linkClosed(LinkEnd)
     case notice(String)
     case warning(String)

@@ -15,7 +15,7 @@ public struct LinkEnd: Hashable, Sendable {
 }
 
 /// Opaque bytes for a node, which may be this one. They are lost if there is no link.
-public struct Parcel: Equatable, Sendable {
+public struct AddressedMessage: Equatable, Sendable {
     public var node: UInt8
     public var bytes: [UInt8]
 
@@ -25,7 +25,7 @@ public struct Parcel: Equatable, Sendable {
     }
 }
 
-/// The result of running some requests at the owner. Its parcels are sent once the log is committed up to the state
+/// The result of running some requests at the owner. Its messages are sent once the log is committed up to the state
 /// that it saw, and dropped if the owner steps down first.
 public struct Proposal: Sendable {
     public var ballot: Ballot
@@ -34,11 +34,11 @@ public struct Proposal: Sendable {
     /// Whether a quorum must confirm the owner after the batch ran. False only for LOCAL and NEAREST reads.
     public var needsRound: Bool
     /// One for each request. They also measure the traffic of each region.
-    public var replies: [Parcel]
-    /// Other parcels, such as messages to publish.
-    public var notices: [Parcel]
+    public var replies: [AddressedMessage]
+    /// Other messages, such as publications.
+    public var notices: [AddressedMessage]
 
-    public init(ballot: Ballot, payload: [UInt8], needsRound: Bool = true, replies: [Parcel], notices: [Parcel] = []) {
+    public init(ballot: Ballot, payload: [UInt8], needsRound: Bool = true, replies: [AddressedMessage], notices: [AddressedMessage] = []) {
         self.ballot = ballot
         self.payload = payload
         self.needsRound = needsRound

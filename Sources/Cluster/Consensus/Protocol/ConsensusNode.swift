@@ -103,7 +103,7 @@ public final class ConsensusNode {
     public func take(_ input: ConsensusInput) {
         switch input {
         case .runner(let keyspace, let report): participant(keyspace)?.take(report)
-        case .send(let parcel): context.deliver(parcel)
+        case .send(let message): context.deliver(message)
         case .prepare(let keyspace):
             if let participant = participant(keyspace) {
                 return context.output.events.append(.prepared(keyspace, context.applicant(participant.log.id)))
@@ -262,7 +262,7 @@ public final class ConsensusNode {
         context.links[Int(node)]?.heardMilliseconds = context.now
         switch message {
         case .voting(let keyspace, let message): participant(keyspace)?.receive(message, from: node)
-        case .parcel(let bytes): context.output.events.append(.received(bytes, from: link.end))
+        case .application(let bytes): context.output.events.append(.received(bytes, from: link.end))
         case .relayed(let relayed): take(relayed, from: node)
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent), to: node)
         case .pong(let sent):

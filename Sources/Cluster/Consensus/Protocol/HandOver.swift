@@ -14,7 +14,7 @@ struct TrafficMeter {
     /// The region that has dominated the last two windows.
     var dominantRegion: String? { leader.flatMap { $0.windowCount >= 2 ? $0.region : nil } }
 
-    mutating func count(_ replies: [Parcel]) { for reply in replies { requestsByNode[Int(reply.node)] += 1 } }
+    mutating func count(_ replies: [AddressedMessage]) { for reply in replies { requestsByNode[Int(reply.node)] += 1 } }
 
     mutating func tick(_ context: ProtocolContext) {
         guard context.now - windowStartMilliseconds >= context.settings.trafficWindowMilliseconds else { return }

@@ -32,10 +32,10 @@ final class FollowerProgress {
 }
 
 final class Ownership {
-    private struct HeldParcels {
+    private struct HeldMessages {
         let index: Int
         let round: Int
-        let parcels: [Parcel]
+        let messages: [AddressedMessage]
     }
 
     let ballot: Ballot
@@ -44,7 +44,7 @@ final class Ownership {
     private let log: VoterLog
     private let context: ProtocolContext
     private(set) var followers: [FollowerProgress] = []
-    private var held: [HeldParcels] = []
+    private var held: [HeldMessages] = []
     private var round = 0
     private var wantsRound = true
     /// When the next round is due at the latest.
@@ -99,20 +99,20 @@ final class Ownership {
 
     // MARK: Proposals
 
-    /// Holds a batch's parcels until the log is committed through `index`, and a later round is answered.
+    /// Holds a batch's messages until the log is committed through `index`, and a later round is answered.
     func hold(_ proposal: Proposal, through index: Int) {
         let faults = context.faults
         var awaited = proposal.needsRound && !faults.contains(.repliesWithoutRound) ? round + 1 : 0
         if faults.contains(.countsEarlierRound) { awaited = min(awaited, round) }
         wantsRound = wantsRound || proposal.needsRound
-        var parcels = proposal.replies
+        var messages = proposal.replies
         if faults.contains(.noticesBeforeCommit) {
             proposal.notices.forEach(context.deliver)
         } else {
-            parcels += proposal.notices
+            messages += proposal.notices
         }
         held.append(
-            HeldParcels(index: faults.contains(.repliesBeforeCommit) ? 0 : index, round: awaited, parcels: parcels))
+            HeldMessages(index: faults.contains(.repliesBeforeCommit) ? 0 : index, round: awaited, messages: messages))
     }
 
     /// Runs once at the end of a turn, so that one message to each follower covers all the turn's proposals.
@@ -171,9 +171,9 @@ final class Ownership {
         for follower in followers { consider(follower.round) }
         let commit = log.commit
         for batch in held where batch.index <= commit && batch.round <= answered {
-            for parcel in batch.parcels {
-                announceCommit(of: batch.index, to: parcel.node)
-                context.deliver(parcel)
+            for message in batch.messages {
+                announceCommit(of: batch.index, to: message.node)
+                context.deliver(message)
             }
         }
         held.removeAll { $0.index <= commit && $0.round <= answered }

@@ -93,9 +93,9 @@ final class ProtocolContext {
         output.messages.append((.relayed(relayed), relay.node))
     }
 
-    func deliver(_ parcel: Parcel) {
-        guard parcel.node == node else { return send(.parcel(parcel.bytes), to: parcel.node) }
-        output.events.append(.received(parcel.bytes, from: LinkEnd(node: node)))
+    func deliver(_ message: AddressedMessage) {
+        guard message.node == node else { return send(.application(message.bytes), to: message.node) }
+        output.events.append(.received(message.bytes, from: LinkEnd(node: node)))
     }
 
     func notice(_ keyspace: KeyspaceID, _ text: String) {

@@ -1,10 +1,10 @@
 /// Multiplexing on a link: large messages are sent in pieces, so that small ones can overtake them.
 ///
 /// A link is one byte stream. A 500 MB value written to it whole would block everything after it, including heartbeats.
-/// So a large message waits in a lane and is moved to the output piece by piece, interleaved with other messages. The
-/// other end reassembles each lane's pieces.
+/// So a large message waits in a channel and is moved to the output piece by piece, interleaved with other messages. The
+/// other end reassembles each channel's pieces.
 ///
-/// There are two lanes, each in FIFO order:
+/// There are two channels, each in FIFO order:
 ///
 ///     stream   frames, and messages that must not arrive before them
 ///     bulk     state transfer and anti-entropy; frames may overtake it, because joins commute
@@ -12,18 +12,18 @@
 /// A heartbeat overtakes neither: it advances the receiver's cut, and an earlier state must be joined under the earlier
 /// cut.
 ///
-/// A lane also holds back data that must be durable first. States and version reports reveal this node's latest writes;
-/// if a crash must not lose what peers have seen, the lane pauses until the log is durable that far.
+/// A channel also holds back data that must be durable first. States and version reports reveal this node's latest writes;
+/// if a crash must not lose what peers have seen, the channel pauses until the log is durable that far.
 import A2Base
 import A2PeerWire
 
-/// One lane, in both directions.
-final class LaneBuffer {
+/// One channel, in both directions.
+final class ChannelBuffer {
     /// Whole messages that wait to be sent.
     let waiting: UnsafeMutablePointer<ByteBuffer>
-    /// The received bytes of the other end's lane, starting at its next message.
+    /// The received bytes of the other end's channel, starting at its next message.
     let arriving: UnsafeMutablePointer<ByteBuffer>
-    /// How much of the lane has been sent since the link began.
+    /// How much of the channel has been sent since the link began.
     private(set) var sentEnd: UInt64 = 0
     /// The waiting messages reveal writes before this position of the local backlog.
     var tellsUpTo: UInt64 = 0
@@ -46,7 +46,7 @@ final class LaneBuffer {
 
     var isEmpty: Bool { waiting.pointee.isEmpty }
 
-    /// The lane offset at which the waiting bytes end.
+    /// The channel offset at which the waiting bytes end.
     var end: UInt64 { sentEnd + UInt64(waiting.pointee.count) }
 
     fileprivate func noteSent(_ byteCount: Int) {
@@ -63,8 +63,8 @@ final class LaneBuffer {
 }
 
 extension PeerLink {
-    func lane(_ lane: LinkLane) -> LaneBuffer {
-        switch lane {
+    func channel(_ channel: LinkChannel) -> ChannelBuffer {
+        switch channel {
         case .stream: stream
         case .bulk: bulk
         }
@@ -76,10 +76,10 @@ extension PeerLink {
     func send(_ message: LinkMessage) {
         let mark = output.pointee.count
         output.pointee.append(message)
-        if !message.kind.passesLanes { keepInOrder(from: mark) }
+        if !message.kind.passesChannels { keepInOrder(from: mark) }
     }
 
-    /// Moves the message at `mark`, the last in the output, to the stream lane if it is large, must wait, or must not
+    /// Moves the message at `mark`, the last in the output, to the stream channel if it is large, must wait, or must not
     /// overtake a waiting message.
     func keepInOrder(from mark: Int, hasToWait: Bool = false) {
         let isLarge = output.pointee.count - mark > MessageEnvelope.wholeBytesMax
@@ -88,13 +88,13 @@ extension PeerLink {
         output.pointee.truncate(to: mark)
     }
 
-    /// Moves the next piece of a lane to the output, and returns whether there was one. Peers may learn of the backlog
+    /// Moves the next piece of a channel to the output, and returns whether there was one. Peers may learn of the backlog
     /// only up to `tellableEnd`.
-    func sendPiece(of lane: LinkLane, tellableEnd: UInt64) -> Bool {
-        let buffer = self.lane(lane)
+    func sendPiece(of channel: LinkChannel, tellableEnd: UInt64) -> Bool {
+        let buffer = self.channel(channel)
         if buffer.isEmpty || buffer.tellsUpTo > tellableEnd { return false }
         let length = min(buffer.waiting.pointee.count, MessageEnvelope.pieceBytesMax)
-        output.pointee.append(.piece(of: lane, buffer.waiting.pointee.view.slice(0, length)))
+        output.pointee.append(.piece(of: channel, buffer.waiting.pointee.view.slice(0, length)))
         buffer.noteSent(length)
         return true
     }
@@ -108,7 +108,7 @@ extension PeerLink {
 
 extension MessageKind {
     /// The message does not depend on earlier ones, or is sent only when nothing waits.
-    fileprivate var passesLanes: Bool {
+    fileprivate var passesChannels: Bool {
         switch self {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: true
         case .heartbeat, .acknowledgement, .piece, .probe, .probeReply, .alive: true

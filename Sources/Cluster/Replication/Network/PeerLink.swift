@@ -21,9 +21,9 @@ final class PeerLink {
     var entrance: Entrance?
     /// The pieces of a state being received.
     let state: UnsafeMutablePointer<ByteBuffer>
-    /// The lanes in which large messages are queued and reassembled.
-    let stream = LaneBuffer()
-    let bulk = LaneBuffer()
+    /// The channels in which large messages are queued and reassembled.
+    let stream = ChannelBuffer()
+    let bulk = ChannelBuffer()
     let openedMilliseconds: Int64
     /// The version of the member table when the link was opened.
     let tableAtOpening: UInt64

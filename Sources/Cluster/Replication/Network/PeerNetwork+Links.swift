@@ -245,8 +245,8 @@ extension PeerNetwork {
                 link.bytesReceived &+= UInt64(byteCount)
                 if link.peer == nil {
                     advance(link, message, now)
-                } else if case .piece(let lane, let piece) = message {
-                    take(piece, of: link.lane(lane), link, now)
+                } else if case .piece(let channel, let piece) = message {
+                    take(piece, of: link.channel(channel), link, now)
                 } else {
                     take(believed(message, latest: latest, link, now), link, now)
                 }
@@ -259,14 +259,14 @@ extension PeerNetwork {
     }
 
     /// Handles the messages that a piece completes.
-    private func take(_ piece: ByteView, of lane: LaneBuffer, _ link: PeerLink, _ now: Moment) {
-        lane.arriving.pointee.append(piece)
+    private func take(_ piece: ByteView, of channel: ChannelBuffer, _ link: PeerLink, _ now: Moment) {
+        channel.arriving.pointee.append(piece)
         while !link.isClosing {
             do {
-                let found = try LinkMessage.decode(lane.arriving.pointee.view, bytesMax: MessageEnvelope.bytesMax)
+                let found = try LinkMessage.decode(channel.arriving.pointee.view, bytesMax: MessageEnvelope.bytesMax)
                 guard let (message, byteCount, latest) = found else { return }
                 take(believed(message, latest: latest, link, now), link, now)
-                lane.noteTaken(byteCount)
+                channel.noteTaken(byteCount)
             } catch {
                 refuse(link, error, now)
             }

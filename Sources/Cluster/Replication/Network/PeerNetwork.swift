@@ -168,8 +168,8 @@ public final class PeerNetwork {
         return sendPiece(of: .bulk, link) || hasStream
     }
 
-    func sendPiece(of lane: LinkLane, _ link: PeerLink) -> Bool {
-        link.sendPiece(of: lane, tellableEnd: faults.contains(.tellsUnsynced) ? .max : tellableEnd)
+    func sendPiece(of channel: LinkChannel, _ link: PeerLink) -> Bool {
+        link.sendPiece(of: channel, tellableEnd: faults.contains(.tellsUnsynced) ? .max : tellableEnd)
     }
 
     /// How much of the backlog peers may learn of, in any form. With `fsync always`, only the durable part.

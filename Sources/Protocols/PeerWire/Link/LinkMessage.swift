@@ -45,8 +45,8 @@ public enum LinkMessage: Equatable {
     case acknowledgement(Acknowledgement)
 
     // From either side.
-    /// The next bytes of a lane, which is a sequence of messages split at arbitrary offsets.
-    case piece(of: LinkLane, ByteView)
+    /// The next bytes of a channel, which is a sequence of messages split at arbitrary offsets.
+    case piece(of: LinkChannel, ByteView)
     /// Changes to the sender's member table; the whole table the first time.
     case members([MemberEntry])
     /// The sender's holding. A downstream numbers them on each link from 1, and the upstream filters its stream by them.
@@ -87,7 +87,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
 }
 
 /// A queue for messages that are larger than a piece, or that must not overtake such a message.
-public enum LinkLane: UInt8, Sendable, CaseIterable {
+public enum LinkChannel: UInt8, Sendable, CaseIterable {
     /// Frames, and messages that must not arrive before them.
     case stream = 0
     /// State transfer and anti-entropy, which frames may overtake.

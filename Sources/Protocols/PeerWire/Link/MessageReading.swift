@@ -58,8 +58,8 @@ extension LinkMessage {
             return .frames(position: position, frames: reader.rest())
         case .jumped: return .jumped(position: reader.varint())
         case .piece:
-            guard let lane = LinkLane(rawValue: reader.byte()) else { return nil }
-            return .piece(of: lane, reader.rest())
+            guard let channel = LinkChannel(rawValue: reader.byte()) else { return nil }
+            return .piece(of: channel, reader.rest())
         case .heartbeat: return reader.heartbeat().map { .heartbeat($0) }
         case .acknowledgement: return .acknowledgement(reader.acknowledgement())
         case .alive: return .alive

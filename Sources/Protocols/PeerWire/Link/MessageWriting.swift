@@ -24,7 +24,7 @@ public enum MessageEnvelope {
     public static let bytesMax = 1024 * 1024 * 1024
     /// A larger message is sent in pieces, so that small ones can be interleaved.
     public static let wholeBytesMax = 128 * 1024
-    /// The most bytes of a lane in one message.
+    /// The most bytes of a channel in one message.
     public static let pieceBytesMax = 16 * 1024
     /// For cluster, node and region names.
     public static let nameBytesMax = 255
@@ -104,8 +104,8 @@ extension ByteBuffer {
             append(littleEndian: position)
             append(frames)
         case .jumped(let position): append(varint: position)
-        case .piece(let lane, let bytes):
-            append(lane.rawValue)
+        case .piece(let channel, let bytes):
+            append(channel.rawValue)
             append(bytes)
         case .heartbeat(let heartbeat): append(heartbeat)
         case .interest(let changes): append(interest: changes)

@@ -24,7 +24,7 @@ final class SpreadClients {
     private let forwarder: Forwarder
     private var hosted: [HostedClient.Key: HostedClient] = [:]
     private var handovers = HandoverService()
-    private var parcels: [(link: LinkEnd, bytes: [UInt8])] = []
+    private var messages: [(link: LinkEnd, bytes: [UInt8])] = []
     /// Clients that have to read their replies before the rest of their batch runs.
     private var resting: [ClientAddress] = []
     /// The node has been spread, or another node has taken it to be.
@@ -52,11 +52,11 @@ final class SpreadClients {
         shared.node.noteRouting(by: 0, onLoop: loopIndex)
     }
 
-    var isIdle: Bool { forwarder.isIdle && parcels.isEmpty && !forwarder.hasOutputs }
+    var isIdle: Bool { forwarder.isIdle && messages.isEmpty && !forwarder.hasOutputs }
 
     func nextDeadlineMilliseconds(now: Int64) -> Int64 {
         guard isInUse else { return .max }
-        if !parcels.isEmpty || forwarder.hasOutputs { return 0 }
+        if !messages.isEmpty || forwarder.hasOutputs { return 0 }
         return min(forwarder.nextTickMilliseconds, handovers.isIdle ? .max : now + Self.handoverPollMilliseconds)
     }
 
@@ -209,7 +209,7 @@ final class SpreadClients {
     // MARK: The clients of other nodes
 
     func post(_ content: ForwardedMessage.Content, to key: HostedClient.Key) {
-        parcels.append((key.link, ForwardedMessage(loop: key.loop, id: key.id, content).encoded))
+        messages.append((key.link, ForwardedMessage(loop: key.loop, id: key.id, content).encoded))
     }
 
     /// False if its origin no longer expects anything from it.
@@ -358,23 +358,23 @@ final class SpreadClients {
         let now = loop.steadyMilliseconds
         forwarder.tick(now: now, isBusyHere: !scriptJobs.isEmpty)
         if !resting.isEmpty { resumeRested(loop) }
-        if !handovers.isIdle { parcels += handovers.answers(now: now) { versions(of: $0, loop) } }
+        if !handovers.isIdle { messages += handovers.answers(now: now) { versions(of: $0, loop) } }
         // Twice, so that a request through the loopback and its reply take one turn.
         for _ in 0..<2 {
-            exchangeParcels(loop)
+            exchangeMessages(loop)
             deliverEvents(loop)
             loop.executeReady()
         }
-        exchangeParcels(loop)
+        exchangeMessages(loop)
         if loop.isStopping { for client in hosted.values where client.isRemote { client.drain(on: loop) } }
         if routes.isActive != isRouting { adoptView(loop) } else { publish(loop) }
     }
 
-    private func exchangeParcels(_ loop: EventLoop) {
-        guard !parcels.isEmpty || forwarder.hasOutputs else { return }
-        let all = exchange(&parcels, with: []) + forwarder.takeParcels()
+    private func exchangeMessages(_ loop: EventLoop) {
+        guard !messages.isEmpty || forwarder.hasOutputs else { return }
+        let all = exchange(&messages, with: []) + forwarder.takeMessages()
         shared.voting.forward(all)
-        for parcel in all where parcel.link == .loopback { receive(parcel.bytes, on: .loopback, loop) }
+        for message in all where message.link == .loopback { receive(message.bytes, on: .loopback, loop) }
     }
 }
 

@@ -174,11 +174,11 @@ final class DirectOutput: Sendable {
     func queue(_ message: DirectMessage) { state.withLock { $0.sender.queue(message) } }
 
     /// Returns the number of bytes sent at once, and whether the voting thread has to continue.
-    func send(parcels: [[UInt8]]) -> (count: Int, needsVotingThread: Bool) {
-        let isSmall = parcels.reduce(0) { $0 + $1.count } <= Self.immediateBytesMax
+    func send(messages: [[UInt8]]) -> (count: Int, needsVotingThread: Bool) {
+        let isSmall = messages.reduce(0) { $0 + $1.count } <= Self.immediateBytesMax
         return state.withLock { state in
             let isImmediate = isSmall && state.isEmpty
-            for parcel in parcels { state.sender.queue(.parcel(parcel)) }
+            for message in messages { state.sender.queue(.application(message)) }
             let count = isImmediate ? state.send() : 0
             return (count, state.canSend || state.failure != nil)
         }

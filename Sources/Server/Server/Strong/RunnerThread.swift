@@ -36,7 +36,7 @@ final class RunnerControl: Sendable {
             case .prepared, .recovered, .changed: forLoops[0].append(event)
             case .route: for loop in forLoops.indices { forLoops[loop].append(event) }
             case .received(let bytes, _):
-                switch ParcelReceiver(bytes) {
+                switch ReceivingThread(bytes) {
                 case .runner: forRunner.append(event)
                 case .loop(let loop) where loop < forLoops.count: forLoops[loop].append(event)
                 case .loop, nil: break

@@ -1,4 +1,4 @@
-/// Connects a loop's clients to its `Origin`, and on the first loop runs the `CatalogKeeper`.
+/// Connects a loop's clients to its `RemoteSession`, and on the first loop runs the `CatalogKeeper`.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -12,7 +12,7 @@ import Synchronization
 
 final class StrongClients {
     private let shared: ProcessState
-    private let origin: Origin
+    private let remoteSession: RemoteSession
     private let keeper: CatalogKeeper?
     private var tickets: [UInt64: PendingReply] = [:]
     private var lastTicket: UInt64 = 0
@@ -27,17 +27,17 @@ final class StrongClients {
         self.shared = shared
         let node = shared.node
         let lease = node.backlog.log.map(\.leaseMilliseconds).flatMap { $0 < .max ? $0 : nil }
-        origin = Origin(
+        remoteSession = RemoteSession(
             node: node, loop: loopIndex, statistics: node.statistics.loops[loopIndex],
             leaseMilliseconds: lease ?? SystemClock.wallMilliseconds)
         keeper = loopIndex == 0 ? CatalogKeeper(node: node, random: SeededRandom(seed: Entropy.seed)) : nil
     }
 
-    var isIdle: Bool { origin.isIdle }
+    var isIdle: Bool { remoteSession.isIdle }
 
     var nextDeadlineMilliseconds: Int64 {
-        origin.hasOutputs
-            ? 0 : min(origin.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max, restingCheckMilliseconds)
+        remoteSession.hasOutputs
+            ? 0 : min(remoteSession.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max, restingCheckMilliseconds)
     }
 
     // MARK: Commands
@@ -74,12 +74,12 @@ final class StrongClients {
         session.pointee.strong.gathered = nil
         if !wasBroadcast, session.pointee.tracking?.mode == .broadcast, !reply.pointee.hasOverflowed {
             let output = reply.pointee.take(from: mark)
-            origin.subscribe(session: session, reply: isAnswered ? output : [], now: loop.steadyMilliseconds)
+            remoteSession.subscribe(session: session, reply: isAnswered ? output : [], now: loop.steadyMilliseconds)
             loop.hold(session.pointee.place.slot, connection, .strong(isBlocked: false))
         }
         switch (route, exchange(&session.pointee.strong.redirect, with: .refused)) {
         case (.propose(let keyspace), _), (_, .to(let keyspace)):
-            let isFull = origin.append(
+            let isFull = remoteSession.append(
                 command, arguments, for: keyspace, session: session, reply: reply, isAnswered: isAnswered,
                 &loop.executor)
             isRequestComplete = isFull || connection.pointee.clientProtocol != nil
@@ -100,7 +100,7 @@ final class StrongClients {
     /// Sends the client's open request, and holds the client until it has completed.
     func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         isRequestComplete = false
-        origin.send(session: connection.session, reply: connection.reply, maySplit: true, now: loop.steadyMilliseconds)
+        remoteSession.send(session: connection.session, reply: connection.reply, maySplit: true, now: loop.steadyMilliseconds)
         loop.hold(slot, connection, .strong(isBlocked: false))
     }
 
@@ -108,19 +108,19 @@ final class StrongClients {
         _ command: Command.Reference, _ arguments: Arguments, from keyspaces: [Keyspace], _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) {
-        origin.gather(
+        remoteSession.gather(
             command, arguments, from: keyspaces, session: connection.session, reply: connection.reply,
             now: loop.steadyMilliseconds)
         loop.hold(slot, connection, .strong(isBlocked: false))
     }
 
     func unblock(_ connection: UnsafeMutablePointer<Connection>, with error: CommandError?, _ loop: EventLoop) {
-        origin.unblock(connection.session.pointee.id, with: error, now: loop.steadyMilliseconds)
+        remoteSession.unblock(connection.session.pointee.id, with: error, now: loop.steadyMilliseconds)
     }
 
     /// Ends the wait of a blocked client whose user may no longer run its command.
     func checkPermissions(of connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
-        origin.blockingCommand(of: connection.session.pointee.id)?.forEach { command, arguments in
+        remoteSession.blockingCommand(of: connection.session.pointee.id)?.forEach { command, arguments in
             guard case .reject = loop.executor.route(command, arguments, connection.session, from: .blockedClient)
             else { return }
             // Disconnect it, so that an element which the owner has popped meanwhile is pushed back.
@@ -133,7 +133,7 @@ final class StrongClients {
     }
 
     func forget(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
-        origin.forget(connection.session.pointee.id, now: loop.steadyMilliseconds)
+        remoteSession.forget(connection.session.pointee.id, now: loop.steadyMilliseconds)
     }
 
     func submit(_ request: KeyspaceRequest, _ reply: PendingReply, _ loop: EventLoop) {
@@ -146,7 +146,7 @@ final class StrongClients {
 
     func receive(_ events: [ConsensusEvent], _ loop: EventLoop) {
         for event in events {
-            origin.handle(event, now: loop.steadyMilliseconds)
+            remoteSession.handle(event, now: loop.steadyMilliseconds)
             keeper?.handle(event, now: loop.steadyMilliseconds)
         }
         deliverEvents(loop)
@@ -161,16 +161,16 @@ final class StrongClients {
     private func stepWithKeyspaces(_ loop: EventLoop) {
         let (generation, now) = (loop.node.cluster.keyspaces.generation, loop.steadyMilliseconds)
         if generation != adoptedGeneration { adoptMap(generation, loop) }
-        origin.tick(now: now)
+        remoteSession.tick(now: now)
         deliverEvents(loop)
         if !resting.isEmpty { resumeRested(loop) }
         var (local, inputs) = ([ConsensusEvent](), [ConsensusInput]())
         let own = loop.node.replica.node
-        for parcel in origin.takeParcels() {
-            if parcel.node == own, ParcelReceiver(parcel.bytes) == .runner {
-                local.append(.received(parcel.bytes, from: LinkEnd(node: own)))
+        for message in remoteSession.takeMessages() {
+            if message.node == own, ReceivingThread(message.bytes) == .runner {
+                local.append(.received(message.bytes, from: LinkEnd(node: own)))
             } else {
-                inputs.append(.send(parcel))
+                inputs.append(.send(message))
             }
         }
         if !local.isEmpty { shared.runner.post(local, shared) }
@@ -182,7 +182,7 @@ final class StrongClients {
         resting.removeAll { client in
             guard let connection = loop.connections[client] else { return true }
             if loop.mustSendFirst(connection) || connection.pointee.closesAfterReply { return false }
-            origin.resume(client.client, now: loop.steadyMilliseconds)
+            remoteSession.resume(client.client, now: loop.steadyMilliseconds)
             return true
         }
         restingCheckMilliseconds = resting.isEmpty ? .max : loop.steadyMilliseconds + 2
@@ -220,7 +220,7 @@ final class StrongClients {
     }
 
     private func deliverEvents(_ loop: EventLoop) {
-        for event in origin.takeEvents() {
+        for event in remoteSession.takeEvents() {
             switch event {
             case .blocked(let client):
                 guard let connection = loop.connections[client],

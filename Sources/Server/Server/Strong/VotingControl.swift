@@ -81,14 +81,14 @@ final class VotingControl: Sendable {
         startOnce()
     }
 
-    /// A parcel is dropped if its link has closed, and never sent on a later one.
-    func forward(_ parcels: [(link: LinkEnd, bytes: [UInt8])]) {
+    /// A message is dropped if its link has closed, and never sent on a later one.
+    func forward(_ messages: [(link: LinkEnd, bytes: [UInt8])]) {
         var links: [LinkEnd] = []
-        for (link, _) in parcels where !links.contains(link) { links.append(link) }
+        for (link, _) in messages where !links.contains(link) { links.append(link) }
         for link in links {
             guard let output = outputs.withLock({ $0[link] }) else { continue }
             let (count, needsVotingThread) = output.send(
-                parcels: parcels.compactMap { $0.link == link ? $0.bytes : nil })
+                messages: messages.compactMap { $0.link == link ? $0.bytes : nil })
             host.peers.outputBytes.add(UInt64(count), ordering: .relaxed)
             if needsVotingThread { mailbox.wakeUp.signal() }
         }

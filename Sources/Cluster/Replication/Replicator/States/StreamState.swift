@@ -19,13 +19,13 @@ extension PeerLink {
         var owesPosition = false
         /// When a position was last sent for that reason alone.
         var positionSaidMilliseconds: Int64 = 0
-        /// A heartbeat to send once the cursor has passed its position and the bulk lane has been sent up to
+        /// A heartbeat to send once the cursor has passed its position and the bulk channel has been sent up to
         /// `heartbeatBulkEnd`.
         var heartbeat: Heartbeat?
         var heartbeatBulkEnd: UInt64 = 0
         /// The send times of unacknowledged heartbeats.
         var unechoed: [Moment] = []
-        /// Where in the bulk lane the last state ends.
+        /// Where in the bulk channel the last state ends.
         var stateEnd: UInt64 = 0
         /// Requested states, served one at a time.
         var exports: [Export] = []
