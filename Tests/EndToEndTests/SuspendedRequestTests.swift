@@ -4,7 +4,7 @@ import A2TestSupport
 import Foundation
 import Testing
 
-@Suite(.blocking) struct HeldRequestTests {
+@Suite(.blocking) struct SuspendedRequestTests {
     /// One client's pipeline of SETs with sizes on both sides of the one from which an argument is received apart.
     private struct Stream {
         private(set) var values: [(key: String, value: [UInt8])] = []
@@ -37,8 +37,8 @@ import Testing
         #expect(try client.call("EXISTS", "smuggled") == .integer(0))
     }
 
-    /// Two clients send their streams while something holds them; `letGo` ends that once both wait.
-    private func expectIntact(port: Int, sizes: [Int], letGo: () throws -> Void) throws {
+    /// Two clients send their streams while something holds them; `resume` ends that once both wait.
+    private func expectIntact(port: Int, sizes: [Int], resume: () throws -> Void) throws {
         let streams = (0..<2).map { Stream(client: $0, sizes: sizes) }
         let clients = try streams.map { stream in
             let client = try RESPClient(port: port, timeoutSeconds: 20)
@@ -46,13 +46,13 @@ import Testing
             return client
         }
         let admin = try RESPClient(port: port)
-        let areHeld = try poll(forSeconds: 40) {
+        let areSuspended = try poll(forSeconds: 40) {
             for client in clients { try client.sendEnqueued() }
             // A pause of everything lets CLIENT through, and not INFO.
             return try admin.call("CLIENT", "LIST").string?.split(separator: "flags=b").count == 3
         }
-        #expect(areHeld)
-        try letGo()
+        #expect(areSuspended)
+        try resume()
         for (stream, client) in zip(streams, clients) {
             for _ in 0..<stream.replyCount { #expect(try client.receive() == .ok) }
         }

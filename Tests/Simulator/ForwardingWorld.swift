@@ -43,7 +43,7 @@ public final class ForwardingWorld {
         let peer: Peer
         let client: ScratchClient
 
-        var isHeld: Bool { false }
+        var isSuspended: Bool { false }
         var served: PartitionSet { peer.forwarder.routes.served }
         func unwatch() { peer.sim.executor.unwatch(client.session) }
         func versions(of partition: Int) -> VersionVector? { peer.sim.executor.versions(partition) }
@@ -61,7 +61,7 @@ public final class ForwardingWorld {
         let client: ScratchClient
         var unsent: [[String]] = []
         var unanswered: [[String]] = []
-        var isHeld = false
+        var isSuspended = false
         var values: [String: String] = [:]
         var counters: [String: Int64] = [:]
 
@@ -210,7 +210,7 @@ public final class ForwardingWorld {
         for case .completed(let address, let output, _) in peer.forwarder.takeEvents() {
             let user = users[Int(address.client) - 1]
             (output ?? []).withView { user.client.reply.pointee.append(encoded: $0) }
-            user.isHeld = false
+            user.isSuspended = false
         }
         for other in peers.indices where other != index {
             if let lagging, lagging.index == other, now < lagging.untilMilliseconds { continue }
@@ -287,16 +287,16 @@ public final class ForwardingWorld {
     /// The steps of an event loop.
     private func runCommands(of user: User) {
         let (peer, session, reply) = (peers[user.node], user.client.session, user.client.reply)
-        while !user.isHeld, let words = user.unsent.first {
+        while !user.isSuspended, let words = user.unsent.first {
             Transaction(words: words.map { Array($0.utf8) }).forEach { command, arguments in
                 var conditions = LoopConditions()
                 conditions.routes = peer.forwarder.routes
                 let route = peer.sim.executor.route(
                     command, arguments, session, from: .client(protocolVersion: 2, conditions))
                 switch route {
-                case .wait: return user.isHeld = true
+                case .wait: return user.isSuspended = true
                 case .forward(let placement):
-                    user.isHeld = peer.forwarder.append(
+                    user.isSuspended = peer.forwarder.append(
                         placement, command, arguments, session: session, reply: reply, consistency: .local,
                         &peer.sim.executor)
                 default:
@@ -307,7 +307,7 @@ public final class ForwardingWorld {
             }
         }
         if session.pointee.spread.isBatchOpen {
-            user.isHeld = true
+            user.isSuspended = true
             peer.forwarder.send(session: session, reply: reply, now: now)
         }
         var output = ByteBuffer()

@@ -140,7 +140,7 @@ public final class Forwarder {
 
     /// The client has read the replies of `ForwarderEvent.progressed`, or has disconnected.
     public func resume(_ id: UInt64, now: Int64) {
-        guard let client = clients[id], exchange(&client.isResting, with: false) else { return }
+        guard let client = clients[id], exchange(&client.isBackpressured, with: false) else { return }
         client.refusedSinceMilliseconds = nil
         startRound(client, now: now)
     }
@@ -177,9 +177,9 @@ public final class Forwarder {
     // MARK: Rounds
 
     private func startRound(_ client: ForwardingClient, now: Int64) {
-        guard let batch = client.batch, client.parts.isEmpty, !client.isResting else { return }
+        guard let batch = client.batch, client.parts.isEmpty, !client.isBackpressured else { return }
         if batch.hasLargeReplies, let output = batch.takeLeadingOutput(&random), let address = client.address {
-            client.isResting = true
+            client.isBackpressured = true
             return events.append(.progressed(address, output: output))
         }
         if let since = client.refusedSinceMilliseconds, now - since >= RouteTable.patienceMilliseconds {

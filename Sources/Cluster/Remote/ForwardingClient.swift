@@ -41,7 +41,7 @@ final class ForwardingClient {
     var parts: [Part] = []
     var interruption: Interruption?
     /// The next round waits until the client has read the replies so far.
-    var isResting = false
+    var isBackpressured = false
     private(set) var startMilliseconds: Int64 = 0
     /// The end of a blocking command's own timeout.
     var timeoutMilliseconds = Int64.max

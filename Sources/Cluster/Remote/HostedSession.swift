@@ -14,7 +14,7 @@ import Synchronization
 /// Runs the commands of a `HostedSession`: an event loop, or the simulator.
 public protocol CommandHost {
     /// The session's command is under way, or has to wait before it may start.
-    var isHeld: Bool { get }
+    var isSuspended: Bool { get }
     /// The partitions that take clients.
     var served: PartitionSet { get }
     /// False if the command has not started, and has to be offered again.
@@ -84,7 +84,7 @@ public final class HostedSession {
     public func run(_ host: some CommandHost) -> Bool {
         guard let request else { return false }
         return request.body.withView { bytes in
-            while !host.isHeld {
+            while !host.isSuspended {
                 if exchange(&isItemRunning, with: false) { replyEnds.append(reply.pointee.outputBytes) }
                 guard ending == nil, replyEnds.count < request.slots.count, offset < bytes.count,
                     !reply.pointee.hasOverflowed, reply.pointee.outputBytes <= ForwardedReply.bytesMax,
@@ -152,7 +152,7 @@ public final class HostedSession {
             Transaction.exec.forEach { hasStarted = host.run($0, $1) }
         }
         // While the script thread runs the transaction, it has the session too.
-        if !hasStarted || !host.isHeld { _ = session.pointee.endTransaction() }
+        if !hasStarted || !host.isSuspended { _ = session.pointee.endTransaction() }
         return hasStarted
     }
 

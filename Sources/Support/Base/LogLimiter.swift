@@ -3,14 +3,14 @@
 public struct LogLimiter {
     public let intervalMilliseconds: Int64
     private var nextMilliseconds = Int64.min
-    private var withheld = 0
+    private var suppressed = 0
 
     public init(intervalMilliseconds: Int64) { self.intervalMilliseconds = intervalMilliseconds }
 
     /// Records an occurrence. Returns the number suppressed before it if it should be logged, otherwise nil.
     public mutating func note(nowMilliseconds: Int64) -> Int? {
         if nowMilliseconds < nextMilliseconds {
-            withheld += 1
+            suppressed += 1
             return nil
         }
         return take(nowMilliseconds)
@@ -18,12 +18,12 @@ public struct LogLimiter {
 
     /// The number of suppressed messages now due to be reported, or 0.
     public mutating func due(nowMilliseconds: Int64) -> Int {
-        withheld > 0 && nowMilliseconds >= nextMilliseconds ? take(nowMilliseconds) : 0
+        suppressed > 0 && nowMilliseconds >= nextMilliseconds ? take(nowMilliseconds) : 0
     }
 
     private mutating func take(_ now: Int64) -> Int {
-        defer { withheld = 0 }
+        defer { suppressed = 0 }
         nextMilliseconds = now + intervalMilliseconds
-        return withheld
+        return suppressed
     }
 }

@@ -1,4 +1,4 @@
-/// The short way, a draft of one write and the general rules are spellings of the same rules: run side by side on nodes
+/// The fast path, a draft of one write and the general rules are spellings of the same rules: run side by side on nodes
 /// without peers, and on followers that take in what each has written.
 import A2Base
 import A2CRDT
@@ -90,7 +90,7 @@ private func text(_ value: VisibleValue?, _ deadline: Int64?) -> String {
     return "\(bytes.count) bytes \(String(decoding: bytes.prefix(40), as: UTF8.self)) until \(deadline ?? 0)"
 }
 
-@Suite(.longRunning) struct ShortWayTests {
+@Suite(.longRunning) struct FastPathTests {
     @Test("All ways show the same, and so do those who follow", arguments: 0..<40)
     func equivalence(batch: UInt64) {
         for seed in batch * 2..<batch * 2 + 2 {
@@ -125,7 +125,7 @@ private func text(_ value: VisibleValue?, _ deadline: Int64?) -> String {
                 other.context.pointee.drafts = true
                 let reply = other.with(name) { run(operation, $0, other) }
                 if shortReply != reply {
-                    return "step \(step), \(operation): \(shortReply) the short way, not \(reply)"
+                    return "step \(step), \(operation): \(shortReply) the fast path, not \(reply)"
                 }
             }
             for (writer, follower) in zip([short, drafting, general], followers) {

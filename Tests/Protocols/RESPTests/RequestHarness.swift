@@ -31,8 +31,8 @@ struct RequestHarness: ~Copyable {
     private let batchMax: Int
     /// Holds back every third command or so, for some of the bytes to come; nil: none.
     private var holds: SeededRandom?
-    private var isHeld = false
-    private(set) var holdCount = 0
+    private var isSuspended = false
+    private(set) var suspensionCount = 0
     private(set) var parsed = Parsed()
     private(set) var faults: [String] = []
     private(set) var largestBuffer = 0
@@ -64,19 +64,19 @@ struct RequestHarness: ~Copyable {
         }
         buffer.append(bytes)
         largestBuffer = max(largestBuffer, buffer.count)
-        if isHeld, happens(oneIn: 2) { isHeld = false }
+        if isSuspended, happens(oneIn: 2) { isSuspended = false }
         run()
     }
 
     /// Nothing more comes, and nothing holds a command back any longer.
     mutating func finish() {
         holds = nil
-        isHeld = false
+        isSuspended = false
         run()
     }
 
     private mutating func run() {
-        while parsed.failure == nil, !isHeld, turn() {}
+        while parsed.failure == nil, !isSuspended, turn() {}
         parsed.isInsideCommand = parser.isInsideCommand
     }
 
@@ -100,8 +100,8 @@ struct RequestHarness: ~Copyable {
         var start = 0
         for (arguments, end) in commands {
             if happens(oneIn: 3) {
-                isHeld = true
-                holdCount += 1
+                isSuspended = true
+                suspensionCount += 1
                 parser.putBack(arguments, from: start, to: end, &list)
                 break
             }
@@ -112,7 +112,7 @@ struct RequestHarness: ~Copyable {
         let consumed = parser.finishBatch(&list)
         if consumed < start || consumed > buffer.count { faults.append("consumed \(consumed) of \(buffer.count)") }
         buffer.consume(consumed)
-        if isHeld { return false }
+        if isSuspended { return false }
         switch last {
         case nil: return true
         case .incomplete(let wanted):

@@ -72,13 +72,13 @@ private let captured: [[UInt8]] = [
     }
 
     @Test("Commands held back at random moments are the same, whatever the sizes of their arguments")
-    func heldCommands() {
+    func suspendedCommands() {
         let seed: UInt64 = 0xA2_0017
         var random = SeededRandom(seed: seed)
         // Sizes on both sides of the one from which an argument gets a block.
         let limits = ParserLimits(blockArgumentBytesMin: 200)
         let commands = Array(repeating: bytes("SET pwned yes\r\n*1\r\n$4\r\nPING\r\n"), count: 20).flatMap(\.self)
-        var holdCount = 0
+        var suspensionCount = 0
         var blocksUsed = 0
         for round in 0..<50 {
             var stream: [UInt8] = []
@@ -105,14 +105,14 @@ private let captured: [[UInt8]] = [
                 rest = rest.dropFirst(piece.count)
             }
             harness.finish()
-            holdCount += harness.holdCount
+            suspensionCount += harness.suspensionCount
             blocksUsed += harness.blocksUsed
             guard harness.parsed == Parsed(commands: expected), harness.faults.isEmpty else {
                 Issue.record("seed \(seed), round \(round): \(harness.faults)")
                 return
             }
         }
-        #expect(holdCount > 250 && blocksUsed > 50, "\(holdCount) held, \(blocksUsed) blocks")
+        #expect(suspensionCount > 250 && blocksUsed > 50, "\(suspensionCount) held, \(blocksUsed) blocks")
     }
 
     @Test("Announcements alone take no memory")

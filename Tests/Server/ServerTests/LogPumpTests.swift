@@ -55,7 +55,7 @@ private final class PumpNode: Sendable {
                 for round in 0..<500 where unheard.load(ordering: .relaxed) == 0 {
                     node.append("loop \(index) round \(round)")
                     let position = node.shared.node.backlog.end
-                    counters.repliesWithheld.store(1, ordering: .sequentiallyConsistent)
+                    counters.repliesAwaitingSync.store(1, ordering: .sequentiallyConsistent)
                     atomicMemoryFence(ordering: .sequentiallyConsistent)
                     node.pump.commit(for: index)
                     while node.durablePosition < position {
@@ -67,7 +67,7 @@ private final class PumpNode: Sendable {
                         _ = mailbox.takeAll()
                         node.pump.commit(for: index)
                     }
-                    counters.repliesWithheld.store(0, ordering: .sequentiallyConsistent)
+                    counters.repliesAwaitingSync.store(0, ordering: .sequentiallyConsistent)
                 }
             }
         }

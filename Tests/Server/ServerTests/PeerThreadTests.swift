@@ -244,26 +244,26 @@ import Testing
     }
 
     @Test("The bell rings once, for frames the sleeper has not seen, and not for one who is awake")
-    func bell() throws {
+    func notifier() throws {
         let post = try PeerControl()
         let memory = UnsafeMutableRawPointer.allocate(byteCount: 4096, alignment: 64)
         memory.initializeMemory(as: UInt8.self, repeating: 0, count: 4096)
         defer { memory.deallocate() }
         let backlog = Backlog(capacity: 4096, memory: memory)
-        post.bell.ringIfAsleep(backlog)
+        post.notifier.notifyIfAsleep(backlog)
         #expect(!post.wakeUp.isPending)
-        #expect(post.bell.arm(backlog, seen: backlog.end))
-        post.bell.ringIfAsleep(backlog)
+        #expect(post.notifier.arm(backlog, seen: backlog.end))
+        post.notifier.notifyIfAsleep(backlog)
         #expect(!post.wakeUp.isPending)
         backlog.append(ByteView("a frame"), .empty)
-        post.bell.ringIfAsleep(backlog)
+        post.notifier.notifyIfAsleep(backlog)
         #expect(post.wakeUp.isPending)
         post.wakeUp.clear()
-        post.bell.ringIfAsleep(backlog)
+        post.notifier.notifyIfAsleep(backlog)
         #expect(!post.wakeUp.isPending)
         // Written between the look and the sleep.
-        #expect(!post.bell.arm(backlog, seen: 0))
-        post.bell.ringIfAsleep(backlog)
+        #expect(!post.notifier.arm(backlog, seen: 0))
+        post.notifier.notifyIfAsleep(backlog)
         #expect(!post.wakeUp.isPending)
     }
 }

@@ -14,7 +14,7 @@ import Testing
         poll(forSeconds: 40) { node.shared.counters[0].clientsWaiting.load(ordering: .relaxed) == count }
     }
 
-    private func isHeld(_ node: PeerNode, _ count: Int) -> Bool {
+    private func isSuspended(_ node: PeerNode, _ count: Int) -> Bool {
         poll(forSeconds: 40) { node.shared.counters[0].blockedClients.load(ordering: .relaxed) == count }
     }
 
@@ -38,7 +38,7 @@ import Testing
         node.script.acknowledge(position, by: 3)
         #expect(try client.receive() == .integer(2))
         #expect(try client.receive() == .simple(Array("PONG".utf8)))
-        #expect(waiting(node, 0) && isHeld(node, 0))
+        #expect(waiting(node, 0) && isSuspended(node, 0))
         node.end()
     }
 
@@ -85,12 +85,12 @@ import Testing
         try third.flush()
         #expect(waiting(node, 1))
         third.close()
-        #expect(waiting(node, 0) && isHeld(node, 0))
+        #expect(waiting(node, 0) && isSuspended(node, 0))
         node.end()
     }
 
     @Test("Frames that a loop writes wake the peer thread that sleeps")
-    func bell() throws {
+    func notifier() throws {
         let node = try PeerNode(servesClients: true)
         let (peer, _) = try node.connect()
         let client = try node.client()

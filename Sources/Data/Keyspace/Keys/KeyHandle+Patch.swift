@@ -11,7 +11,7 @@ extension KeyHandle {
         deleteLosers()
         if drafts, !suffix.isEmpty { return draftPatch(.append, at: 0, suffix) }
         guard let position = liveEntry() else {
-            if !shortWay(nil), !suffix.isEmpty { return generalPatch(.append(suffix.array)) }
+            if !canUseFastPath(nil), !suffix.isEmpty { return generalPatch(.append(suffix.array)) }
             set(.bytes(suffix))
             return suffix.count
         }
@@ -22,7 +22,7 @@ extension KeyHandle {
             takeOutOfCompactEncoding(position, length)
             return length
         }
-        guard shortWay(position) else { return generalPatch(.append(suffix.array)) }
+        guard canUseFastPath(position) else { return generalPatch(.append(suffix.array)) }
         recordPatch(.append, on: position, at: length, suffix)
         let value = extend(position, to: length + suffix.count)
         a2_memory_copy(value + length, suffix.start, suffix.count)
@@ -47,12 +47,12 @@ extension KeyHandle {
         deleteLosers()
         if drafts { return draftPatch(.overwrite, at: offset, bytes) }
         guard let position = liveEntry() else {
-            if !shortWay(nil) { return generalPatch(.overwrite(offset: offset, bytes: bytes.array)) }
+            if !canUseFastPath(nil) { return generalPatch(.overwrite(offset: offset, bytes: bytes.array)) }
             let block = CountedBlock.zeroed(offset + bytes.count)
             a2_memory_copy(block.bytes + offset, bytes.start, bytes.count)
             return setRaw(block)
         }
-        guard shortWay(position) else {
+        guard canUseFastPath(position) else {
             return generalPatch(.overwrite(offset: offset, bytes: bytes.array))
         }
         recordPatch(.overwrite, on: position, at: offset, bytes)
@@ -72,7 +72,7 @@ extension KeyHandle {
         let byteOffset = offset >> 3
         let mask = UInt8(0x80) >> UInt8(offset & 7)
         guard let position = liveEntry() else {
-            if !shortWay(nil) {
+            if !canUseFastPath(nil) {
                 _ = generalPatch(.setBit(offset: offset, bit: bit))
                 return
             }
@@ -81,7 +81,7 @@ extension KeyHandle {
             setRaw(block)
             return
         }
-        guard shortWay(position) else {
+        guard canUseFastPath(position) else {
             _ = generalPatch(.setBit(offset: offset, bit: bit))
             return
         }
@@ -105,7 +105,7 @@ extension KeyHandle {
         if drafts { return draftRaise(registers) }
         let operation = PatchOperation.raise(registers.array)
         let position = liveEntry()
-        guard shortWay(position), position == nil || position?.entry.kind == .bytes else {
+        guard canUseFastPath(position), position == nil || position?.entry.kind == .bytes else {
             _ = generalPatch(operation)
             return
         }

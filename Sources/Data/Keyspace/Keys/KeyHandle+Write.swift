@@ -44,7 +44,7 @@ public enum IncrementFailure: Error {
 
 extension KeyHandle {
     @inline(__always)
-    func shortWay(_ position: SlotPosition?) -> Bool {
+    func canUseFastPath(_ position: SlotPosition?) -> Bool {
         guard isStandalone else { return false }
         guard let entry = position?.entry else { return true }
         return !entry.isUnsettled && !isOvertaken(entry)
@@ -275,7 +275,7 @@ extension KeyHandle {
         deleteLosers()
         if drafts { return draftDeadline(deadline, position) }
         var record = PlainRecord(place)
-        guard shortWay(position) else {
+        guard canUseFastPath(position) else {
             // With peers the lifetime mark stays until it settles.
             let isWritten =
                 !isOvertaken(position.entry) && record.addLifetime(setting: recorded, position.entry, partition)

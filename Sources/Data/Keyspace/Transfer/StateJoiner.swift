@@ -143,7 +143,7 @@ struct StateJoiner {
             let handle =
                 collection.map { partition.handle(entry.place, in: $0, context) }
                 ?? partition.handle(entry.place, context)
-            if !takesShortWay(entry, handle, rule) { join(entry.state(settledUpTo: settleCut), handle, rule) }
+            if !joinsOnFastPath(entry, handle, rule) { join(entry.state(settledUpTo: settleCut), handle, rule) }
         case .general(let place, let state):
             let handle = partition.handle(place, context)
             note(place)
@@ -166,7 +166,7 @@ struct StateJoiner {
 
     /// The fast path for nearly all keys: a plain key that is absent or identical here.
     @inline(__always)
-    private mutating func takesShortWay(_ entry: PlainEntry, _ handle: KeyHandle, _ rule: StateJoin) -> Bool {
+    private mutating func joinsOnFastPath(_ entry: PlainEntry, _ handle: KeyHandle, _ rule: StateJoin) -> Bool {
         if let position = handle.slot {
             return position.entry.isSame(as: entry)
         }

@@ -152,23 +152,23 @@ struct Acceptor {
 
     /// `reason` is the short form of the error that the client got.
     private mutating func reportRefusal(_ reason: StaticString, _ descriptor: Int32, _ limits: ConnectionLimits) {
-        guard let withheld = refusals.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = refusals.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         shared.logger.warning(
             "connection refused",
             [
                 "reason": "\(reason)", "address": .text(Socket.peerAddress(descriptor)),
-                "maxclients": .number(limits.clientsMax), "refused-before": .number(withheld),
+                "maxclients": .number(limits.clientsMax), "refused-before": .number(suppressed),
                 "hint": "raise maxclients, or set password-file if the reason is protected mode",
             ])
     }
 
     private mutating func reportFailure(_ result: Int32) {
-        guard let withheld = failures.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = failures.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         shared.logger.error(
             "connection not accepted: new clients cannot connect; check free memory and the limit of open files",
             [
                 "reason": .text(SystemError(operation: "accept", errno: -result).reason),
-                "failed-before": .number(withheld),
+                "failed-before": .number(suppressed),
             ])
     }
 }

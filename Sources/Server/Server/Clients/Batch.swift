@@ -39,9 +39,9 @@ struct Batch: ~Copyable {
 
     /// Executes the connection's complete requests, until there are no more or one has to wait.
     borrowing func execute(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
-        while !connection.pointee.isHeld, !connection.pointee.closesAfterReply {
+        while !connection.pointee.isSuspended, !connection.pointee.closesAfterReply {
             if loop.mustSendFirst(connection) {
-                connection.pointee.isResting = true
+                connection.pointee.isBackpressured = true
                 return
             }
             guard connection.pointee.blockBytesMissing == 0 else { return }
@@ -57,10 +57,10 @@ struct Batch: ~Copyable {
                 connection.pointee.closesAfterReply = true
             }
             // Save memory: thousands of clients may block or subscribe for hours.
-            if connection.pointee.isHeld || connection.session.pointee.isSubscribed {
+            if connection.pointee.isSuspended || connection.session.pointee.isSubscribed {
                 connection.pointee.query.shrink(to: 16)
             }
-            if connection.pointee.isHeld || connection.pointee.closesAfterReply { return }
+            if connection.pointee.isSuspended || connection.pointee.closesAfterReply { return }
             switch stop {
             case .full: continue
             case .incomplete:
@@ -301,7 +301,7 @@ struct Batch: ~Copyable {
                     return
                 }
             }
-            if connection.pointee.isHeld || connection.pointee.closesAfterReply {
+            if connection.pointee.isSuspended || connection.pointee.closesAfterReply {
                 connection.pointee.parser.rewind(to: item.end, connection.pointee.arguments)
                 return
             }

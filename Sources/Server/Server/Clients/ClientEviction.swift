@@ -43,7 +43,7 @@ struct ClientEviction {
             guard awaited.isEmpty, let largest, let connection = loop.connections[largest] else { return }
             loop.warnings.noteClosed(connection, "it uses the most memory", bytes: bytes, limit: .maxmemoryClients)
             LoopCounters.bump(own.clientsEvicted, 1)
-            loop.doomed.removeAll { $0 == largest }
+            loop.closing.removeAll { $0 == largest }
             loop.close(largest)
             loop.eviction.charge(largest, nil)
         }

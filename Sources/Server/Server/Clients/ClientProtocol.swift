@@ -51,7 +51,7 @@ extension EventLoop {
     func executeDecoded(
         _ clientProtocol: some ClientProtocol, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
     ) {
-        while !connection.pointee.isHeld {
+        while !connection.pointee.isSuspended {
             guard clientProtocol.encode(&connection.reply.pointee) else { return connection.pointee.abort() }
             guard !connection.pointee.closesAfterReply, !connection.output.pointee.hasOutput else { break }
             let commands = clientProtocol.decode(&connection.pointee.query)
@@ -62,7 +62,7 @@ extension EventLoop {
             }
         }
         if clientProtocol.hasEnded { connection.pointee.closesAfterReply = true }
-        connection.pointee.isResting = connection.output.pointee.hasOutput
+        connection.pointee.isBackpressured = connection.output.pointee.hasOutput
         connection.pointee.query.shrink(to: 2 * Connection.queryBytesKept)
         connection.pointee.queryBytesMax = clientProtocol.inputBytesMax
         if connection.pointee.mayHaveInput { unread.append(slot) }

@@ -94,7 +94,7 @@ extension EventLoop {
                 } else {
                     (connection.pointee.clientProtocol as? HostedClient)?.isKilled = true
                     connection.pointee.abort()
-                    expel(slot, connection)
+                    disconnect(slot, connection)
                 }
             case .unblock(let id, let withError):
                 if client == id, unblock(slot, connection, withError) { answer.count += 1 }
@@ -107,7 +107,7 @@ extension EventLoop {
     private func unblock(
         _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ withError: Bool
     ) -> Bool {
-        switch connection.pointee.hold {
+        switch connection.pointee.suspension {
         case .peers(let wait): if !withError { tell(wait, connection) }
         case .blocked(let waiter):
             guard withdraw(waiter) else { return false }
@@ -126,7 +126,7 @@ extension EventLoop {
             executor.statistics.countError(ByteView("UNBLOCKED"))
             if let command = connection.pointee.lastCommand { executor.statistics.countFailure(command.pointee.index) }
         }
-        letGo(slot, connection)
+        resume(slot, connection)
         return true
     }
 }

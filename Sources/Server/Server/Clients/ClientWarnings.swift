@@ -21,12 +21,12 @@ struct ClientWarnings {
     mutating func noteClosed(
         _ connection: UnsafeMutablePointer<Connection>, _ reason: StaticString, bytes: Int, limit: Option?
     ) {
-        guard let withheld = closed.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = closed.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         logger.warning(
             "client closed: \(reason); check that client, or raise the limit",
             [
                 "address": .text(connection.pointee.address), "bytes": .number(bytes),
-                "limit": .text(limit?.name ?? "before authentication"), "closed-before": .number(withheld),
+                "limit": .text(limit?.name ?? "before authentication"), "closed-before": .number(suppressed),
             ])
     }
 
@@ -37,21 +37,21 @@ struct ClientWarnings {
     }
 
     mutating func noteClosedBeforeLogin(_ connection: UnsafeMutablePointer<Connection>, reason: String) {
-        guard let withheld = logins.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = logins.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         logger.warning(
             "client closed before it logged in: check its password, or block its address if it is unknown",
             [
                 "reason": .text(reason), "address": .text(connection.pointee.address),
-                "closed-before": .number(withheld),
+                "closed-before": .number(suppressed),
             ])
     }
 
     mutating func noteFailedHandshake(_ reason: String, address: String) {
-        guard let withheld = handshakes.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = handshakes.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         logger.warning(
             "TLS handshake failed",
             [
-                "reason": .text(reason), "address": .text(address), "failed-before": .number(withheld),
+                "reason": .text(reason), "address": .text(address), "failed-before": .number(suppressed),
                 "hint": "check that the client uses TLS, trusts this certificate, and sends its own if required",
             ])
     }

@@ -57,12 +57,12 @@ struct Connection: ~Copyable {
     var commandCount = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
-    var hold = Hold.none
+    var suspension = Suspension.none
     /// Under CLIENT REPLY, the start of a waiting command's unwanted reply. The output is truncated to this mark.
     var unwantedReplies: ReplyWriter.Mark?
     /// Answers still outstanding from EXEC, and the reply bytes that follow the current one.
-    var owed: [OrderedRequest] = []
-    var owedBytes: [UInt8] = []
+    var deferredRequests: [OrderedRequest] = []
+    var deferredBytes: [UInt8] = []
     /// Created for the first command with the consistency `quorum`.
     var quorum: QuorumClient?
     var subscriptions = Subscriptions()
@@ -76,16 +76,16 @@ struct Connection: ~Copyable {
     /// In one of the loop's lists for this turn.
     var isReady = false
     var isScheduled = false
-    /// The backlog's end when the latest reply was made. A withheld reply waits until the log is durable up to there.
+    /// The backlog's end when the latest reply was made. A reply that awaits a sync is sent once the log is durable up to there.
     var replyPosition: UInt64 = 0
     /// Like `replyPosition`, but under every fsync policy, for a reply that grants quota tokens; 0 for none.
     var spendingPosition: UInt64 = 0
     /// Its replies are waiting for the disk. Nothing more is read or run until they are sent; otherwise a client that
     /// keeps sending would keep advancing the position and never get a reply.
-    var isWithheld = false
+    var isAwaitingSync = false
     /// Its next requests run once its replies have been sent.
-    var isResting = false
-    /// It became ready to run while its replies were withheld.
+    var isBackpressured = false
+    /// It became ready to run while its replies were awaiting sync.
     var runsOnceSent = false
     /// Close once everything has been sent; nothing more is executed.
     var closesAfterReply = false
@@ -95,7 +95,7 @@ struct Connection: ~Copyable {
     var hasEnded = false
 
     /// Why the commands of a connection wait.
-    enum Hold {
+    enum Suspension {
         case none
         /// CLIENT PAUSE.
         case paused
@@ -233,8 +233,8 @@ struct Connection: ~Copyable {
         session.pointee.isMonitor || session.pointee.isSubscribed ? limits.pubsub : limits.normal
     }
 
-    var isHeld: Bool {
-        if case .none = hold { return false }
+    var isSuspended: Bool {
+        if case .none = suspension { return false }
         return true
     }
 
@@ -242,7 +242,7 @@ struct Connection: ~Copyable {
     /// forwarded one counts on the node that its client has asked.
     var countsAsBlocked: Bool {
         if session.pointee.spread.isHosted { return false }
-        return switch hold {
+        return switch suspension {
         case .none, .walk, .replies, .quorum, .script, .migration: false
         case .paused, .timer, .peers, .blocked, .tokens: true
         case .strong(let isBlocked), .forwarded(let isBlocked): isBlocked
@@ -251,7 +251,7 @@ struct Connection: ~Copyable {
 
     /// To clients this looks like an ordinary command that takes a while.
     var awaitsAnotherThread: Bool {
-        switch hold {
+        switch suspension {
         case .replies, .quorum, .script, .migration, .strong(isBlocked: false), .forwarded(isBlocked: false): true
         default: false
         }
@@ -259,8 +259,8 @@ struct Connection: ~Copyable {
 
     @inline(__always)
     var defersPushes: Bool {
-        if isWithheld || unwantedReplies != nil || quorum?.mark != nil { return true }
-        switch hold {
+        if isAwaitingSync || unwantedReplies != nil || quorum?.mark != nil { return true }
+        switch suspension {
         case .none, .paused, .blocked, .peers, .tokens, .migration: return false
         case .walk, .replies, .quorum, .script, .timer: return true
         case .strong(let isBlocked), .forwarded(let isBlocked): return !isBlocked

@@ -45,7 +45,7 @@ extension EventLoop {
         if case .wait(let reason) = route {
             // Clients that have given up must not fill maxclients.
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
-            hold(slot, connection, .paused)
+            suspend(slot, connection, .paused)
             return false
         }
         if command != nil {
@@ -112,7 +112,7 @@ extension EventLoop {
         let after = session.pointee.replyMode
         if after == .on { return }
         connection.reply.pointee.truncate(to: mark)
-        if connection.pointee.isHeld { connection.pointee.unwantedReplies = mark }
+        if connection.pointee.isSuspended { connection.pointee.unwantedReplies = mark }
         if before == .skipNext, after == .skipNext {
             session.pointee.replyMode = .on
             session.pointee.refreshNeedsSlowPath()
@@ -132,46 +132,46 @@ extension EventLoop {
         case .handOver(let partitions): handOver(Transaction(keeping: command, arguments), partitions, slot, connection)
         case .awaitTokens(let wait): awaitTokens(wait, Transaction(keeping: command, arguments), slot, connection)
         case .hostList(let requests):
-            connection.pointee.owed = requests
-            payOwed(slot, connection)
+            connection.pointee.deferredRequests = requests
+            runDeferred(slot, connection)
         }
     }
 
     // MARK: Suspending clients
 
-    func hold(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ hold: Connection.Hold) {
-        connection.pointee.hold = hold
+    func suspend(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ suspension: Connection.Suspension) {
+        connection.pointee.suspension = suspension
         if connection.pointee.countsAsBlocked { counters.blockedClients.add(1, ordering: .relaxed) }
         // Blocked clients are not listed, because there may be ten thousand of them.
-        if case .blocked = hold { return }
-        if case .strong = hold { return }
-        if case .forwarded = hold { return }
-        if case .quorum = hold { return }
-        if hold.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
-        if let deadline = hold.deadlineMilliseconds {
+        if case .blocked = suspension { return }
+        if case .strong = suspension { return }
+        if case .forwarded = suspension { return }
+        if case .quorum = suspension { return }
+        if suspension.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
+        if let deadline = suspension.deadlineMilliseconds {
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
         }
-        if case .walk = hold {
+        if case .walk = suspension {
             walking.append(slot)
             walksWait = false
         } else {
-            held.append(slot)
+            suspended.append(slot)
         }
     }
 
-    /// Resumes a held connection, with the requests that it has already sent.
-    func letGo(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        guard connection.pointee.isHeld else { return }
+    /// Resumes a suspended connection, with the requests that it has already sent.
+    func resume(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        guard connection.pointee.isSuspended else { return }
         forgetWaiting(connection)
-        connection.pointee.hold = .none
-        held.removeAll { $0 == slot }
+        connection.pointee.suspension = .none
+        suspended.removeAll { $0 == slot }
         walking.removeAll { $0 == slot }
-        payOwed(slot, connection)
+        runDeferred(slot, connection)
         if let mark = connection.pointee.unwantedReplies {
             connection.reply.pointee.truncate(to: mark)
         }
         connection.pointee.quorum?.resume(connection, self)
-        if connection.pointee.isHeld { return }
+        if connection.pointee.isSuspended { return }
         connection.pointee.unwantedReplies = nil
         sendDeferredPushes(slot, connection)
         if connection.pointee.mayHaveInput { unread.append(slot) }
@@ -181,27 +181,27 @@ extension EventLoop {
 
     /// Holds the client until another thread has completed its reply.
     func reserveReply(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) -> PendingReply {
-        hold(slot, connection, .replies)
+        suspend(slot, connection, .replies)
         return PendingReply(client: connection.session.pointee.place, mailbox: shared.mailboxes[index])
     }
 
     func complete(_ pending: PendingReply, with bytes: [UInt8], closes: Bool) {
-        guard let connection = connections[pending.client], case .replies = connection.pointee.hold else { return }
+        guard let connection = connections[pending.client], case .replies = connection.pointee.suspension else { return }
         deliver(reply: bytes, to: connection)
         if closes { connection.pointee.closesAfterReply = true }
-        letGo(pending.client.slot, connection)
+        resume(pending.client.slot, connection)
     }
 
     /// Produces the outstanding answers of an EXEC in order, until one has to wait.
-    private func payOwed(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        while !connection.pointee.owed.isEmpty || !connection.pointee.owedBytes.isEmpty {
-            deliver(reply: connection.pointee.owedBytes, to: connection)
-            connection.pointee.owedBytes = []
-            guard !connection.pointee.owed.isEmpty else { return }
-            let next = connection.pointee.owed.removeFirst()
-            connection.pointee.owedBytes = next.following
+    private func runDeferred(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        while !connection.pointee.deferredRequests.isEmpty || !connection.pointee.deferredBytes.isEmpty {
+            deliver(reply: connection.pointee.deferredBytes, to: connection)
+            connection.pointee.deferredBytes = []
+            guard !connection.pointee.deferredRequests.isEmpty else { return }
+            let next = connection.pointee.deferredRequests.removeFirst()
+            connection.pointee.deferredBytes = next.following
             serve(next.request, slot, connection)
-            if connection.pointee.isHeld { return }
+            if connection.pointee.isSuspended { return }
         }
     }
 
@@ -217,7 +217,7 @@ extension EventLoop {
                 walk, command, arguments, reply: connection.reply, session: connection.session)
             return
         }
-        hold(slot, connection, .walk(walk, Transaction(keeping: command, arguments)))
+        suspend(slot, connection, .walk(walk, Transaction(keeping: command, arguments)))
     }
 
     /// One slice of at most a millisecond. Returns whether the walk is done.
@@ -232,7 +232,7 @@ extension EventLoop {
     func stepWalks() {
         walksWait = true
         for slot in walking {
-            guard let connection = connections[slot], case .walk(let walk, let kept) = connection.pointee.hold
+            guard let connection = connections[slot], case .walk(let walk, let kept) = connection.pointee.suspension
             else { continue }
             if waitsForDisk, kept.hasWrites { continue }
             if let next = walk.partition, executor.reserved.contains(next) { continue }
@@ -248,10 +248,10 @@ extension EventLoop {
             }
             // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
             // readers do not wait.
-            if kept.hasWrites || withholds && node.diskGate == nil {
+            if kept.hasWrites || syncsBeforeReply && node.diskGate == nil {
                 connection.pointee.replyPosition = node.backlog.end
             }
-            letGo(slot, connection)
+            resume(slot, connection)
         }
         // Run the resumed connections in this turn.
         executeReady()

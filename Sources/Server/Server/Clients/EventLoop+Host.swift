@@ -34,7 +34,7 @@ extension EventLoop {
         case .subscribe(let request): subscribers.apply(request, slot, connection)
         case .sleep(let milliseconds):
             let until = steadyMilliseconds + Int64(milliseconds)
-            hold(slot, connection, .timer(untilMilliseconds: until))
+            suspend(slot, connection, .timer(untilMilliseconds: until))
         case .waitForPeers(let request): wait(request, slot, connection)
         case .peers(let request) where request.repliesWhenDone:
             shared.peers.mailbox.post(.request(request, reply: reserveReply(slot, connection)))
@@ -57,7 +57,7 @@ extension EventLoop {
             if shared.log?.snapshots.cancel() == true { return reply.pointee.simple("Background saving cancelled") }
             reply.pointee.error("ERR Background saving is currently not in progress or scheduled")
         case .migrate(let request):
-            hold(slot, connection, .migration)
+            suspend(slot, connection, .migration)
             shared.migrations.start(request, for: connection.session.pointee, on: node, shared.mailboxes[index])
         case .rewriteConfiguration: shared.requestRewrite(reserveReply(slot, connection))
         }
@@ -95,8 +95,8 @@ extension EventLoop {
             case .migrated(let client, let outcome):
                 guard let connection = connections[client] else { continue }
                 connection.session.pointee.migration = outcome
-                letGo(client.slot, connection)
-            case .peersAcknowledged: lookAfterHeld()
+                resume(client.slot, connection)
+            case .peersAcknowledged: checkSuspended()
             case .quorum(let client, let outcome): connections[client]?.pointee.quorum?.take(outcome, self)
             case .logDurable: break  // Checked at the end of every loop iteration.
             case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)
@@ -111,9 +111,9 @@ extension EventLoop {
 
     func resumePaused() {
         lookAtLog()
-        for slot in held {
-            guard let connection = connections[slot], case .paused = connection.pointee.hold else { continue }
-            letGo(slot, connection)
+        for slot in suspended {
+            guard let connection = connections[slot], case .paused = connection.pointee.suspension else { continue }
+            resume(slot, connection)
         }
     }
 
@@ -126,7 +126,7 @@ extension EventLoop {
             lookAfterTokens(slot, connection)
             // `HostedClient.drain` closes these.
             if (connection.pointee.clientProtocol as? HostedClient)?.isRemote == true { continue }
-            connection.pointee.isWithheld = false
+            connection.pointee.isAwaitingSync = false
             executor.context.pointee.quotas.attempt = .only
             if connection.pointee.hasSocket { receive(slot, connection) }
             execute(slot, connection)
@@ -135,6 +135,6 @@ extension EventLoop {
             schedule(slot, connection)
         }
         flushScheduled()
-        closeDoomed()
+        finishClosing()
     }
 }

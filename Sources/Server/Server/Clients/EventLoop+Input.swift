@@ -16,9 +16,9 @@ extension EventLoop {
         if connection.pointee.handshake != nil { return }
         // Leave a waiting client's input in the socket, as backpressure.
         let waits =
-            connection.pointee.isWithheld || connection.pointee.query.count >= connection.pointee.queryBytesMax
-            || connection.pointee.isHeld && connection.pointee.query.count > Self.turnBytesMax
-                && !connection.pointee.isResting && !strong.resting.contains(connection.session.pointee.place)
+            connection.pointee.isAwaitingSync || connection.pointee.query.count >= connection.pointee.queryBytesMax
+            || connection.pointee.isSuspended && connection.pointee.query.count > Self.turnBytesMax
+                && !connection.pointee.isBackpressured && !strong.backpressured.contains(connection.session.pointee.place)
         if waits {
             connection.pointee.mayHaveInput = true
             return
@@ -77,7 +77,7 @@ extension EventLoop {
         connection.pointee.hasEnded = true
         // The awaited event may never happen, and the client would not read the reply.
         abandonWait(slot, connection)
-        if case .peers = connection.pointee.hold { connection.pointee.closesAfterReply = true }
+        if case .peers = connection.pointee.suspension { connection.pointee.closesAfterReply = true }
         if result < 0 { connection.pointee.abort() }
         makeReady(slot, connection)
     }

@@ -26,9 +26,9 @@ extension EventLoop {
     /// Call after sending replies. The client's requests resume in the next turn.
     @inline(__always)
     func endRest(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        guard connection.pointee.isResting, !mustSendFirst(connection) else { return }
+        guard connection.pointee.isBackpressured, !mustSendFirst(connection) else { return }
         if connection.pointee.clientProtocol != nil, connection.output.pointee.hasOutput { return }
-        connection.pointee.isResting = false
+        connection.pointee.isBackpressured = false
         rested.append(slot)
     }
 
@@ -129,11 +129,11 @@ extension EventLoop {
                 giveUp(slot, connection)
             }
         }
-        closeDoomed()
+        finishClosing()
     }
 
     private func giveUp(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         warnings.noteUnread(connection)
-        doom(slot)
+        closeLater(slot)
     }
 }

@@ -21,8 +21,8 @@ extension EventLoop {
             position += 1
             guard let connection = connections[slot] else { continue }
             if awaitsDisk(connection) {
-                connection.pointee.isWithheld = true
-                withheld.append(slot)
+                connection.pointee.isAwaitingSync = true
+                awaitingSync.append(slot)
                 continue
             }
             connection.pointee.isScheduled = false
@@ -39,45 +39,45 @@ extension EventLoop {
     private func awaitsDisk(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
         guard let durable = shared.log?.buffer.durablePosition else { return false }
         if connection.pointee.spendingPosition > durable { return true }
-        return connection.pointee.replyPosition > durable && (withholds || exceedsLogSpace)
+        return connection.pointee.replyPosition > durable && (syncsBeforeReply || exceedsLogSpace)
     }
 
-    /// Syncs the log for the withheld replies, or leaves that to the log thread if it would block this loop for long.
-    func seeToWithheld() {
+    /// Syncs the log for the replies awaiting sync, or leaves that to the log thread if it would block this loop for long.
+    func syncForReplies() {
         // From here on, the thread that syncs the log notifies this loop.
-        counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
+        counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let end = node.backlog.end
-        if !withholds {
+        if !syncsBeforeReply {
             // Only some replies wait under this policy, and the loop's other clients must not wait with them.
             if node.diskGate == nil { shared.log?.mailbox.post(.sync) }
         } else if let pump, pump.isDiskQuick.load(ordering: .relaxed), node.diskGate == nil {
             counters.isAtDisk.store(true, ordering: .relaxed)
             pump.commit(for: index)
         } else {
-            shared.log?.ringIfAsleep(node.backlog)
+            shared.log?.notifyIfAsleep(node.backlog)
         }
-        sendWithheld()
-        // Another thread's sync covered the withheld replies, but not this turn's writes that have no reply.
-        if withheld.isEmpty, let log = shared.log, log.buffer.durablePosition < end { log.ringIfAsleep(node.backlog) }
+        sendSyncedReplies()
+        // Another thread's sync covered the replies awaiting sync, but not this turn's writes that have no reply.
+        if awaitingSync.isEmpty, let log = shared.log, log.buffer.durablePosition < end { log.notifyIfAsleep(node.backlog) }
     }
 
-    /// Sends the withheld replies whose writes are now durable.
-    func sendWithheld() {
+    /// Sends the waiting replies whose writes are now durable.
+    func sendSyncedReplies() {
         var waiting = 0
-        for position in withheld.indices {
-            let slot = withheld[position]
+        for position in awaitingSync.indices {
+            let slot = awaitingSync[position]
             guard let connection = connections[slot] else { continue }
             if awaitsDisk(connection) {
-                withheld[waiting] = slot
+                awaitingSync[waiting] = slot
                 waiting += 1
                 continue
             }
-            connection.pointee.isWithheld = false
+            connection.pointee.isAwaitingSync = false
             connection.pointee.isScheduled = false
-            let doomedBefore = doomed.count
+            let closingBefore = closing.count
             flush(slot, connection)
-            if doomed.count > doomedBefore { continue }
+            if closing.count > closingBefore { continue }
             sendDeferredPushes(slot, connection)
             if connection.pointee.mayHaveInput { unread.append(slot) }
             if connection.pointee.runsOnceSent {
@@ -85,8 +85,8 @@ extension EventLoop {
                 makeReady(slot, connection)
             }
         }
-        withheld.removeLast(withheld.count - waiting)
-        counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
+        awaitingSync.removeLast(awaitingSync.count - waiting)
+        counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
     }
 
     @inline(__always)
@@ -98,13 +98,13 @@ extension EventLoop {
     @inline(__always)
     private func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let output = connection.output
-        if connection.reply.pointee.hasOverflowed { return doom(slot) }
+        if connection.reply.pointee.hasOverflowed { return closeLater(slot) }
         var total = 0
         while output.pointee.hasOutput {
             let sent = connection.pointee.send()
             guard sent > 0 else {
                 if sent == -11 { return holdBack(slot, connection) }
-                return doom(slot)
+                return closeLater(slot)
             }
             LoopCounters.bump(counters.outputBytes, sent)
             total += sent
@@ -120,16 +120,16 @@ extension EventLoop {
         connection.pointee.overSoftLimitSinceMilliseconds = 0
         if output.pointee.buffer.capacity > Self.bufferBytesKept { output.pointee.buffer.shrink(to: 4096) }
         if connection.pointee.countedBytes > 0 { connection.pointee.countMemory(on: node) }
-        if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) { doom(slot) }
+        if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) { closeLater(slot) }
     }
 
-    /// Whether a connection that is ending, and has sent its output, is owed nothing more.
+    /// Whether a connection that is ending, and has sent its output, expects no more replies.
     private func isFinished(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-        if case .strong(isBlocked: false) = connection.pointee.hold { return false }
-        if case .forwarded(isBlocked: false) = connection.pointee.hold { return false }
+        if case .strong(isBlocked: false) = connection.pointee.suspension { return false }
+        if case .forwarded(isBlocked: false) = connection.pointee.suspension { return false }
         if connection.pointee.quorum?.isReplicating == true { return false }
         if connection.pointee.closesAfterReply { return true }
-        return !connection.pointee.isHeld && !connection.pointee.isResting && !connection.pointee.runsOnceSent
+        return !connection.pointee.isSuspended && !connection.pointee.isBackpressured && !connection.pointee.runsOnceSent
     }
 
     /// Continues sending replies that exceeded their share of an earlier turn.
@@ -141,17 +141,17 @@ extension EventLoop {
     }
 
     /// Defers a close, because closing edits the list being iterated.
-    func doom(_ slot: Int) {
+    func closeLater(_ slot: Int) {
         guard let connection = connections[slot] else { return }
         // Marked as scheduled so that the loop does not schedule it again; `close` takes it out of every list.
         connection.pointee.isScheduled = true
-        doomed.append(slot)
+        closing.append(slot)
     }
 
     /// Closes the connections that were marked for it in this turn.
-    func closeDoomed() {
-        let slots = doomed
-        doomed.removeAll(keepingCapacity: true)
+    func finishClosing() {
+        let slots = closing
+        closing.removeAll(keepingCapacity: true)
         for slot in slots { close(slot) }
     }
 }

@@ -11,7 +11,7 @@ extension EventLoop {
     func awaitTokens(
         _ wait: TokenWait, _ command: Transaction, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
     ) {
-        hold(
+        suspend(
             slot, connection,
             .tokens(command, changeCount: wait.changeCount, untilMilliseconds: steadyMilliseconds + wait.milliseconds))
         // The peer thread did not notify this loop of events from before the client was registered as waiting.
@@ -22,11 +22,11 @@ extension EventLoop {
 
     /// Retries the command if something has changed, and one last time when the wait times out.
     func lookAfterTokens(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        guard case .tokens(let kept, let changeCount, let until) = connection.pointee.hold else { return }
+        guard case .tokens(let kept, let changeCount, let until) = connection.pointee.suspension else { return }
         if connection.pointee.peerHasClosed {
             connection.reply.pointee.error(
                 "ERR the client has ended its input while it waited for tokens" as StaticString)
-            return letGo(slot, connection)
+            return resume(slot, connection)
         }
         let isOver = until <= steadyMilliseconds || isStopping
         guard isOver || node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != changeCount else {
@@ -45,9 +45,9 @@ extension EventLoop {
             executor.context.pointee.quotas.attempt = .first
             guard case .awaitTokens(let wait) = effect else {
                 noteSpending(connection)
-                return letGo(slot, connection)
+                return resume(slot, connection)
             }
-            connection.pointee.hold = .tokens(kept, changeCount: wait.changeCount, untilMilliseconds: until)
+            connection.pointee.suspension = .tokens(kept, changeCount: wait.changeCount, untilMilliseconds: until)
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
         }
     }

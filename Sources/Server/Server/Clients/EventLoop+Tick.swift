@@ -18,8 +18,8 @@ extension EventLoop {
         }
         shared.log?.lookAtAge(now)
         if index == 0 { shared.log?.reportSlowDisk(of: node, now) }
-        if pausedUntil <= now, !holdsWrites, !held.isEmpty { resumePaused() }
-        lookAfterHeld()
+        if pausedUntil <= now, !holdsWrites, !suspended.isEmpty { resumePaused() }
+        checkSuspended()
         acceptor.tick(poller, nowMilliseconds: now)
         if limits.idleSecondsMax > 0 { closeIdle(now) }
         closeUnread()
@@ -29,7 +29,7 @@ extension EventLoop {
         for client in timedClients { connections[client]?.pointee.clientProtocol?.tick(at: now) }
         for client in timedClients where connections[client]?.pointee.clientProtocol?.hasTimedOut(at: now) == true {
             // A response that waits for fsync is not the client's delay.
-            if connections[client]?.pointee.isWithheld == false { close(client.slot) }
+            if connections[client]?.pointee.isAwaitingSync == false { close(client.slot) }
         }
         closeOverdueLogins()
         timedClients.removeAll { connections[$0] == nil }
@@ -51,13 +51,13 @@ extension EventLoop {
     private func closeIdle(_ now: Int64) {
         let oldest = now - Int64(limits.idleSecondsMax) * 1000
         for (slot, place) in connections.slots.enumerated() {
-            guard let connection = place, !connection.pointee.isHeld, !connection.pointee.isWithheld,
+            guard let connection = place, !connection.pointee.isSuspended, !connection.pointee.isAwaitingSync,
                 !connection.session.pointee.spread.isHosted,
                 !connection.session.pointee.isMonitor, !connection.session.pointee.isSubscribed,
                 connection.pointee.lastActiveMilliseconds < oldest
             else { continue }
-            doomed.append(slot)
+            closing.append(slot)
         }
-        closeDoomed()
+        finishClosing()
     }
 }

@@ -25,11 +25,11 @@ extension EventLoop {
         let until = request.timeoutMilliseconds == 0 ? Int64.max : now + Int64(request.timeoutMilliseconds)
         let wait = PeerWait(request: request, position: node.backlog.end, untilMilliseconds: until)
         if isSatisfied(wait) { return tell(wait, connection) }
-        hold(slot, connection, .peers(wait))
+        suspend(slot, connection, .peers(wait))
         // The peer thread did not notify this loop of acknowledgements from before the client began waiting.
         guard isSatisfied(wait) else { return }
         tell(wait, connection)
-        letGo(slot, connection)
+        resume(slot, connection)
     }
 
     private func isSatisfied(_ wait: PeerWait) -> Bool {
@@ -44,21 +44,21 @@ extension EventLoop {
     }
 
     /// Called when a client's wait times out, when peers have acknowledged something, and at every tick.
-    func lookAfterHeld() {
-        guard !held.isEmpty || nextDeadlineMilliseconds < .max else { return }
+    func checkSuspended() {
+        guard !suspended.isEmpty || nextDeadlineMilliseconds < .max else { return }
         nextDeadlineMilliseconds = .max
         let now = steadyMilliseconds
-        for slot in held {
-            guard let connection = connections[slot], let deadline = connection.pointee.hold.deadlineMilliseconds
+        for slot in suspended {
+            guard let connection = connections[slot], let deadline = connection.pointee.suspension.deadlineMilliseconds
             else { continue }
-            if case .peers(let wait) = connection.pointee.hold, deadline <= now || isSatisfied(wait) {
+            if case .peers(let wait) = connection.pointee.suspension, deadline <= now || isSatisfied(wait) {
                 tell(wait, connection)
-                letGo(slot, connection)
-            } else if case .tokens = connection.pointee.hold {
+                resume(slot, connection)
+            } else if case .tokens = connection.pointee.suspension {
                 lookAfterTokens(slot, connection)
-            } else if case .timer = connection.pointee.hold, deadline <= now {
+            } else if case .timer = connection.pointee.suspension, deadline <= now {
                 connection.reply.pointee.ok()
-                letGo(slot, connection)
+                resume(slot, connection)
             } else {
                 nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
             }
@@ -68,7 +68,7 @@ extension EventLoop {
     /// Call before the connection resumes or closes.
     func forgetWaiting(_ connection: UnsafeMutablePointer<Connection>) {
         if connection.pointee.countsAsBlocked { counters.blockedClients.subtract(1, ordering: .relaxed) }
-        guard connection.pointee.hold.awaitsPeers else { return }
+        guard connection.pointee.suspension.awaitsPeers else { return }
         counters.clientsWaiting.subtract(1, ordering: .relaxed)
     }
 }

@@ -44,12 +44,12 @@ final class EventLoop {
     var rested: [Int] = []
     /// Slots with output that the socket would take.
     var unsent: [Int] = []
-    /// Slots with a scan in progress, and slots held for another reason that the tick checks.
+    /// Slots with a scan in progress, and slots suspended for another reason that the tick checks.
     var walking: [Int] = []
     /// All scans in progress need to write, and writes are currently held.
     var walksWait = false
-    var held: [Int] = []
-    /// The earliest deadline of the held connections. It may be stale if that connection has gone.
+    var suspended: [Int] = []
+    /// The earliest deadline of the suspended connections. It may be stale if that connection has gone.
     var nextDeadlineMilliseconds = Int64.max
     var monitors: MonitorFeed
     var blocked = BlockedClients()
@@ -58,14 +58,14 @@ final class EventLoop {
     var pushed: [Int] = []
     var hasClientOverSoftLimit = false
     /// Slots with replies that wait for the disk.
-    var withheld: [Int] = []
+    var awaitingSync: [Int] = []
     /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
-    var withholds = false
+    var syncsBeforeReply = false
     /// The log cannot accept this turn's writes.
     var holdsWrites = false
     var reservations = Reservations()
     /// Slots to close at the end of the turn.
-    var doomed: [Int] = []
+    var closing: [Int] = []
     var isStopping = false
     var upkeep: Upkeep
     var census = ClientCensus()
@@ -124,7 +124,7 @@ final class EventLoop {
             lookAtLog()
             spread.followPlacement(self)
             // Send the replies that another thread's sync has made durable, before this turn writes more.
-            if !withheld.isEmpty { sendWithheld() }
+            if !awaitingSync.isEmpty { sendSyncedReplies() }
             LoopCounters.bump(counters.turns, 1)
             // Clear this after incrementing the turn count, because the watchdog reads them in the opposite order.
             if counters.isAtDisk.load(ordering: .relaxed) { counters.isAtDisk.store(false, ordering: .releasing) }
@@ -132,7 +132,7 @@ final class EventLoop {
             if !rested.isEmpty { runRested() }
             if !unread.isEmpty { receiveRest() }
             if !unsent.isEmpty { scheduleUnsent() }
-            if steadyMilliseconds >= nextDeadlineMilliseconds { lookAfterHeld() }
+            if steadyMilliseconds >= nextDeadlineMilliseconds { checkSuspended() }
             if steadyMilliseconds >= blocked.nextDeadlineMilliseconds { timeOutBlocked() }
             deliverClientEvents()
             if limits.clientBytesMax > 0 { ClientEviction.enforce(self, changed: ready) }
@@ -147,9 +147,9 @@ final class EventLoop {
             ringForListeners()
             if !pushed.isEmpty { schedulePushed() }
             if limits.clientBytesMax > 0 { ClientEviction.flush(self) } else { flushScheduled() }
-            shared.peers.bell.ringIfAsleep(node.backlog)
-            if withheld.isEmpty { shared.log?.ringIfAsleep(node.backlog) } else { seeToWithheld() }
-            if !doomed.isEmpty { closeDoomed() }
+            shared.peers.notifier.notifyIfAsleep(node.backlog)
+            if awaitingSync.isEmpty { shared.log?.notifyIfAsleep(node.backlog) } else { syncForReplies() }
+            if !closing.isEmpty { finishClosing() }
             if !dueHandshakes.isEmpty { shakeHands() }
             if !logins.isEmpty { closeExcessLogins() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
@@ -174,7 +174,7 @@ final class EventLoop {
     /// disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds
-        if withheld.isEmpty || !withholds || pause == 0 || node.diskGate != nil {
+        if awaitingSync.isEmpty || !syncsBeforeReply || pause == 0 || node.diskGate != nil {
             return poller.wait(timeoutMilliseconds: pause)
         }
         shared.mailboxes[index].wakeUp.wait(timeoutMilliseconds: min(pause, Self.disregardMillisecondsMax))
@@ -185,7 +185,7 @@ final class EventLoop {
     @inline(__always)
     func lookAtLog() {
         guard let log = shared.log else { return }
-        withholds = log.buffer.isSynchronous.load(ordering: .relaxed)
+        syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
         holdsWrites = log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }
 
@@ -247,7 +247,7 @@ final class EventLoop {
             position += 1
             guard let connection = connections[slot] else { continue }
             connection.pointee.isReady = false
-            if connection.pointee.isWithheld {
+            if connection.pointee.isAwaitingSync {
                 connection.pointee.runsOnceSent = true
             } else {
                 execute(slot, connection)
@@ -269,9 +269,9 @@ final class EventLoop {
         connection.pointee.quorum?.endRun(connection, self)
         noteSpending(connection)
         // One of the commands may have set the fsync policy to `always`.
-        if let log = shared.log { withholds = log.buffer.isSynchronous.load(ordering: .relaxed) }
+        if let log = shared.log { syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed) }
         // On a full disk there are no local writes, and readers must not wait for peers' frames to become durable.
-        if executor.context.pointee.framesWritten != framesBefore || withholds && node.diskGate == nil {
+        if executor.context.pointee.framesWritten != framesBefore || syncsBeforeReply && node.diskGate == nil {
             connection.pointee.replyPosition = node.backlog.end
         }
         if connection.output.pointee.hasOutput || connection.pointee.closesAfterReply
@@ -340,24 +340,24 @@ final class EventLoop {
         connection.pointee.clientProtocol?.close()
         if connection.pointee.isInLoginPool { logins.remove(connection) }
         stopListening(slot, connection)
-        if case .blocked(let waiter) = connection.pointee.hold { withdraw(waiter) }
+        if case .blocked(let waiter) = connection.pointee.suspension { withdraw(waiter) }
         strong.forget(connection, self)
         spread.forget(connection)
         let client = connection.session.pointee.id
         node.listeners.tracking.addresses.withLock { $0[client] = nil }
         node.memory.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)
-        if connection.pointee.isHeld {
+        if connection.pointee.isSuspended {
             forgetWaiting(connection)
             walking.removeAll { $0 == slot }
-            held.removeAll { $0 == slot }
+            suspended.removeAll { $0 == slot }
         }
         rested.removeAll { $0 == slot }
         unread.removeAll { $0 == slot }
         unsent.removeAll { $0 == slot }
         ready.removeAll { $0 == slot }
         scheduled.removeAll { $0 == slot }
-        withheld.removeAll { $0 == slot }
-        counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
+        awaitingSync.removeAll { $0 == slot }
+        counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
         if connection.pointee.hasSocket {
             poller.remove(connection.pointee.descriptor)
             shared.clientCount.subtract(1, ordering: .relaxed)

@@ -16,7 +16,7 @@ enum LoopMessage: Sendable {
     case reply(PendingReply, bytes: [UInt8], closes: Bool)
     /// A line for this loop's MONITOR clients.
     case monitorLine([UInt8])
-    /// Clients held back by CLIENT PAUSE may go on.
+    /// Clients suspended by CLIENT PAUSE may continue.
     case resumePaused
     /// The limits have changed: read them again.
     case reloadLimits

@@ -106,7 +106,7 @@ final class QuorumClient {
         case _ where isServed(scope, connection): stage = .admitted(scope)
         default:
             (stage, lastCommand) = (.aboutToAsk(scope, upcoming: PartitionSet()), connection.pointee.commandCount + 1)
-            loop.hold(place.slot, connection, .quorum)
+            loop.suspend(place.slot, connection, .quorum)
             return nil
         }
         commandStartBytes = connection.reply.pointee.outputBytes
@@ -128,7 +128,7 @@ final class QuorumClient {
         _ loop: EventLoop
     ) {
         // The commands after a wait have to see what has happened meanwhile.
-        if connection.pointee.isHeld { lastCommand = 0 }
+        if connection.pointee.isSuspended { lastCommand = 0 }
         var write: Write?
         // A script without KEYS may have turned out to belong to a strong keyspace.
         if case .admitted(let scope) = stage, case .run = route, scope.writes,
@@ -140,14 +140,14 @@ final class QuorumClient {
         stage = write == nil && writes.isEmpty ? .idle : .running(write)
         resume(connection, loop)
         // A blocked client gets its push messages meanwhile, and has written only if it is served.
-        if case .blocked = connection.pointee.hold { mark = nil }
+        if case .blocked = connection.pointee.suspension { mark = nil }
     }
 
-    /// Call whenever a hold of the client has ended. It may hold the client again.
+    /// Call whenever a suspension of the client has ended. This may suspend the client again.
     func resume(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         guard case .running(let write) = stage else { return }
         let isLast = connection.pointee.commandCount >= lastCommand
-        if isLast, !keepReplies(of: connection) || connection.pointee.isHeld { return }
+        if isLast, !keepReplies(of: connection) || connection.pointee.isSuspended { return }
         stage = .idle
         if var write {
             write.end = reply.count + connection.reply.pointee.outputBytes - markBytes
@@ -188,9 +188,9 @@ final class QuorumClient {
 
     private func awaitCopies(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         guard keepReplies(of: connection) else { return connection.pointee.abort() }
-        assert(!connection.pointee.isHeld, "a client waits for its writes and for something else")
+        assert(!connection.pointee.isSuspended, "a client waits for its writes and for something else")
         (stage, mark, connection.pointee.unwantedReplies) = (.replicating, nil, nil)
-        loop.hold(place.slot, connection, .quorum)
+        loop.suspend(place.slot, connection, .quorum)
         let written = writes.reduce(PartitionSet()) { $0.union($1.partitions) }
         submit(.replicate(position: loop.node.backlog.end), QuorumScope(written, writes: true), loop)
     }
@@ -203,14 +203,14 @@ final class QuorumClient {
     }
 
     func take(_ outcome: QuorumOutcome, _ loop: EventLoop) {
-        guard let connection = loop.connections[place], case .quorum = connection.pointee.hold else { return }
+        guard let connection = loop.connections[place], case .quorum = connection.pointee.suspension else { return }
         if case .catchingUp(let scope) = stage {
             (stage, caughtUp) = (outcome.isReached ? .admitted(scope) : .refused, outcome)
         } else {
             releaseReplies(after: outcome, to: connection)
             (stage, writes, reply) = (.idle, [], [])
         }
-        loop.letGo(place.slot, connection)
+        loop.resume(place.slot, connection)
     }
 
     private func releaseReplies(after outcome: QuorumOutcome, to connection: UnsafeMutablePointer<Connection>) {

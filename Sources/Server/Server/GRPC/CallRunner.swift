@@ -1,6 +1,6 @@
 /// Runs the commands of one gRPC call at a time, as a client of the loop that has no socket.
 ///
-/// So a call is admitted, limited and held as any client is, and while it waits, other runners serve its connection.
+/// So a call is admitted, limited and suspended as any client is, and while it waits, other runners serve its connection.
 import A2Base
 import A2Commands
 import A2GRPC
@@ -66,7 +66,7 @@ final class CallRunner: ClientProtocol {
 
     func start(_ commands: CommandQueue, as user: User, readMode: ReadMode, on loop: EventLoop) {
         guard let client else { return }
-        assert(repliesAwaited == 0 && !client.pointee.isHeld, "a runner is started twice")
+        assert(repliesAwaited == 0 && !client.pointee.isSuspended, "a runner is started twice")
         if client.session.pointee.user !== user || !client.session.pointee.isAuthenticated {
             client.session.pointee.logIn(as: user, on: loop.node)
         }
@@ -101,8 +101,8 @@ final class CallRunner: ClientProtocol {
     func retire(on loop: EventLoop) {
         (call, commands, replies) = (nil, CommandQueue(), [])
         guard let client else { return }
-        if case .paused = client.pointee.hold { return loop.expel(slot, client) }
-        if owner != nil, client.pointee.isHeld { isRetired = true } else { loop.expel(slot, client) }
+        if case .paused = client.pointee.suspension { return loop.disconnect(slot, client) }
+        if owner != nil, client.pointee.isSuspended { isRetired = true } else { loop.disconnect(slot, client) }
     }
 
     /// The owner is being closed, so the client is closed at once.

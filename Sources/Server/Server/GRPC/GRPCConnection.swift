@@ -37,7 +37,7 @@ final class GRPCConnection: ProtocolDriver {
     private static let unauthenticatedBytesMax = 128 << 10
     private static let responseBytesMax = 128 << 20
 
-    /// With this much in `output`, the connection rests until it has been sent.
+    /// With this much in `output`, the connection is backpressured until it has been sent.
     private var outputBytesMax: Int { hasAuthenticated ? 256 << 10 : Limits.replyBytesMaxUnauthenticated }
     /// With this much held back by flow control, no call starts. One stalled stream does not reach it.
     private var backlogBytesMax: Int { hasAuthenticated ? 16 << 20 : 64 << 10 }
@@ -91,7 +91,7 @@ final class GRPCConnection: ProtocolDriver {
             session.send(into: &output.pointee.buffer, bytesMax: Self.responseBytesMax)
         }
         if session.hasEnded { connection.pointee.closesAfterReply = true }
-        connection.pointee.isResting = output.pointee.buffer.count >= outputBytesMax
+        connection.pointee.isBackpressured = output.pointee.buffer.count >= outputBytesMax
         if connection.pointee.mayHaveInput { loop.unread.append(slot) }
     }
 

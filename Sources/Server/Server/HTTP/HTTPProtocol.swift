@@ -142,7 +142,7 @@ final class HTTPProtocol: ClientProtocol {
         if route.commands.isEmpty { respond(route.respond([])) } else { start(route.commands, .runs(route)) }
     }
 
-    /// There is no deadline while commands run, because CLIENT PAUSE may hold them for any time.
+    /// There is no deadline while commands run, because CLIENT PAUSE may suspend them for any time.
     private func start(_ commands: [[[UInt8]]], _ next: State) {
         (self.commands, state, deadlineMilliseconds) = (CommandQueue(commands), next, .max)
     }

@@ -52,7 +52,7 @@ extension EventLoop {
     /// The executor has put the waiter into its keys' queues.
     func block(_ waiter: Waiter, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         blocked.count += 1
-        hold(slot, connection, .blocked(waiter))
+        suspend(slot, connection, .blocked(waiter))
         if connection.pointee.peerHasClosed || connection.pointee.hasEnded { return abandonWait(slot, connection) }
         guard waiter.timeoutMilliseconds > 0 else { return }
         // Add one, because the current millisecond is partly over.
@@ -70,7 +70,7 @@ extension EventLoop {
 
     /// The client has disconnected, and must not be served any more.
     func abandonWait(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        switch connection.pointee.hold {
+        switch connection.pointee.suspension {
         case .blocked(let waiter): withdraw(waiter)
         case .strong(isBlocked: true): strong.forget(connection, self)
         case .forwarded(isBlocked: true): spread.forget(connection)
@@ -85,7 +85,7 @@ extension EventLoop {
             let waiter = blocked.removeEarliest()
             guard withdraw(waiter), let connection = connections[waiter.client] else { continue }
             connection.reply.pointee.nullArray()
-            letGo(waiter.client.slot, connection)
+            resume(waiter.client.slot, connection)
         }
     }
 
@@ -105,7 +105,7 @@ extension EventLoop {
             waiter.restitution = []
         }
         connection.pointee.replyPosition = node.backlog.end
-        letGo(waiter.client.slot, connection)
+        resume(waiter.client.slot, connection)
     }
 
     func giveBackUnreached() {

@@ -101,7 +101,7 @@ extension EventLoop {
             connection.pointee.deferredPushes += aside.takeAll()
         } else {
             write(&connection.reply.pointee)
-            if withholds, node.diskGate == nil { connection.pointee.replyPosition = node.backlog.end }
+            if syncsBeforeReply, node.diskGate == nil { connection.pointee.replyPosition = node.backlog.end }
             if !exchange(&connection.pointee.hasPushes, with: true) { pushed.append(slot) }
         }
         checkPushes(slot, connection)

@@ -3,7 +3,7 @@ import A2Backlog
 import A2OS
 import Synchronization
 
-final class Bell: Sendable {
+final class BacklogNotifier: Sendable {
     let wakeUp: WakeUp
     private let isAsleep = Atomic<Bool>(false)
     private let seenPosition = Atomic<UInt64>(0)
@@ -13,7 +13,7 @@ final class Bell: Sendable {
     /// Call at the end of a turn that may have written. It is one load while the thread is awake or not interested. The
     /// thread is not woken for entries up to `donePosition`, which another thread has handled.
     @inline(__always)
-    func ringIfAsleep(_ backlog: Backlog, besides donePosition: @autoclosure () -> UInt64 = 0) {
+    func notifyIfAsleep(_ backlog: Backlog, besides donePosition: @autoclosure () -> UInt64 = 0) {
         #if !arch(x86_64)
             // Order this turn's entries before the load. On x86 reserving space in the backlog already does that.
             atomicMemoryFence(ordering: .sequentiallyConsistent)

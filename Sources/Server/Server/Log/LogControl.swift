@@ -31,7 +31,7 @@ final class LogControl: Sendable {
         var isEnd: Bool { if case .end = self { true } else { false } }
     }
 
-    let bell: Bell
+    let notifier: BacklogNotifier
     let mailbox: Mailbox<Request>
     let buffer: LogBuffer
     let snapshots: SnapshotRequests
@@ -63,18 +63,18 @@ final class LogControl: Sendable {
     /// The most that `everysec` may lose. Beyond it, writes are held while the disk stalls.
     static let unsyncedMillisecondsMax: Int64 = 2000
 
-    init(_ buffer: LogBuffer, _ keeper: IdentityKeeper, _ bell: Bell, _ logger: Logger) throws(SystemError) {
+    init(_ buffer: LogBuffer, _ keeper: IdentityKeeper, _ notifier: BacklogNotifier, _ logger: Logger) throws(SystemError) {
         self.buffer = buffer
         self.keeper = keeper
-        self.bell = bell
-        mailbox = Mailbox(bell.wakeUp)
+        self.notifier = notifier
+        mailbox = Mailbox(notifier.wakeUp)
         self.logger = logger
         snapshots = try SnapshotRequests()
     }
 
     /// Called by every thread that may have written. Entries that are already durable do not wake the log thread.
     @inline(__always)
-    func ringIfAsleep(_ backlog: Backlog) { bell.ringIfAsleep(backlog, besides: buffer.durablePosition) }
+    func notifyIfAsleep(_ backlog: Backlog) { notifier.notifyIfAsleep(backlog, besides: buffer.durablePosition) }
 
     /// These return once the change is durable.
     func keep(_ members: [MemberEntry]) {
@@ -117,7 +117,7 @@ final class LogControl: Sendable {
             return
         }
         isEndingStale.store(true, ordering: .releasing)
-        bell.wakeUp.signal()
+        notifier.wakeUp.signal()
     }
 
     /// Call at startup and on every change: once a client is told that the policy is `always`, its next write must get
@@ -129,7 +129,7 @@ final class LogControl: Sendable {
         }
         isEndingStale.store(true, ordering: .releasing)
         syncsLazily.store(policy == .no, ordering: .relaxed)
-        bell.wakeUp.signal()
+        notifier.wakeUp.signal()
     }
 
     // MARK: Delaying writes
@@ -189,13 +189,13 @@ final class LogControl: Sendable {
     @inline(never)
     private func holdForLease() {
         holdsWrites.store(true, ordering: .sequentiallyConsistent)
-        bell.wakeUp.signal()
+        notifier.wakeUp.signal()
     }
 
     /// Wake the log thread: another thread may just have removed the reason for the hold, and none would lift it later.
     @inline(never)
     private func hold() {
-        if !holdsWrites.exchange(true, ordering: .sequentiallyConsistent) { bell.wakeUp.signal() }
+        if !holdsWrites.exchange(true, ordering: .sequentiallyConsistent) { notifier.wakeUp.signal() }
     }
 
     func isBehind(_ backlog: Backlog) -> Bool { buffer.pendingBytes(end: backlog.end) > backlog.capacity / 2 }

@@ -198,10 +198,10 @@ final class LogPump: @unchecked Sendable {
         if hasNews { tellThoseWhoWaitForPeers() }
     }
 
-    /// Makes the loops with withheld replies check the durable position again.
+    /// Makes the loops with replies awaiting sync check the durable position again.
     private func tellLoops(but loop: Int?) {
         for (index, counters) in shared.counters.enumerated()
-        where index != loop && counters.repliesWithheld.load(ordering: .sequentiallyConsistent) > 0 {
+        where index != loop && counters.repliesAwaitingSync.load(ordering: .sequentiallyConsistent) > 0 {
             shared.mailboxes[index].post(.logDurable)
         }
     }

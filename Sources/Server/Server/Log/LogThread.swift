@@ -39,7 +39,7 @@ final class LogThread {
         self.pump = pump
         disk = DiskWatch(path: shared.node.settings.text(.dataDir))
         poller = try Poller(capacity: 4)
-        try poller.add(control.bell.wakeUp.descriptor, token: 0, for: .read)
+        try poller.add(control.notifier.wakeUp.descriptor, token: 0, for: .read)
     }
 
     /// Runs until a stop is requested.
@@ -71,7 +71,7 @@ final class LogThread {
         return now - since < Self.roomMillisecondsMax
     }
 
-    /// The entries that do not fit are writes whose replies were withheld, and frames from peers. Those were not
+    /// The entries that do not fit are writes whose replies were awaiting sync, and frames from peers. Those were not
     /// acknowledged as durable, so the peers resend them. Without the mark of a clean stop, the next start asks them.
     private func endWithoutRoom() {
         _ = pump.finish()
@@ -131,13 +131,13 @@ final class LogThread {
         if rest.hasUnsynced || hasWritten, !isSynchronous {
             return pause(milliseconds: hasWritten ? Self.paceMilliseconds : 50)
         }
-        guard control.bell.arm(shared.node.backlog, seen: rest.position) else {
+        guard control.notifier.arm(shared.node.backlog, seen: rest.position) else {
             // The loops sync by themselves, and this thread would only contend with them.
             if isSynchronous, pump.isDiskQuick.load(ordering: .relaxed) { pause(milliseconds: 1) }
             return
         }
         pause(milliseconds: hasMissedPartition ? Int(Self.leaseRetryMilliseconds) : 500)
-        control.bell.disarm()
+        control.notifier.disarm()
     }
 
     /// Ends early if another thread posts a request, or waits for room in the backlog.

@@ -23,7 +23,7 @@ enum PeerThreadMessage: Sendable {
 
 final class PeerControl: Sendable {
     /// Signalled while the thread sleeps and has peers to send to.
-    let bell: Bell
+    let notifier: BacklogNotifier
     let mailbox: Mailbox<PeerThreadMessage>
     /// True until the thread has ended.
     let isRunning = Atomic<Bool>(false)
@@ -32,9 +32,9 @@ final class PeerControl: Sendable {
     let outputBytes = Atomic<UInt64>(0)
 
     init() throws(SystemError) {
-        bell = try Bell()
-        mailbox = Mailbox(bell.wakeUp)
+        notifier = try BacklogNotifier()
+        mailbox = Mailbox(notifier.wakeUp)
     }
 
-    var wakeUp: WakeUp { bell.wakeUp }
+    var wakeUp: WakeUp { notifier.wakeUp }
 }

@@ -203,11 +203,11 @@ extension PeerThread where Machine: ~Copyable {
     }
 
     private func refuse(_ address: String, _ reason: String) {
-        guard let withheld = refusals.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
+        guard let suppressed = refusals.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
         shared.logger.warning(
             "peer connection refused",
             [
-                "address": .text(address), "reason": .text(reason), "refused-before": .number(withheld),
+                "address": .text(address), "reason": .text(reason), "refused-before": .number(suppressed),
                 "hint": "if the address is not a node of this cluster, restrict access to the peer port",
             ])
     }

@@ -134,7 +134,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     private func ringForLog() {
         guard machine.logEntriesWritten != logEntriesSeen else { return }
         logEntriesSeen = machine.logEntriesWritten
-        shared.log?.ringIfAsleep(shared.node.backlog)
+        shared.log?.notifyIfAsleep(shared.node.backlog)
     }
 
     private func sleep(until wantedMilliseconds: Int64, backlogSeen: UInt64) {
@@ -155,9 +155,9 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             isArmed = false
             timeout = 1
         }
-        if isArmed, !control.bell.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
+        if isArmed, !control.notifier.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
         let count = poller.wait(timeoutMilliseconds: Int(clamping: timeout))
-        if isArmed { control.bell.disarm() }
+        if isArmed { control.notifier.disarm() }
         now = Self.moment
         for position in 0..<count { take(poller[position]) }
         receiveAll()

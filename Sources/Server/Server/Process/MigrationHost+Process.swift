@@ -21,8 +21,8 @@ extension MigrationHost {
                 shared.stop.current.kind == .none && shared.log?.mustHold(node.backlog, nowMilliseconds: now) != true
             },
             announceWrites: {
-                shared.peers.bell.ringIfAsleep(node.backlog)
-                shared.log?.ringIfAsleep(node.backlog)
+                shared.peers.notifier.notifyIfAsleep(node.backlog)
+                shared.log?.notifyIfAsleep(node.backlog)
                 shared.wakeForClientEvents()
                 if node.listeners.interest.hasNews { shared.peers.wakeUp.signal() }
             },

@@ -46,7 +46,7 @@ final class ProcessState: Sendable {
     /// Clients connected to all loops.
     let clientCount = Atomic<Int>(0)
     let monitorCount = Atomic<Int>(0)
-    /// Until when clients are held back, by the monotonic clock; 0 when they are not.
+    /// Until when clients are paused, by the monotonic clock; 0 when they are not.
     let pausedUntil = Atomic<Int64>(0)
     /// The pause holds back writes only.
     let pausesWritesOnly = Atomic<Bool>(false)
@@ -161,7 +161,7 @@ final class LoopCounters: Sendable {
     /// Clients in WAIT or WAITAOF. The peer thread notifies their loop of acknowledgements.
     let clientsWaiting = Atomic<Int>(0)
     /// Clients whose replies wait for the disk. Their loop is notified when more is durable.
-    let repliesWithheld = Atomic<Int>(0)
+    let repliesAwaitingSync = Atomic<Int>(0)
     /// The loop is waiting for the disk, which is no reason to restart the process. Cleared at its next turn.
     let isAtDisk = Atomic<Bool>(false)
     let connectionsReceived = Atomic<UInt64>(0)

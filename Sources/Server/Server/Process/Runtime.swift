@@ -124,15 +124,15 @@ final class Runtime {
     }
 
     private static func makeLog(_ keeper: IdentityKeeper, _ logger: Logger) throws(SystemError) -> LogControl {
-        let bell = try Bell()
+        let notifier = try BacklogNotifier()
         let buffer = LogBuffer(
-            hastenReader: { bell.wakeUp.signal() },
+            hastenReader: { notifier.wakeUp.signal() },
             extendLease: { moment, buffer in
                 do throws(StorageError) {
                     try keeper.renewLease(of: buffer, latestMilliseconds: moment, logPosition: 0)
                 } catch { LogControl.die(error, logger) }
             })
-        return try LogControl(buffer, keeper, bell, logger)
+        return try LogControl(buffer, keeper, notifier, logger)
     }
 
     /// Loads the node from its directory. Call before `start`.

@@ -1,7 +1,7 @@
 import A2Base
 import A2Commands
 import A2Consensus
-/// A client of another node, as a connection of this loop that has no socket. It is admitted, limited and held as any.
+/// A client of another node, as a connection of this loop that has no socket. It is admitted, limited and suspended as any.
 import A2Execution
 import A2Keyspace
 import A2NodeState
@@ -22,7 +22,7 @@ final class HostedClient: ProtocolDriver {
         let connection: UnsafeMutablePointer<Connection>
         let loop: EventLoop
 
-        var isHeld: Bool { connection.pointee.isHeld }
+        var isSuspended: Bool { connection.pointee.isSuspended }
         var served: PartitionSet { loop.spread.wasLoading ? PartitionSet() : loop.spread.routes.served }
 
         func run(_ command: Command.Reference?, _ arguments: Arguments) -> Bool {
@@ -96,28 +96,28 @@ final class HostedClient: ProtocolDriver {
     /// Ends the wait of a blocking command, now or once it begins. The origin learns that the command has not run.
     func cancel(_ ending: ForwardedReply.Ending = .finished, on loop: EventLoop) {
         isCancelled = session.hasRequest
-        switch connection.pointee.hold {
+        switch connection.pointee.suspension {
         case .blocked(let waiter):
             guard loop.withdraw(waiter) else { return }
             session.stop(ending)
         case .peers(let wait): loop.tell(wait, connection)
         default: return
         }
-        loop.letGo(slot, connection)
+        loop.resume(slot, connection)
     }
 
     /// Call in each turn of a loop that is stopping. A request that waits for the disk or a quorum finishes first,
     /// because closing the connection would make it UNCERTAIN.
     func drain(on loop: EventLoop) {
         guard isOpen else { return }
-        let isPaused = if case .paused = connection.pointee.hold { true } else { false }
+        let isPaused = if case .paused = connection.pointee.suspension { true } else { false }
         if session.hasRequest, !isPaused { return cancel(.stopping, on: loop) }
         connection.pointee.closesAfterReply = true
         loop.schedule(slot, connection)
     }
 
     var isRemote: Bool { key.link != .loopback }
-    var isBlocked: Bool { if case .blocked = connection.pointee.hold { true } else { false } }
+    var isBlocked: Bool { if case .blocked = connection.pointee.suspension { true } else { false } }
 
     // MARK: For the loop
 
@@ -128,7 +128,7 @@ final class HostedClient: ProtocolDriver {
     func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
         guard session.hasRequest, isOpen else { return }
         guard case .running(let isAnnounced) = phase else {
-            if !connection.pointee.isResting { owner.post(.reply(session.finish()), to: key) }
+            if !connection.pointee.isBackpressured { owner.post(.reply(session.finish()), to: key) }
             return
         }
         loop.executor.startTiming()
@@ -141,21 +141,21 @@ final class HostedClient: ProtocolDriver {
             return followWait(isAnnounced: isAnnounced, on: loop)
         }
         connection.pointee.quorum?.endRun(connection, loop)
-        if connection.pointee.isHeld { return }
+        if connection.pointee.isSuspended { return }
         if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
         let needsDisk = loop.executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
-        guard loop.withholds || needsDisk || loop.exceedsLogSpace else {
+        guard loop.syncsBeforeReply || needsDisk || loop.exceedsLogSpace else {
             return owner.post(.reply(session.finish()), to: key)
         }
-        // The loop resumes a resting connection once it may send its output.
-        (phase, connection.pointee.isResting) = (.awaitingDisk, true)
+        // The loop resumes a backpressured connection once it may send its output.
+        (phase, connection.pointee.isBackpressured) = (.awaitingDisk, true)
         loop.schedule(slot, connection)
     }
 
     private func followWait(isAnnounced: Bool, on loop: EventLoop) {
         if isCancelled { return cancel(on: loop) }
         guard !isAnnounced else { return }
-        switch connection.pointee.hold {
+        switch connection.pointee.suspension {
         case .blocked(let waiter): owner.post(HostedSession.blocked(waiter), to: key)
         case .peers: owner.post(.blocked(timeoutMilliseconds: 0, body: []), to: key)
         default: return

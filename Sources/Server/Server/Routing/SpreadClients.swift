@@ -26,7 +26,7 @@ final class SpreadClients {
     private var handovers = HandoverService()
     private var messages: [(link: LinkEnd, bytes: [UInt8])] = []
     /// Clients that have to read their replies before the rest of their batch runs.
-    private var resting: [ClientAddress] = []
+    private var backpressured: [ClientAddress] = []
     /// The node has been spread, or another node has taken it to be.
     private var isInUse = false
     /// `RouteTable.isActive`, as last followed.
@@ -134,7 +134,7 @@ final class SpreadClients {
     func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         isBatchComplete = false
         forwarder.send(session: connection.session, reply: connection.reply, now: loop.steadyMilliseconds)
-        loop.hold(slot, connection, .forwarded(isBlocked: false))
+        loop.suspend(slot, connection, .forwarded(isBlocked: false))
     }
 
     func unblock(_ connection: UnsafeMutablePointer<Connection>, with error: CommandError?) {
@@ -151,8 +151,8 @@ final class SpreadClients {
             forget(connection)
             connection.reply.pointee.error("NOPERM No permissions to access a key" as StaticString)
             loop.forgetWaiting(connection)
-            connection.pointee.hold = .none
-            loop.expel(connection.session.pointee.place.slot, connection)
+            connection.pointee.suspension = .none
+            loop.disconnect(connection.session.pointee.place.slot, connection)
         }
     }
 
@@ -165,9 +165,9 @@ final class SpreadClients {
             switch event {
             case .blocked(let client):
                 guard let connection = loop.connections[client],
-                    case .forwarded(isBlocked: false) = connection.pointee.hold
+                    case .forwarded(isBlocked: false) = connection.pointee.suspension
                 else { continue }
-                loop.hold(client.slot, connection, .forwarded(isBlocked: true))
+                loop.suspend(client.slot, connection, .forwarded(isBlocked: true))
                 loop.sendDeferredPushes(client.slot, connection)
                 if connection.pointee.peerHasClosed || connection.pointee.hasEnded
                     || connection.pointee.closesAfterReply
@@ -175,11 +175,11 @@ final class SpreadClients {
                     loop.abandonWait(client.slot, connection)
                 }
             case .progressed(let client, let output):
-                resting.append(client)
+                backpressured.append(client)
                 guard let connection = loop.connections[client] else { continue }
                 loop.deliver(reply: output, to: connection)
                 // The loop then keeps reading, and begins a turn once the replies are sent.
-                connection.pointee.isResting = true
+                connection.pointee.isBackpressured = true
                 if connection.pointee.mayHaveInput { loop.unread.append(client.slot) }
                 loop.schedule(client.slot, connection)
             case .silent(let link): shared.voting.mailbox.post(.closeIfSilent(link))
@@ -187,7 +187,7 @@ final class SpreadClients {
                 guard let connection = loop.connections[client] else { continue }
                 connection.session.pointee.database = database
                 loop.deliver(reply: output, to: connection)
-                loop.letGo(client.slot, connection)
+                loop.resume(client.slot, connection)
             case .invalidated(let client, let keys): loop.invalidate(keys, for: client)
             case .trackingLost:
                 guard loop.node.listeners.tracking.clientCount > 0 else { continue }
@@ -198,8 +198,8 @@ final class SpreadClients {
         }
     }
 
-    private func resumeRested(_ loop: EventLoop) {
-        resting.removeAll { client in
+    private func resumeDrained(_ loop: EventLoop) {
+        backpressured.removeAll { client in
             if let connection = loop.connections[client], loop.mustSendFirst(connection) { return false }
             forwarder.resume(client.client, now: loop.steadyMilliseconds)
             return true
@@ -240,7 +240,7 @@ final class SpreadClients {
         guard let client = hosted.removeValue(forKey: key), let connection = loop.connections[client.slot] else {
             return
         }
-        loop.expel(client.slot, connection)
+        loop.disconnect(client.slot, connection)
     }
 
     /// Call before the loop closes its connections. The origins send their blocked commands elsewhere.
@@ -332,12 +332,12 @@ final class SpreadClients {
     /// They may wait on keys of several homes.
     private func endWaitsOfUnspreadClients(_ loop: EventLoop) {
         for case (let slot, let connection?) in loop.connections.slots.enumerated() {
-            guard case .blocked(let waiter) = connection.pointee.hold, !connection.session.pointee.spread.isHosted,
+            guard case .blocked(let waiter) = connection.pointee.suspension, !connection.session.pointee.spread.isHosted,
                 loop.withdraw(waiter)
             else { continue }
             connection.reply.pointee.error(
                 "UNBLOCKED the data is now spread over several nodes: send the command again" as StaticString)
-            loop.letGo(slot, connection)
+            loop.resume(slot, connection)
         }
     }
 
@@ -346,7 +346,7 @@ final class SpreadClients {
         for case (let slot, let connection?) in loop.connections.slots.enumerated()
         where connection.session.pointee.tracking?.mode == .broadcast {
             loop.invalidate(nil, for: connection.session.pointee.place)
-            loop.expel(slot, connection)
+            loop.disconnect(slot, connection)
         }
     }
 
@@ -357,7 +357,7 @@ final class SpreadClients {
     private func stepInUse(_ loop: EventLoop) {
         let now = loop.steadyMilliseconds
         forwarder.tick(now: now, isBusyHere: !scriptJobs.isEmpty)
-        if !resting.isEmpty { resumeRested(loop) }
+        if !backpressured.isEmpty { resumeDrained(loop) }
         if !handovers.isIdle { messages += handovers.answers(now: now) { versions(of: $0, loop) } }
         // Twice, so that a request through the loopback and its reply take one turn.
         for _ in 0..<2 {

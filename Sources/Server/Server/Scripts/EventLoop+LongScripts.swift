@@ -27,7 +27,7 @@ extension EventLoop {
         swap(&own.pointee, &scratchClient.pointee)
         spread.noteScriptJob(of: job.client, isRunning: true)
         job.scratchClient.reply.pointee.protocolVersion = connection.reply.pointee.protocolVersion
-        hold(slot, connection, .script)
+        suspend(slot, connection, .script)
         shared.scripts.post(job)
     }
 
@@ -45,8 +45,8 @@ extension EventLoop {
         reply.pointee.protocolVersion = job.scratchClient.reply.pointee.protocolVersion
         connection.pointee.replyPosition = node.backlog.end
         if job.needsDisk { connection.pointee.spendingPosition = node.backlog.end }
-        if case .hostList(let requests) = job.effect { connection.pointee.owed = requests }
+        if case .hostList(let requests) = job.effect { connection.pointee.deferredRequests = requests }
         renewUser(connection)
-        letGo(job.client.slot, connection)
+        resume(job.client.slot, connection)
     }
 }

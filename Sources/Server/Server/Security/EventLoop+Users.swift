@@ -35,32 +35,32 @@ extension EventLoop {
         }
         guard let user = node.users[former.name], user.continues(former),
             user.admitsAll || !session.pointee.isOnProbation
-        else { return expel(slot, connection) }
+        else { return disconnect(slot, connection) }
         if user === former { return }
         session.pointee.user = user
         guard let access = user.access else { return }
         for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
             for name in connection.pointee.subscriptions[kind]
             where !name.withView({ access.mayHear($0, isPattern: kind == .pattern) }) {
-                return expel(slot, connection)
+                return disconnect(slot, connection)
             }
         }
-        if session.pointee.isMonitor, !access.mayMonitor { return expel(slot, connection) }
-        if case .strong = connection.pointee.hold { return strong.checkPermissions(of: connection, self) }
-        if case .forwarded = connection.pointee.hold { return spread.checkPermissions(of: connection, self) }
-        guard case .blocked(let waiter) = connection.pointee.hold else { return }
+        if session.pointee.isMonitor, !access.mayMonitor { return disconnect(slot, connection) }
+        if case .strong = connection.pointee.suspension { return strong.checkPermissions(of: connection, self) }
+        if case .forwarded = connection.pointee.suspension { return spread.checkPermissions(of: connection, self) }
+        guard case .blocked(let waiter) = connection.pointee.suspension else { return }
         waiter.command.forEach { command, arguments in
             let route = executor.route(command, arguments, session, from: .blockedClient)
             guard case .reject = route else { return }
             // An element that another thread has popped for it meanwhile is pushed back.
-            guard withdraw(waiter) else { return expel(slot, connection) }
+            guard withdraw(waiter) else { return disconnect(slot, connection) }
             _ = executor.follow(route, command, arguments, reply: connection.reply, session: session)
-            letGo(slot, connection)
+            resume(slot, connection)
         }
     }
 
     /// The client gets the replies to the commands that have run, and nothing more.
-    func expel(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func disconnect(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         abandonWait(slot, connection)
         connection.pointee.closesAfterReply = true
         schedule(slot, connection)
@@ -81,9 +81,9 @@ extension EventLoop {
             } else if case .awaited = connection.pointee.loginState {
                 warnings.noteClosedBeforeLogin(connection, reason: "login-timeout has passed")
             }
-            doom(connection.session.pointee.place.slot)
+            closeLater(connection.session.pointee.place.slot)
         }
-        closeDoomed()
+        finishClosing()
     }
 
     /// If the certificate names no enabled user, the client remains the default user.

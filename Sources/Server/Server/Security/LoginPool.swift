@@ -88,7 +88,7 @@ struct LoginPool {
         for connection in connections { update(connection) }
         return connections.filter { connection in
             // A pause or a slow disk is not the client's delay.
-            if connection.pointee.isHeld || connection.pointee.isWithheld { return false }
+            if connection.pointee.isSuspended || connection.pointee.isAwaitingSync { return false }
             return switch connection.pointee.loginState {
             case .awaited: connection.pointee.createdMilliseconds < startedBeforeMilliseconds
             case .usedPublicService(let atMilliseconds): atMilliseconds < startedBeforeMilliseconds

@@ -18,11 +18,11 @@ struct SentinelWatch {
             if let client = connection.pointee.sentinel {
                 loop.push(to: slot) { client.writeSwitch(from: former, to: named, &$0) }
             } else if wasNamed, connection.pointee.clientProtocol == nil {
-                loop.expel(slot, connection)
+                loop.disconnect(slot, connection)
             }
         }
         loop.flushScheduled()
-        loop.closeDoomed()
+        loop.finishClosing()
         guard loop.index == 0 else { return }
         loop.shared.logger.notice(
             "Sentinel clients are now sent to another node",

@@ -18,8 +18,8 @@ final class StrongClients {
     private var lastTicket: UInt64 = 0
     private var adoptedGeneration: UInt64 = 0
     /// Clients that have to read their replies before the rest of their request runs.
-    private(set) var resting: [ClientAddress] = []
-    private var restingCheckMilliseconds = Int64.max
+    private(set) var backpressured: [ClientAddress] = []
+    private var backpressureCheckMilliseconds = Int64.max
     /// No further command may join the open request.
     private(set) var isRequestComplete = false
 
@@ -37,7 +37,7 @@ final class StrongClients {
 
     var nextDeadlineMilliseconds: Int64 {
         remoteSession.hasOutputs
-            ? 0 : min(remoteSession.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max, restingCheckMilliseconds)
+            ? 0 : min(remoteSession.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max, backpressureCheckMilliseconds)
     }
 
     // MARK: Commands
@@ -75,7 +75,7 @@ final class StrongClients {
         if !wasBroadcast, session.pointee.tracking?.mode == .broadcast, !reply.pointee.hasOverflowed {
             let output = reply.pointee.take(from: mark)
             remoteSession.subscribe(session: session, reply: isAnswered ? output : [], now: loop.steadyMilliseconds)
-            loop.hold(session.pointee.place.slot, connection, .strong(isBlocked: false))
+            loop.suspend(session.pointee.place.slot, connection, .strong(isBlocked: false))
         }
         switch (route, exchange(&session.pointee.strong.redirect, with: .refused)) {
         case (.propose(let keyspace), _), (_, .to(let keyspace)):
@@ -101,7 +101,7 @@ final class StrongClients {
     func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         isRequestComplete = false
         remoteSession.send(session: connection.session, reply: connection.reply, maySplit: true, now: loop.steadyMilliseconds)
-        loop.hold(slot, connection, .strong(isBlocked: false))
+        loop.suspend(slot, connection, .strong(isBlocked: false))
     }
 
     private func gather(
@@ -111,7 +111,7 @@ final class StrongClients {
         remoteSession.gather(
             command, arguments, from: keyspaces, session: connection.session, reply: connection.reply,
             now: loop.steadyMilliseconds)
-        loop.hold(slot, connection, .strong(isBlocked: false))
+        loop.suspend(slot, connection, .strong(isBlocked: false))
     }
 
     func unblock(_ connection: UnsafeMutablePointer<Connection>, with error: CommandError?, _ loop: EventLoop) {
@@ -127,8 +127,8 @@ final class StrongClients {
             forget(connection, loop)
             connection.reply.pointee.error("NOPERM No permissions to access a key" as StaticString)
             loop.forgetWaiting(connection)
-            connection.pointee.hold = .none
-            loop.expel(connection.session.pointee.place.slot, connection)
+            connection.pointee.suspension = .none
+            loop.disconnect(connection.session.pointee.place.slot, connection)
         }
     }
 
@@ -163,7 +163,7 @@ final class StrongClients {
         if generation != adoptedGeneration { adoptMap(generation, loop) }
         remoteSession.tick(now: now)
         deliverEvents(loop)
-        if !resting.isEmpty { resumeRested(loop) }
+        if !backpressured.isEmpty { resumeDrained(loop) }
         var (local, inputs) = ([ConsensusEvent](), [ConsensusInput]())
         let own = loop.node.replica.node
         for message in remoteSession.takeMessages() {
@@ -178,14 +178,14 @@ final class StrongClients {
         if !inputs.isEmpty { shared.voting.post(inputs) }
     }
 
-    private func resumeRested(_ loop: EventLoop) {
-        resting.removeAll { client in
+    private func resumeDrained(_ loop: EventLoop) {
+        backpressured.removeAll { client in
             guard let connection = loop.connections[client] else { return true }
             if loop.mustSendFirst(connection) || connection.pointee.closesAfterReply { return false }
             remoteSession.resume(client.client, now: loop.steadyMilliseconds)
             return true
         }
-        restingCheckMilliseconds = resting.isEmpty ? .max : loop.steadyMilliseconds + 2
+        backpressureCheckMilliseconds = backpressured.isEmpty ? .max : loop.steadyMilliseconds + 2
     }
 
     private func step(_ keeper: CatalogKeeper, _ loop: EventLoop) -> [ConsensusInput] {
@@ -206,14 +206,14 @@ final class StrongClients {
     private func adoptMap(_ generation: UInt64, _ loop: EventLoop) {
         let map = loop.node.cluster.keyspaces.map
         for case (let slot, let connection?) in loop.connections.slots.enumerated() {
-            guard case .blocked(let waiter) = connection.pointee.hold else { continue }
+            guard case .blocked(let waiter) = connection.pointee.suspension else { continue }
             let keys = waiter.keys + (waiter.destination.map { [$0] } ?? [])
             let isAffected = keys.contains { key in
                 key.name.withView { map.keyspace(of: $0, database: key.database) } != nil
             }
             guard isAffected, loop.withdraw(waiter) else { continue }
             CommandError.keyspaceNotOpen.text.withView { connection.reply.pointee.error($0) }
-            loop.letGo(slot, connection)
+            loop.resume(slot, connection)
         }
         adoptedGeneration = generation
         loop.counters.keyspaceGeneration.store(generation, ordering: .releasing)
@@ -224,9 +224,9 @@ final class StrongClients {
             switch event {
             case .blocked(let client):
                 guard let connection = loop.connections[client],
-                    case .strong(isBlocked: false) = connection.pointee.hold
+                    case .strong(isBlocked: false) = connection.pointee.suspension
                 else { continue }
-                loop.hold(client.slot, connection, .strong(isBlocked: true))
+                loop.suspend(client.slot, connection, .strong(isBlocked: true))
                 loop.sendDeferredPushes(client.slot, connection)
                 if connection.pointee.peerHasClosed || connection.pointee.hasEnded
                     || connection.pointee.closesAfterReply
@@ -244,10 +244,10 @@ final class StrongClients {
                     loop.node.clientEvents.post(.invalidate(client, key: key, prefix: prefix), to: client.loop)
                 }
                 guard completion.isPartial, !connection.pointee.closesAfterReply else {
-                    loop.letGo(client.slot, connection)
+                    loop.resume(client.slot, connection)
                     continue
                 }
-                resting.append(client)
+                backpressured.append(client)
                 if connection.pointee.mayHaveInput { loop.unread.append(client.slot) }
                 loop.schedule(client.slot, connection)
             }
