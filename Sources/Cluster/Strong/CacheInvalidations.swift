@@ -81,7 +81,8 @@ struct CacheSubscriptions {
     var reachable: [KeyspaceID] { routes.filter { $0.value.owner != nil }.keys.sorted() }
 
     /// `isInCharge` is true on one loop of the node.
-    mutating func setRoute(_ route: VoterRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [AddressedMessage] {
+    mutating func setRoute(_ route: VoterRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [AddressedMessage]
+    {
         let former = routes.updateValue(route, forKey: id)
         // Before the first owner no client has read a key here, and the first read subscribes.
         let isFirst = route.owner != nil && served.insert(id).inserted

@@ -246,7 +246,11 @@ public final class RemoteSession {
 
     private func assignSlot(to client: Client) {
         client.requestSlot = freeSlots.popLast() ?? clientsBySlot.count
-        if client.requestSlot == clientsBySlot.count { clientsBySlot.append(client) } else { clientsBySlot[client.requestSlot] = client }
+        if client.requestSlot == clientsBySlot.count {
+            clientsBySlot.append(client)
+        } else {
+            clientsBySlot[client.requestSlot] = client
+        }
     }
 
     /// The command that the client is blocked in.
@@ -332,7 +336,9 @@ public final class RemoteSession {
                 follow(reply.outcome, reply.details, of: client, id, now: now)
             case .unanswered(let sent): giveUp(client, id, sent: sent, now: now)
             }
-            if client.address == nil, clientsBySlot[client.requestSlot] === client, !tracker.isPending(requestSlot: client.requestSlot) {
+            if client.address == nil, clientsBySlot[client.requestSlot] === client,
+                !tracker.isPending(requestSlot: client.requestSlot)
+            {
                 retire(client, now: now)
             }
         }

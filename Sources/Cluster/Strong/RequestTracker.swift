@@ -152,7 +152,8 @@ final class RequestTracker {
 
     func receive(_ reply: StrongReply, from sender: UInt8, now: Int64) {
         let requestSlot = reply.requestSlot.index
-        guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.number == reply.number else { return }
+        guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.number == reply.number
+        else { return }
         switch reply.outcome {
         case .blocked(let timeoutMilliseconds, let body):
             guard pending.request.intent == .run, sender == routes[pending.request.keyspace]?.owner else { return }
@@ -219,8 +220,11 @@ final class RequestTracker {
     private func fireTimer(of pending: Pending, now: Int64) {
         let request = pending.request
         if request.allowsStaleState { return send(pending, now: now) }
-        guard faults.contains(.timesOutAtOrigin) else { return cancel(requestSlot: request.requestSlot.index, now: now) }
-        let reply = StrongReply(requestSlot: request.requestSlot, number: request.number, index: 0, keyCount: 0, outcome: .cancelled)
+        guard faults.contains(.timesOutAtOrigin) else {
+            return cancel(requestSlot: request.requestSlot.index, now: now)
+        }
+        let reply = StrongReply(
+            requestSlot: request.requestSlot, number: request.number, index: 0, keyCount: 0, outcome: .cancelled)
         finish(pending, .answered(reply))
     }
 }

@@ -121,7 +121,9 @@ struct StrongReply {
     let outcome: Outcome
     var details = RunDetails()
 
-    static func message(_ id: RequestID, index: Int, keyCount: Int, outcome: [UInt8], details: RunDetails = RunDetails())
+    static func message(
+        _ id: RequestID, index: Int, keyCount: Int, outcome: [UInt8], details: RunDetails = RunDetails()
+    )
         -> AddressedMessage
     {
         var bytes = ByteBuffer(capacity: 48 + outcome.count)

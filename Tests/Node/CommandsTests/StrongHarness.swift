@@ -153,7 +153,8 @@ final class StrongHarness {
 
     func deliverReplies() {
         for message in exchange(&replies, with: []) {
-            remoteSession.handle(.received(message.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: steadyMilliseconds)
+            remoteSession.handle(
+                .received(message.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: steadyMilliseconds)
         }
         collectFromOrigin()
     }
@@ -194,7 +195,8 @@ final class StrongHarness {
                     command, arguments, session, from: .client(protocolVersion: 2, LoopConditions()))
                 switch route {
                 case .propose(let keyspace):
-                    _ = remoteSession.append(command, arguments, for: keyspace, session: session, reply: reply, &base.executor)
+                    _ = remoteSession.append(
+                        command, arguments, for: keyspace, session: session, reply: reply, &base.executor)
                 case .gather(let keyspaces):
                     remoteSession.gather(
                         command, arguments, from: keyspaces, session: session, reply: reply, now: steadyMilliseconds)

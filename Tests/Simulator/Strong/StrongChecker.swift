@@ -209,7 +209,8 @@
                 return isCommitted ? () : world.fail("a message is published before its commit")
             }
             guard let reply = bytes.withView({ StrongReply(decoding: $0) }), let given = replies(of: reply.outcome),
-                case let name = Name(node: node, requestSlot: reply.requestSlot, number: reply.number), let request = requests[name]
+                case let name = Name(node: node, requestSlot: reply.requestSlot, number: reply.number),
+                let request = requests[name]
             else { return }
             guard reply.index <= index else { return world.fail("\(text(request)) is answered before its commit") }
             if reply.index < request.indexMin { world.fail("\(text(request)) has seen a stale state") }

@@ -129,7 +129,8 @@
                     }
                     _ = core.executor.follow(route, command, arguments, reply: reply, session: session)
                     guard case .propose(let keyspace) = route else { return }
-                    _ = remoteSession.append(command, arguments, for: keyspace, session: session, reply: reply, &core.executor)
+                    _ = remoteSession.append(
+                        command, arguments, for: keyspace, session: session, reply: reply, &core.executor)
                 }
             }
             guard session.pointee.strong.openKeyspace != nil else { return finish([]) }

@@ -127,7 +127,8 @@ final class ToyRunner {
 
     func run(_ request: ToyRequest, from node: UInt8) {
         func message(_ kind: ToyRequest.Kind) -> AddressedMessage {
-            AddressedMessage(node: node, bytes: ToyRequest(kind, keyspace, number: request.number, summary: state.summary).bytes)
+            AddressedMessage(
+                node: node, bytes: ToyRequest(kind, keyspace, number: request.number, summary: state.summary).bytes)
         }
         guard let ballot else {
             return request.kind == .localRead && allowsReads ? machine.post(.send(message(.reply))) : ()
@@ -141,7 +142,8 @@ final class ToyRunner {
         report(
             .propose(
                 Proposal(
-                    ballot: ballot, payload: payload, needsRound: request.kind != .localRead, replies: [message(.reply)],
+                    ballot: ballot, payload: payload, needsRound: request.kind != .localRead,
+                    replies: [message(.reply)],
                     notices: request.number % 4 == 0 ? [message(.notice)] : [])))
     }
 }

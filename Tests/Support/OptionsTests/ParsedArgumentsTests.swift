@@ -48,7 +48,8 @@ import Testing
         #expect(try ParsedArguments(Self.tool, ["--port="]).value("port") == "")
         #expect(try ParsedArguments(Self.tool, ["--uri=redis://h?a=b"]).value("uri") == "redis://h?a=b")
         #expect(try ParsedArguments(Self.tool, ["-c", "a b", "--command=c"]).values("command") == ["a b", "c"])
-        #expect(try ParsedArguments(Self.tool, ["-t", "get,set", "-t", "incr"]).list("tests") == ["get", "set", "incr"])
+        #expect(
+            try ParsedArguments(Self.tool, ["-t", "get,set", "-t", "incr"]).list("tests") == ["get", "set", "incr"])
         let switches = try ParsedArguments(Self.tool, ["-q", "-2", "--json", "-q"])
         #expect(switches.flags == ["quick", "resp2", "json"] && switches.value("quick") == nil)
     }
@@ -176,7 +177,9 @@ import Testing
             let error = #expect(throws: UsageError.self) { try read(try parse(text)) }
             #expect(error?.description == "--port takes \(message), not '\(text)'\nTry 'a2 help tool run'.")
         }
-        let mode = #expect(throws: UsageError.self) { try ParsedArguments(Self.tool, ["--mode", "fixd"]).choice("mode") }
+        let mode = #expect(throws: UsageError.self) {
+            try ParsedArguments(Self.tool, ["--mode", "fixd"]).choice("mode")
+        }
         #expect(
             mode?.description == "--mode takes one of fixed, poisson, not 'fixd'; did you mean 'fixed'?"
                 + "\nTry 'a2 help tool run'.")

@@ -38,7 +38,10 @@ public struct Proposal: Sendable {
     /// Other messages, such as publications.
     public var notices: [AddressedMessage]
 
-    public init(ballot: Ballot, payload: [UInt8], needsRound: Bool = true, replies: [AddressedMessage], notices: [AddressedMessage] = []) {
+    public init(
+        ballot: Ballot, payload: [UInt8], needsRound: Bool = true, replies: [AddressedMessage],
+        notices: [AddressedMessage] = []
+    ) {
         self.ballot = ballot
         self.payload = payload
         self.needsRound = needsRound

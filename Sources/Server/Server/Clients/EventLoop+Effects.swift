@@ -186,7 +186,9 @@ extension EventLoop {
     }
 
     func complete(_ pending: PendingReply, with bytes: [UInt8], closes: Bool) {
-        guard let connection = connections[pending.client], case .replies = connection.pointee.suspension else { return }
+        guard let connection = connections[pending.client], case .replies = connection.pointee.suspension else {
+            return
+        }
         deliver(reply: bytes, to: connection)
         if closes { connection.pointee.closesAfterReply = true }
         resume(pending.client.slot, connection)

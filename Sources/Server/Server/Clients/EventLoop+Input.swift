@@ -18,7 +18,8 @@ extension EventLoop {
         let waits =
             connection.pointee.isAwaitingSync || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isSuspended && connection.pointee.query.count > Self.turnBytesMax
-                && !connection.pointee.isBackpressured && !strong.backpressured.contains(connection.session.pointee.place)
+                && !connection.pointee.isBackpressured
+                && !strong.backpressured.contains(connection.session.pointee.place)
         if waits {
             connection.pointee.mayHaveInput = true
             return

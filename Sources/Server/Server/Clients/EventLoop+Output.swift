@@ -59,7 +59,9 @@ extension EventLoop {
         }
         sendSyncedReplies()
         // Another thread's sync covered the replies awaiting sync, but not this turn's writes that have no reply.
-        if awaitingSync.isEmpty, let log = shared.log, log.buffer.durablePosition < end { log.notifyIfAsleep(node.backlog) }
+        if awaitingSync.isEmpty, let log = shared.log, log.buffer.durablePosition < end {
+            log.notifyIfAsleep(node.backlog)
+        }
     }
 
     /// Sends the waiting replies whose writes are now durable.
@@ -120,7 +122,9 @@ extension EventLoop {
         connection.pointee.overSoftLimitSinceMilliseconds = 0
         if output.pointee.buffer.capacity > Self.bufferBytesKept { output.pointee.buffer.shrink(to: 4096) }
         if connection.pointee.countedBytes > 0 { connection.pointee.countMemory(on: node) }
-        if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) { closeLater(slot) }
+        if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) {
+            closeLater(slot)
+        }
     }
 
     /// Whether a connection that is ending, and has sent its output, expects no more replies.
@@ -129,7 +133,8 @@ extension EventLoop {
         if case .forwarded(isBlocked: false) = connection.pointee.suspension { return false }
         if connection.pointee.quorum?.isReplicating == true { return false }
         if connection.pointee.closesAfterReply { return true }
-        return !connection.pointee.isSuspended && !connection.pointee.isBackpressured && !connection.pointee.runsOnceSent
+        return !connection.pointee.isSuspended && !connection.pointee.isBackpressured
+            && !connection.pointee.runsOnceSent
     }
 
     /// Continues sending replies that exceeded their share of an earlier turn.

@@ -332,7 +332,8 @@ final class SpreadClients {
     /// They may wait on keys of several homes.
     private func endWaitsOfUnspreadClients(_ loop: EventLoop) {
         for case (let slot, let connection?) in loop.connections.slots.enumerated() {
-            guard case .blocked(let waiter) = connection.pointee.suspension, !connection.session.pointee.spread.isHosted,
+            guard case .blocked(let waiter) = connection.pointee.suspension,
+                !connection.session.pointee.spread.isHosted,
                 loop.withdraw(waiter)
             else { continue }
             connection.reply.pointee.error(

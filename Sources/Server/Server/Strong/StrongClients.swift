@@ -37,7 +37,9 @@ final class StrongClients {
 
     var nextDeadlineMilliseconds: Int64 {
         remoteSession.hasOutputs
-            ? 0 : min(remoteSession.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max, backpressureCheckMilliseconds)
+            ? 0
+            : min(
+                remoteSession.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max, backpressureCheckMilliseconds)
     }
 
     // MARK: Commands
@@ -100,7 +102,8 @@ final class StrongClients {
     /// Sends the client's open request, and holds the client until it has completed.
     func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         isRequestComplete = false
-        remoteSession.send(session: connection.session, reply: connection.reply, maySplit: true, now: loop.steadyMilliseconds)
+        remoteSession.send(
+            session: connection.session, reply: connection.reply, maySplit: true, now: loop.steadyMilliseconds)
         loop.suspend(slot, connection, .strong(isBlocked: false))
     }
 

@@ -72,7 +72,8 @@ struct NodeSetup {
     // MARK: Places
 
     /// The configuration goes where `a2 serve` looks for it.
-    private static func places(_ arguments: ParsedArguments, _ environment: [String: String]) throws -> (String, String) {
+    private static func places(_ arguments: ParsedArguments, _ environment: [String: String]) throws -> (String, String)
+    {
         let (paths, isNamed) = ConfigurationFile.candidates(flag: arguments.configurationPath, environment: environment)
         if isNamed { return (absolute(paths[0]), Files.directory(of: absolute(paths[0]))) }
         let hasOwn = !(environment["XDG_CONFIG_HOME"] ?? "").isEmpty || Files.permissions(paths[0]) != nil

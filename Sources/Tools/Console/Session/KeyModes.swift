@@ -86,7 +86,9 @@ enum KeyModes {
         "hash": ("HLEN", "fields"), "zset": ("ZCARD", "members"), "stream": ("XLEN", "entries"),
     ]
 
-    static func largest(_ session: ConsoleSession, _ plan: ConsolePlan, by measure: Measure) throws(CallFailure) -> Int32 {
+    static func largest(_ session: ConsoleSession, _ plan: ConsolePlan, by measure: Measure) throws(CallFailure)
+        -> Int32
+    {
         var tallies: [String: Tally] = [:]
         var keyCount: Int64 = 0
         var nameBytes = 0
@@ -135,7 +137,8 @@ enum KeyModes {
     private static func superlative(_ measure: Measure) -> String { measure == .frequency ? "Most used" : "Largest" }
 
     private static func note(
-        _ tally: inout Tally, _ type: String, _ key: [UInt8], _ size: Int64, _ measure: Measure, _ session: ConsoleSession
+        _ tally: inout Tally, _ type: String, _ key: [UInt8], _ size: Int64, _ measure: Measure,
+        _ session: ConsoleSession
     ) {
         guard tally.add(size, key, keeping: measure == .frequency ? 16 : 5) else { return }
         if session.isTerminalOutput, session.settings.format == nil, !session.settings.isQuiet {
