@@ -36,7 +36,8 @@ enum DebianPackage {
     private static var changelog: String {
         var seconds =
             Environment.all["SOURCE_DATE_EPOCH"].flatMap { Int($0) } ?? Int(SystemClock.wallMilliseconds / 1000)
-        var (parts, date) = (tm(), [UInt8](repeating: 0, count: 64))
+        var parts = tm()
+        var date = [UInt8](repeating: 0, count: 64)
         gmtime_r(&seconds, &parts)
         let length = strftime(&date, date.count, "%a, %d %b %Y %T +0000", &parts)
         return """
@@ -104,9 +105,12 @@ enum DebianPackage {
             binary[offset..<offset + bytes].reversed().reduce(0) { $0 &<< 8 | Int($1) }
         }
         let headers = (0..<number(56, bytes: 2)).map { number(32, bytes: 8) + $0 * number(54, bytes: 2) }
-        let (dynamicSegment, searchPathTags, entryBytes) = (2, [15, 29], 16)
+        let dynamicSegment = 2
+        let searchPathTags = [15, 29]
+        let entryBytes = 16
         guard let header = headers.first(where: { number($0, bytes: 4) == dynamicSegment }) else { return }
-        let (start, length) = (number(header + 8, bytes: 8), number(header + 32, bytes: 8))
+        let start = number(header + 8, bytes: 8)
+        let length = number(header + 32, bytes: 8)
         let kept = stride(from: start, to: start + length, by: entryBytes)
             .filter { !searchPathTags.contains(number($0, bytes: 8)) }.flatMap { binary[$0..<$0 + entryBytes] }
         binary.replaceSubrange(start..<start + length, with: kept + [UInt8](repeating: 0, count: length - kept.count))

@@ -23,11 +23,13 @@ import Testing
 
     @Test("Behind a peer whose clock is ahead no stamp is given that the disk does not know of")
     func peerAhead() throws {
-        let (directory, other) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let directory = try TemporaryDirectory()
+        let other = try TemporaryDirectory()
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
         let ahead = try DurableServer(in: other, linked(1, ports), environment: try shimmed(other, seconds: 20))
         let server = try DurableServer(in: directory, linked(0, ports))
-        let (far, near) = (try ahead.connect(), try server.connect())
+        let far = try ahead.connect()
+        let near = try server.connect()
         #expect(try poll(forSeconds: 30) { try far.call("SET", "key", "1") == .ok })
         #expect(try poll(forSeconds: 30) { try near.call("GET", "key").string == "1" })
         #expect(try poll(forSeconds: 30) { try near.call("A2.READY") == .ok })
@@ -71,7 +73,8 @@ import Testing
     func clockSetBack() throws {
         let directory = try TemporaryDirectory()
         let server = try DurableServer(in: directory, environment: try shimmed(directory, seconds: 0))
-        let (client, other) = (try server.connect(), try server.connect())
+        let client = try server.connect()
+        let other = try server.connect()
         #expect(try client.call("SET", "before", "1") == .ok)
         _ = try directory.write("-3600", to: "offset")
         // The hour is waited for by nobody.

@@ -14,7 +14,8 @@ extension EndToEnd {
         func keys() throws {
             let mesh = try Mesh(2)
             try mesh.waitUntilAllWritable()
-            let (first, second) = (try mesh.connect(0), try mesh.connect(1))
+            let first = try mesh.connect(0)
+            let second = try mesh.connect(1)
             let directory = try TemporaryDirectory()
             let node = "127.0.0.1:\(mesh.nodes[0]?.port ?? 0)"
             _ = try first.call("HSET", "h", "a", "1", "b", "2")

@@ -88,7 +88,8 @@ extension EndToEnd {
         func prolonged(size: Int) throws {
             let mesh = try Mesh(size)
             try mesh.waitUntilAllWritable()
-            let (first, second) = (try mesh.connect(0), try mesh.connect(1))
+            let first = try mesh.connect(0)
+            let second = try mesh.connect(1)
             #expect(try first.call("SET", "k", "v", "PX", "1500") == .ok)
             try mesh.waitUntilEqual()
             try setLinks(mesh, "DOWN")

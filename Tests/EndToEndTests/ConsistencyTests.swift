@@ -8,7 +8,8 @@ extension EndToEnd {
         func commands() throws {
             let settings = [("consistency", "quorum"), ("strong-timeout", "3600000")]
             let server = try ServerProcess.start(.a2, .init(settings: settings))
-            let (client, other) = (try server.connect(), try server.connect())
+            let client = try server.connect()
+            let other = try server.connect()
             #expect(try client.run("A2.CONSISTENCY") == .text("quorum"))
             let lines = ["SET k 1", "CLIENT REPLY SKIP", "INCR k", "MULTI", "INCR k", "GET k", "EXEC", "DBSIZE"]
             try client.send(raw: Array(lines.map { $0 + "\r\n" }.joined().utf8))

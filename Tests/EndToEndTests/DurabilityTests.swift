@@ -175,7 +175,8 @@ final class DurableServer {
 
     @Test("A node that is killed while its peer is away keeps its name, and takes writes at once")
     func killedAlone() throws {
-        let (directory, other) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let directory = try TemporaryDirectory()
+        let other = try TemporaryDirectory()
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
         func start(_ own: Int) throws -> DurableServer {
             try DurableServer(

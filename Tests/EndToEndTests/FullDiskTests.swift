@@ -61,7 +61,8 @@ import Testing
         let server = try DurableServer(
             in: directory, ["--strong-timeout", "120000"],
             environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
-        let (writer, reader) = (try server.connect(), try server.connect())
+        let writer = try server.connect()
+        let reader = try server.connect()
         try #require(try poll(forSeconds: 40) { try writer.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok })
         try #require(try writer.run("SET s:before 1") == .ok)
         _ = try directory.write("", to: "full")
@@ -91,7 +92,8 @@ import Testing
             environment: [
                 "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),
             ])
-        let (writer, reader) = (try server.connect(), try server.connect())
+        let writer = try server.connect()
+        let reader = try server.connect()
         #expect(try writer.call("RPUSH", "list", "before") == .integer(1))
         _ = try directory.write("", to: "full")
         let value = [UInt8](repeating: 120, count: valueBytes)
@@ -112,7 +114,8 @@ import Testing
 
     @Test("An ordered end on a full disk takes seconds, and peers send again what found no room")
     func endWhileFull() throws {
-        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let directory = try TemporaryDirectory()
+        let peerDirectory = try TemporaryDirectory()
         let peerPort = try ServerProcess.freePort()
         let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
         let arguments = ["--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb"]
@@ -145,8 +148,10 @@ import Testing
 
     @Test("A node that stops reading a peer because its own log is behind says so, and catches up later")
     func logBehind() throws {
-        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
-        let (full, peerPort) = (directory.file("full"), try ServerProcess.freePort())
+        let directory = try TemporaryDirectory()
+        let peerDirectory = try TemporaryDirectory()
+        let full = directory.file("full")
+        let peerPort = try ServerProcess.freePort()
         let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
         let server = try DurableServer(
             in: directory,
@@ -158,7 +163,8 @@ import Testing
         let client = try server.connect()
         #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
         _ = try directory.write("", to: "full")
-        let (writer, value) = (try peer.connect(), [UInt8](repeating: 120, count: 100_000))
+        let writer = try peer.connect()
+        let value = [UInt8](repeating: 120, count: 100_000)
         for key in 0..<100 { #expect(try writer.call(bytes: [bytes("SET"), bytes("key:\(key)"), value]) == .ok) }
         #expect(poll(forSeconds: 60) { server.process.output.contains("because its log is behind") })
 
@@ -170,7 +176,8 @@ import Testing
 
     @Test("What peers send while the disk is full waits, whatever its size, and nothing of it is lost")
     func fullBesidePeer() throws {
-        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let directory = try TemporaryDirectory()
+        let peerDirectory = try TemporaryDirectory()
         let full = directory.file("full")
         let peerPort = try ServerProcess.freePort()
         let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])

@@ -71,7 +71,8 @@ import Testing
         let server = try DurableServer(
             in: directory, ["--threads", "1"],
             environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "SLOW_LOG_WHILE": directory.file("slow")])
-        let (writer, observer) = (try server.connect(), try server.connect())
+        let writer = try server.connect()
+        let observer = try server.connect()
         _ = try directory.write("", to: "slow")
         // The observer's write follows the start of a sync, so only the next sync covers it.
         #expect(try observer.call("INCR", "counter") == .integer(1))
@@ -110,7 +111,8 @@ import Testing
         let client = try server.connect()
         let request = Array("*2\r\n$4\r\nINCR\r\n$7\r\ncounter\r\n".utf8)
         // Ten thousand a second whatever comes back, so that the server never finds nothing to read.
-        var (sent, answered) = (0, 0)
+        var sent = 0
+        var answered = 0
         var waiting: [Int] = []
         let start = Date()
         while Date().timeIntervalSince(start) < 2 {
@@ -165,7 +167,8 @@ import Testing
 
     @Test("With `always` what a peer has sent goes to the disk when it comes, not at the next tick")
     func peersFrames() throws {
-        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let directory = try TemporaryDirectory()
+        let peerDirectory = try TemporaryDirectory()
         let peerPort = try ServerProcess.freePort()
         let peer = try DurableServer(
             in: peerDirectory, ["--fsync", "always", "--peer-port", "\(peerPort)", "--node-id", "1"])

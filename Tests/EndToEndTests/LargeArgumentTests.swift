@@ -57,7 +57,8 @@ extension EndToEnd {
         @Test("Queued commands count as memory, and are let go with their client")
         func queuedCommands() throws {
             let server = try startSubject(.init(settings: [("maxmemory", "10mb")], threads: 1))
-            let (client, other) = (try server.connect(), try server.connect())
+            let client = try server.connect()
+            let other = try server.connect()
             #expect(try client.call("MULTI") == .ok)
             let value = [UInt8](repeating: 120, count: 100_000)
             var queued = 0

@@ -8,7 +8,8 @@ extension EndToEnd {
         @Test("A RENAME beside a writer loses no member, at the peer and after a crash of both") func rename() throws {
             let mesh = try DurableMesh(2, extra: ["--fsync", "always"])
             for number in 0..<2 { try mesh.waitUntilWritable(number) }
-            let (caller, writer) = (try mesh.connect(0), try mesh.connect(0))
+            let caller = try mesh.connect(0)
+            let writer = try mesh.connect(0)
             let padding = String(repeating: "m", count: 60)
             for batch in 0..<17 {
                 try caller.texts("SADD a " + (0..<1000).map { "\(batch)\(padding)\($0)" }.joined(separator: " "))

@@ -36,7 +36,8 @@ extension EndToEnd {
         @Test("WAIT replies once the other node shows the write, in both directions")
         func wait() throws {
             let pair = try Pair()
-            let (first, second) = (try pair.first.connect(), try pair.second.connect())
+            let first = try pair.first.connect()
+            let second = try pair.second.connect()
             for round in 1...20 {
                 try pair.write("a", "\(round)", first)
                 #expect(try first.call("WAIT", "1", "20000") == .integer(1))
@@ -52,7 +53,8 @@ extension EndToEnd {
         @Test("A node that stands still holds up nobody: its link is dropped, and mended when it goes on")
         func standstill() throws {
             let pair = try Pair()
-            let (first, second) = (try pair.first.connect(), try pair.second.connect())
+            let first = try pair.first.connect()
+            let second = try pair.second.connect()
             try pair.write("k", "before", first)
             #expect(try first.call("WAIT", "1", "20000") == .integer(1))
             pair.second.process.signal(SIGSTOP)
@@ -72,7 +74,8 @@ extension EndToEnd {
         @Test("A2.LINK DELAY makes a distance of a link: what crosses it is no less, and later")
         func delay() throws {
             let pair = try Pair(["--enable-debug-command", "yes"])
-            let (first, second) = (try pair.first.connect(), try pair.second.connect())
+            let first = try pair.first.connect()
+            let second = try pair.second.connect()
             try pair.write("k", "near", first)
             #expect(try first.call("WAIT", "1", "20000") == .integer(1))
             #expect(try second.call("A2.LINK", "1", "DELAY", "300") == .ok)
@@ -89,7 +92,8 @@ extension EndToEnd {
         @Test("A node that ends has sent what it was told to write")
         func farewell() throws {
             let pair = try Pair()
-            let (first, second) = (try pair.first.connect(), try pair.second.connect())
+            let first = try pair.first.connect()
+            let second = try pair.second.connect()
             try pair.write("k", "v", first)
             #expect(try first.call("WAIT", "1", "20000") == .integer(1))
             let value = Array(repeating: UInt8(ascii: "x"), count: 200)

@@ -25,7 +25,8 @@ extension RESPClient {
 extension ServerPair {
     /// Plays a story on both servers; what it returns has to be equal.
     func expectSame(location: SourceLocation = #_sourceLocation, _ story: (ServerProcess) throws -> [Reply]) throws {
-        let (expected, actual) = (try story(oracle), try story(subject))
+        let expected = try story(oracle)
+        let actual = try story(subject)
         let first = zip(expected, actual).first { $0 != $1 }
         #expect(first == nil && expected.count == actual.count, "\(first as Any)", sourceLocation: location)
     }
@@ -65,7 +66,8 @@ extension EndToEnd {
 
         @Test("Subscribers hear what Redis' do", arguments: [2, 3]) func subscribing(version: Int) throws {
             try ServerPair(.init(threads: 2)).expectSame { server in
-                let (listener, driver) = (try server.connect(protocolVersion: version), try server.connect())
+                let listener = try server.connect(protocolVersion: version)
+                let driver = try server.connect()
                 var replies = try listener.pipeline(
                     ["UNSUBSCRIBE", "SUBSCRIBE a", "PSUBSCRIBE a*", "SSUBSCRIBE a", "PING", "GET k"].map(words))
                 replies += try driver.pipeline(
@@ -93,7 +95,8 @@ extension EndToEnd {
                 XGROUP CREATE x g 0;XGROUP CREATECONSUMER x g c;XDEL x 2;XSETID x 5;XGROUP DESTROY x g;SET e 1 PX 20
                 """
             try ServerPair().expectSame { server in
-                let (listener, driver) = (try server.connect(), try server.connect())
+                let listener = try server.connect()
+                let driver = try server.connect()
                 try driver.texts("CONFIG SET notify-keyspace-events KEAnm")
                 var replies = [try listener.call("PSUBSCRIBE", "*")]
                 _ = try driver.pipeline(commands.split(separator: ";").map { words(String($0)) })
@@ -106,7 +109,8 @@ extension EndToEnd {
             "Caches are invalidated as Redis does it", arguments: ["", "BCAST PREFIX a", "OPTIN", "OPTOUT", "NOLOOP"])
         func tracking(options: String) throws {
             try ServerPair(.init(threads: 2)).expectSame { server in
-                let (reader, writer) = (try server.connect(protocolVersion: 3), try server.connect())
+                let reader = try server.connect(protocolVersion: 3)
+                let writer = try server.connect()
                 var replies = try reader.pipeline(
                     [
                         "CLIENT TRACKING ON \(options)", "CLIENT CACHING \(options == "OPTIN" ? "YES" : "NO")",
@@ -144,7 +148,8 @@ extension EndToEnd {
 
         @Test("A subscriber that does not read is closed") func slowSubscriber() throws {
             let server = try startSubject()
-            let (listener, driver) = (try server.connect(), try server.connect())
+            let listener = try server.connect()
+            let driver = try server.connect()
             _ = try driver.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0")
             try listener.texts("SUBSCRIBE c")
             let payload = String(repeating: "x", count: 500_000)
@@ -155,7 +160,9 @@ extension EndToEnd {
         @Test("Messages, notifications and jobs cross to another node") func twoNodes() throws {
             let mesh = try Mesh(2, settings: [("notify-keyspace-events", "KA")])
             try mesh.waitUntilAllWritable()
-            let (writer, reader, listener) = (try mesh.connect(0), try mesh.connect(1), try mesh.connect(1))
+            let writer = try mesh.connect(0)
+            let reader = try mesh.connect(1)
+            let listener = try mesh.connect(1)
             try listener.texts("SUBSCRIBE changes")
             try #require(try poll(forSeconds: 40) { try writer.texts("PUBLISH changes 0") == ["1"] })
             _ = try writer.pipeline((1...200).flatMap { [words("INCR n"), words("PUBLISH changes \($0)")] })

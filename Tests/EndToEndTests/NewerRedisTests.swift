@@ -36,7 +36,8 @@ extension EndToEnd {
 
         @Test("A cache hears of the keys that a script reads, not of its KEYS") func tracking() throws {
             let server = try startSubject()
-            let (reader, writer) = (try server.connect(protocolVersion: 3), try server.connect())
+            let reader = try server.connect(protocolVersion: 3)
+            let writer = try server.connect()
             _ = try reader.pipeline(["CLIENT TRACKING ON", "EVAL redis.call('get','read') 1 unread"].map(words))
             for line in ["SET unread 1", "SET read 1"] { try writer.texts(line) }
             #expect(try reader.receive().leaves == ["invalidate", "read"])
@@ -44,7 +45,8 @@ extension EndToEnd {
 
         @Test("CLIENT PAUSE WRITE holds up only the scripts that may write") func pause() throws {
             let server = try startSubject()
-            let (client, writer) = (try server.connect(), try server.connect())
+            let client = try server.connect()
+            let writer = try server.connect()
             let reads = "#!lua flags=no-writes\nreturn 1"
             let library = """
                 #!lua name=l

@@ -30,7 +30,8 @@ extension EndToEnd {
         func peerMessages() throws {
             defer { close(listener.descriptor) }
             try mesh.waitUntilAllWritable()
-            let (first, second) = (try mesh.connect(0), try mesh.connect(1))
+            let first = try mesh.connect(0)
+            let second = try mesh.connect(1)
             for index in 0..<200 { #expect(try first.call("SET", "kept:\(index)", "\(index)") == .ok) }
             try mesh.waitUntilEqual()
             let linked = try linkCount()

@@ -137,7 +137,8 @@ extension EndToEnd {
 
         @Test("The same seed gives the same commands")
         func deterministic() {
-            var (first, second) = (CommandGenerator(seed: 5), CommandGenerator(seed: 5))
+            var first = CommandGenerator(seed: 5)
+            var second = CommandGenerator(seed: 5)
             for _ in 0..<200 { #expect(first.nextBatch().map(\.text) == second.nextBatch().map(\.text)) }
         }
 

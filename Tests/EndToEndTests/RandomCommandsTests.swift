@@ -71,13 +71,17 @@ extension EndToEnd {
             try #require(try poll(forSeconds: 40) { try operating.run("A2.KEYSPACE OWNER all 2") == .ok })
             let oracle = try ServerProcess.start(.redis)
             let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
-            var (summary, seed, batches, handOvers) = (DifferenceSummary(), plan.firstSeed, 0, 0)
+            var summary = DifferenceSummary()
+            var seed = plan.firstSeed
+            var batches = 0
+            var handOvers = 0
             repeat {
                 let version = DifferencePlan.protocolVersion(seed: seed)
                 let run = DifferenceRun(
                     oracle: try Endpoint(server: oracle, protocolVersion: version),
                     subject: try Endpoint(server: try mesh.node(0), protocolVersion: version))
-                var (filter, isHandingOver) = (StrongFilter(), false)
+                var filter = StrongFilter()
+                var isHandingOver = false
                 func adapt(_ batch: [Step]) throws -> [Step] {
                     batches += 1
                     // With even seeds the hand-over runs beside the next batches.
@@ -125,7 +129,8 @@ extension EndToEnd {
             try mesh.waitUntilPlaced()
             let oracle = try ServerProcess.start(.redis)
             let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
-            var (summary, seed) = (DifferenceSummary(), plan.firstSeed)
+            var summary = DifferenceSummary()
+            var seed = plan.firstSeed
             repeat {
                 let version = DifferencePlan.protocolVersion(seed: seed)
                 let run = DifferenceRun(

@@ -106,8 +106,10 @@ extension EndToEnd {
 
         @Test("CONFIG REWRITE without a file says what Redis says; a file that cannot be written is told")
         func rewriteRefused() throws {
-            let (server, redis) = (try OperatedServer.serving(), try ServerProcess.start(.redis))
-            let (plain, oracle) = (try server.connect(), try redis.connect())
+            let server = try OperatedServer.serving()
+            let redis = try ServerProcess.start(.redis)
+            let plain = try server.connect()
+            let oracle = try redis.connect()
             let expected = try oracle.call("CONFIG", "REWRITE")
             #expect(try plain.call("CONFIG", "REWRITE") == expected)
             let filed = try OperatedServer.serving(configuration: "maxclients = 50\n")

@@ -27,7 +27,8 @@ import Testing
 
     @Test("A node whose only snapshot is corrupt fetches all data, and then starts without the option")
     func onlySnapshot() throws {
-        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let directory = try TemporaryDirectory()
+        let peerDirectory = try TemporaryDirectory()
         let peerPort = try ServerProcess.freePort()
         let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
         let arguments = ["--node-id", "2", "--peer", "127.0.0.1:\(peerPort)"] + shortHistory

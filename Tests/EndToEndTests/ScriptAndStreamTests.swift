@@ -24,7 +24,9 @@ extension EndToEnd {
         @Test("An endless script holds up only its keys, and leaves nothing when it is killed", arguments: [1, 3])
         func endless(threads: Int) throws {
             let server = try startSubject(.init(settings: [("busy-reply-threshold", "50")], threads: threads))
-            let (caller, other, listener) = (try server.connect(), try server.connect(), try server.connect())
+            let caller = try server.connect()
+            let other = try server.connect()
+            let listener = try server.connect()
             try listener.texts("SUBSCRIBE c")
             try other.texts("WATCH k")
             let body =
@@ -138,7 +140,8 @@ extension EndToEnd {
 
         @Test("Libraries and streams move to Redis and back") func payloads() throws {
             let pair = try ServerPair()
-            let (ours, theirs) = (try pair.subject.connect(), try pair.oracle.connect())
+            let ours = try pair.subject.connect()
+            let theirs = try pair.oracle.connect()
             let library =
                 "#!lua name=l\nredis.register_function{function_name = 'f', callback = function() return 7 end, flags = {'no-writes'}}"
             _ = try ours.call("FUNCTION", "LOAD", library)

@@ -30,7 +30,8 @@ extension EndToEnd {
 
         @Test("Refusals have the texts of Redis 7.2, and stand in the log") func texts() throws {
             let server = try startSubject()
-            let (operating, client) = (try server.connect(), try server.connect())
+            let operating = try server.connect()
+            let client = try server.connect()
             try operating.texts("ACL SETUSER u on nopass ~a* +@all -del")
             try client.texts("AUTH u x")
             #expect(try client.texts("DEL a") == ["NOPERM User u has no permissions to run the 'del' command"])

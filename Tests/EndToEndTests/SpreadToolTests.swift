@@ -13,13 +13,16 @@ extension EndToEnd {
 
         @Test("A backup has the keys of all nodes, and one node's part is never taken for them")
         func backup() throws {
-            let (mesh, scratch) = (try Mesh(2, settings: [("copies", "1")]), try TemporaryDirectory())
+            let mesh = try Mesh(2, settings: [("copies", "1")])
+            let scratch = try TemporaryDirectory()
             try mesh.waitUntilPlaced()
-            let (client, node) = (try mesh.connect(0), ":\(try mesh.node(0).port)")
+            let client = try mesh.connect(0)
+            let node = ":\(try mesh.node(0).port)"
             for number in 0..<40 {
                 try #require(try poll(forSeconds: 60) { try client.run("SET k\(number) v") == .ok })
             }
-            let (all, part) = (scratch.file("all.a2s"), scratch.file("part.a2s"))
+            let all = scratch.file("all.a2s")
+            let part = scratch.file("part.a2s")
             #expect(try tool("snapshot save --node \(node) -o \(all)", succeeds: false).contains("--cluster"))
             try tool("snapshot save --node \(node) --cluster -o \(all)")
             #expect(try tool("snapshot diff \(all) \(node) --cluster --key k*").contains("in 40 keys"))

@@ -21,7 +21,9 @@ extension EndToEnd {
             arguments: ["", " --as-new-writes"])
         func backup(flags: String) throws {
             let scratch = try TemporaryDirectory()
-            let (old, new, file) = (scratch.file("old"), scratch.file("new"), scratch.file("backup.a2s"))
+            let old = scratch.file("old")
+            let new = scratch.file("new")
+            let file = scratch.file("backup.a2s")
             let source = try start(in: old)
             let client = try source.connect()
             for name in ["s", "t", "empty"] { try client.run("A2.KEYSPACE CREATE \(name) PREFIX \(name):") }

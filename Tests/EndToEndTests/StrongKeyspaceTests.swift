@@ -11,7 +11,8 @@ extension EndToEnd {
             let mesh = try Mesh(
                 3, settings: timeouts + [("script-time-limit", "0"), ("enable-debug-command", "yes")], isDurable: true)
             try mesh.waitUntilAllWritable()
-            let (owner, other) = (try mesh.connect(0), try mesh.connect(1))
+            let owner = try mesh.connect(0)
+            let other = try mesh.connect(1)
             // Both wishes are the same, so whichever wins answers both.
             try other.send(raw: bytes("A2.KEYSPACE CREATE s PREFIX s:\r\n"))
             try #require(try owner.run("A2.KEYSPACE CREATE s PREFIX s:").string?.hasPrefix("OK") == true)
@@ -93,7 +94,8 @@ extension EndToEnd {
             #expect(try client.run("KEYS *").elements?.compactMap(\.string).sorted() == names.sorted())
             #expect(try client.run("KEYS a:1*").elements?.count == 11)
             #expect(try client.run("DBSIZE") == .integer(120))
-            var (cursor, scanned) = ("0", [String]())
+            var cursor = "0"
+            var scanned = [String]()
             repeat {
                 let page = try #require(try client.run("SCAN \(cursor) COUNT 7").elements)
                 cursor = page[0].string ?? "0"
@@ -125,7 +127,9 @@ extension EndToEnd {
         @Test("Through a node that is not the owner: scripts, permissions, messages and blocked clients")
         func forwarding() throws {
             let mesh = try Self.pinnedMesh()
-            let (owner, client, other) = (try mesh.connect(0), try mesh.connect(1), try mesh.connect(1))
+            let owner = try mesh.connect(0)
+            let client = try mesh.connect(1)
+            let other = try mesh.connect(1)
 
             let script = "return(redis.call('incr',ARGV[1]))"
             let hash = try #require(try client.call("SCRIPT", "LOAD", script).string)
@@ -177,7 +181,8 @@ extension EndToEnd {
         @Test("Caches and monitors on a node that is not the owner follow the writes through any node")
         func tracking() throws {
             let mesh = try Self.pinnedMesh()
-            let (writer, local) = (try mesh.connect(2), try mesh.connect(1))
+            let writer = try mesh.connect(2)
+            let local = try mesh.connect(1)
             let reader = try mesh.node(1).connect(protocolVersion: 3)
             let listener = try mesh.node(1).connect(protocolVersion: 3)
             func invalidation(_ key: String) -> [Reply] { [.text("invalidate"), .array([.text(key)])] }
@@ -255,7 +260,8 @@ extension EndToEnd {
         @Test("A pipeline with large replies runs in parts, as its client reads them")
         func largeReplies() throws {
             let server = try ServerProcess.start(.a2, .init(settings: [("strong", "0:"), ("strong-timeout", "40000")]))
-            let (client, other) = (try server.connect(), try server.connect())
+            let client = try server.connect()
+            let other = try server.connect()
             try #require(try poll(forSeconds: 40) { try client.run("A2.READY") == .ok })
             _ = try client.call("SET", "large", String(repeating: "v", count: 1 << 20))
             let rounds = String(repeating: "GET large\r\nMULTI\r\nINCR n\r\nEXEC\r\n", count: 60)

@@ -83,7 +83,8 @@ private final class CountingCluster {
 
     /// Increments through every node at once. `meanwhile` runs while the requests are under way.
     func load(meanwhile: () throws -> Void = {}) throws {
-        let (before, senders) = (highest, clients)
+        let before = highest
+        let senders = clients
         for client in senders.values {
             for _ in 0..<5 { client.enqueue([bytes("INCR"), bytes("k:count")]) }
             try client.flush()
@@ -98,7 +99,8 @@ private final class CountingCluster {
             for reply in try (0..<5).map({ _ in try client.receive() }) {
                 let value = try #require(reply.integerValue, "node \(node): \(reply)\n\(log(node))")
                 #expect(value > before && values.insert(value).inserted)
-                (highest, acknowledged) = (max(highest, value), acknowledged + 1)
+                highest = max(highest, value)
+                acknowledged += 1
             }
         }
         #expect(acknowledged...acknowledged + uncertain ~= highest, "a write was lost or doubled")

@@ -50,7 +50,8 @@ extension EndToEnd {
                 let asked = QueuedCommand(command: words("X"), comparison: comparison)
                 return difference(left, right, asked, payloads: &payloads) == nil
             }
-            let (a, b) = (Reply.text("a"), Reply.text("b"))
+            let a = Reply.text("a")
+            let b = Reply.text("b")
             #expect(same(a, a, .exact) && !same(a, b, .exact) && !same(a, .simple(bytes("a")), .exact))
             #expect(!same(.null, .nullBulk, .shape) && !same(.nullBulk, .nullArray, .type))
             #expect(

@@ -113,7 +113,8 @@ extension EndToEnd {
 
         @Test("Moments before snapshots and a crash come back: over newer values, in another node, in a new directory")
         func moments() throws {
-            let (directory, other) = (try TemporaryDirectory(), try TemporaryDirectory())
+            let directory = try TemporaryDirectory()
+            let other = try TemporaryDirectory()
             let data = directory.file("data")
             let crashing = try DurableServer(in: directory, keepsPast)
             var client = try crashing.connect()

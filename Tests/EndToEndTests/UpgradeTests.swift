@@ -17,7 +17,8 @@ extension EndToEnd {
             arguments: FormatLevel.base.rawValue...FormatLevel.released.rawValue, ["link-upstream", "link-downstream"])
         func recordedMessages(level: UInt8, file: String) throws {
             let bytes = [UInt8](try Data(contentsOf: URL(fileURLWithPath: helper("../Samples/level-\(level)/\(file)"))))
-            var (offset, kinds) = (0, Set<MessageKind>())
+            var offset = 0
+            var kinds = Set<MessageKind>()
             while offset < bytes.count {
                 let written: [UInt8] = bytes.withView { view in
                     guard let found = try? LinkMessage.decode(view.dropFirst(offset), bytesMax: view.count) else {

@@ -220,7 +220,8 @@ extension Cluster {
 
     /// The operator stops the node once it has left.
     func expectDeparture(_ index: Int, _ node: ClusterNode) {
-        (node.isOutside, node.isAskedToLeave) = (true, true)
+        node.isOutside = true
+        node.isAskedToLeave = true
         queue.insert(.stop(node: index), at: now + 6000)
     }
 

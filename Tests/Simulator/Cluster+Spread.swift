@@ -115,7 +115,8 @@ extension Cluster {
     func notePhases(_ index: Int, _ node: ClusterNode) {
         var mustCrash = false
         for partition in Self.watchedPartitions where node.phase(partition) != node.formerHolding[partition] {
-            let (former, phase) = (node.formerHolding[partition], node.phase(partition))
+            let former = node.formerHolding[partition]
+            let phase = node.phase(partition)
             node.formerHolding[partition] = phase
             note("node \(slots[index].number) has partition \(partition) \(phase.name) at \(node.versions(partition))")
             if former == .absent { counts.takes += 1 }
@@ -154,7 +155,8 @@ extension Cluster {
         guard node.takesWrites else { return }
         for partition in Self.watchedPartitions where node.phase(partition).takesClients {
             let here = node.core.partition(partition)
-            let (versions, fences) = (here.pointee.versions, here.pointee.stateRequest().fences)
+            let versions = here.pointee.versions
+            let fences = here.pointee.stateRequest().fences
             for stamp in survivors(of: partition, for: node) where !versions.covers(stamp) {
                 guard stamp <= max(here.pointee.announcedCut, fences[stamp.replica]) else { continue }
                 return fail(
@@ -176,7 +178,8 @@ extension Cluster {
     }
 
     private func checkAcknowledgedPartitions(_ index: Int, _ node: ClusterNode) {
-        let (marks, end) = (node.core.node.cluster.acknowledgements, node.core.node.backlog.end)
+        let marks = node.core.node.cluster.acknowledgements
+        let end = node.core.node.backlog.end
         for (partition, stamp) in writtenStamps(node) where !spreading.hasLostDisk {
             for other in members where other != index && slots[other].lives == 1 {
                 // A node that has not joined yet has a provisional id, which may be a member's.

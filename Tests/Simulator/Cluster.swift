@@ -389,7 +389,8 @@ public final class Cluster {
                     if !plan.faultsOfDisk.contains(.forgetsGeneration) { slots[index].disk?.replica = replica }
                     slots[index].disk?.knownIncarnation = incarnation
                     slots[index].disk?.isUnsure = isUnsure
-                    (node.isUnsure, slots[index].number) = (isUnsure, replica.node)
+                    node.isUnsure = isUnsure
+                    slots[index].number = replica.node
                 case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
                 case .direct: break
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true

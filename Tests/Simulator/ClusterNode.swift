@@ -108,7 +108,8 @@ final class ClusterNode {
         self.life = life
         self.core = core
         formerReplica = core.node.replica
-        (cluster, isUnsure) = (recovered.cluster, recovered.isUnsure)
+        cluster = recovered.cluster
+        isUnsure = recovered.isUnsure
         stack = PeerStack(
             node: core.node, locking: PlainLending(), settings: settings,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),

@@ -166,7 +166,9 @@ public struct ClusterPlan: Sendable {
             disturbMilliseconds = 600
             faults = [(.join, 2), (.restart, 2), (.crash, 1), (.powerLoss, 1), (.reset, 1)]
         case .founding:
-            (durablePercent, assignsNodeIDs, startsApart) = (40, true, true)
+            durablePercent = 40
+            assignsNodeIDs = true
+            startsApart = true
             faults = [(.crash, 3), (.powerLoss, 3), (.join, 3), (.restart, 1), (.cut, 2), (.isolate, 1), (.reset, 1)]
         case .names:
             durablePercent = 60
@@ -182,7 +184,8 @@ public struct ClusterPlan: Sendable {
         self.init(profile, nodes: [4, 4, 4, 5, 5, 6, 7][random.below(7)])
         copies = [1, 2, 2, 2, 3][random.below(5)]
         regionCount = nodes > 3 && random.below(4) == 0 ? 2 : 1
-        (timing.planDelayMilliseconds, timing.replaceAfterMilliseconds) = (300, 1500)
+        timing.planDelayMilliseconds = 300
+        timing.replaceAfterMilliseconds = 1500
         milliseconds += 4000
         restMilliseconds += 80_000
         let weight = max(faults.reduce(0) { $0 + $1.1 } / 8, 1)

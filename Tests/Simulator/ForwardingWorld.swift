@@ -65,7 +65,10 @@ public final class ForwardingWorld {
         var values: [String: String] = [:]
         var counters: [String: Int64] = [:]
 
-        init(node: Int, id: UInt64) { (self.node, client) = (node, ScratchClient(client: id)) }
+        init(node: Int, id: UInt64) {
+            self.node = node
+            client = ScratchClient(client: id)
+        }
     }
 
     public private(set) var failures: [String] = []
@@ -91,7 +94,8 @@ public final class ForwardingWorld {
     private static let tags = ["{a}", "{b}", "{c}"]
 
     public init(seed: UInt64, breaksLinks: Bool, faults: RoutingFaults = []) {
-        (random, self.breaksLinks) = (SeededRandom(seed: seed), breaksLinks)
+        random = SeededRandom(seed: seed)
+        self.breaksLinks = breaksLinks
         serving = Self.tags.indices.map { [$0] }
         let replicas = (1...Self.nodeCount).map { Replica(node: UInt8($0), generation: 0) }
         for (index, replica) in replicas.enumerated() {
@@ -154,7 +158,8 @@ public final class ForwardingWorld {
         }
         if now % 150 == 0, lagging == nil { move(random.below(Self.tags.count)) }
         guard breaksLinks, random.below(60) == 0 else { return }
-        let (first, second) = (random.below(peers.count), random.below(peers.count))
+        let first = random.below(peers.count)
+        let second = random.below(peers.count)
         guard let number = peers[first].links[second], peers[second].links[first] == number else { return }
         for (own, other) in [(first, second), (second, first)] {
             peers[own].links[other] = nil
@@ -239,7 +244,8 @@ public final class ForwardingWorld {
         guard let message = ForwardedMessage(decoding: bytes) else { return failures.append("a malformed message") }
         switch message.content {
         case .request(let request):
-            let (key, fresh) = ([link.link, Int(message.id)], ScratchClient(client: 100 + message.id))
+            let key = [link.link, Int(message.id)]
+            let fresh = ScratchClient(client: 100 + message.id)
             let (session, client) =
                 peer.hosted[key] ?? (HostedSession(fresh.session, fresh.reply, on: peer.sim.node), fresh)
             peer.hosted[key] = (session, client)
@@ -286,7 +292,9 @@ public final class ForwardingWorld {
 
     /// The steps of an event loop.
     private func runCommands(of user: User) {
-        let (peer, session, reply) = (peers[user.node], user.client.session, user.client.reply)
+        let peer = peers[user.node]
+        let session = user.client.session
+        let reply = user.client.reply
         while !user.isSuspended, let words = user.unsent.first {
             Transaction(words: words.map { Array($0.utf8) }).forEach { command, arguments in
                 var conditions = LoopConditions()

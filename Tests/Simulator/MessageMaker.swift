@@ -51,7 +51,9 @@ public struct MessageMaker {
 
     mutating func claims() -> HandshakeClaims {
         var claims = HandshakeClaims(clusterID: ClusterID(rawValue: wide()), horizon: stamp())
-        (claims.isUnsure, claims.isJoining, claims.hasAssignedID) = (flag(), flag(), flag())
+        claims.isUnsure = flag()
+        claims.isJoining = flag()
+        claims.hasAssignedID = flag()
         claims.isDurable = flag()
         claims.companions = list { $0.wide() }
         return claims
@@ -91,14 +93,16 @@ public struct MessageMaker {
             replica: replica(), incarnation: wide(), name: text(), region: text(), address: try address(),
             status: MemberStatus.allCases[random.below(5)], epoch: number(), cut: stamp(), isForced: flag(),
             isClosed: flag(), isFree: flag(), clientPort: UInt16(truncatingIfNeeded: number()))
-        (entry.shares.forgotMilliseconds, entry.shares.admittedMilliseconds, entry.shares.isOff) = (
-            amount(), amount(), flag()
-        )
-        (entry.shares.restsFromMilliseconds, entry.shares.retiredMilliseconds) = (amount(), amount())
+        entry.shares.forgotMilliseconds = amount()
+        entry.shares.admittedMilliseconds = amount()
+        entry.shares.isOff = flag()
+        entry.shares.restsFromMilliseconds = amount()
+        entry.shares.retiredMilliseconds = amount()
         if flag() {
             let copies = flag() ? UInt8(1 + random.below(255)) : nil
             entry.placement = PlacementOptions(copies: copies, zone: text(), weight: UInt16(random.below(1 << 16)))
-            (entry.placementVersion, entry.placement.isLeaving) = (number(), flag())
+            entry.placementVersion = number()
+            entry.placement.isLeaving = flag()
         }
         return entry
     }

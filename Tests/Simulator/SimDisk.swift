@@ -170,7 +170,10 @@ public final class SimDisk: Disk {
         durableDirectories = durableDirectories.filter { !isInside($0) }
         for (path, node) in names where isInside(path) {
             names[path] = nil
-            if let path = moved(path) { (names[path], durableNames[path]) = (node, node) }
+            if let path = moved(path) {
+                names[path] = node
+                durableNames[path] = node
+            }
         }
         durableDirectories.formUnion(directories.filter(isInside).compactMap(moved))
         directories = Set(directories.compactMap(moved))

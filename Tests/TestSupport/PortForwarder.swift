@@ -10,7 +10,8 @@ public final class PortForwarder: Sendable {
 
     public init(to destination: Int) throws {
         let socket = try LoopbackSocket(backlog: 64)
-        (listener, port) = (socket.descriptor, socket.port)
+        listener = socket.descriptor
+        port = socket.port
         Thread { [weak self, listener] in
             while true {
                 let accepted = accept(listener, nil, nil)

@@ -15,7 +15,8 @@ public final class PseudoTerminal {
     ) throws {
         master = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_CLOEXEC)
         // TIOCSPTLCK and TIOCGPTN, whose names the importer does not take.
-        var (locked, number): (Int32, UInt32) = (0, 0)
+        var locked: Int32 = 0
+        var number: UInt32 = 0
         guard master >= 0, ioctl(master, 0x4004_5431, &locked) == 0, ioctl(master, 0x8004_5430, &number) == 0 else {
             throw TestSupportError("no pseudo-terminal: \(String(cString: strerror(errno)))")
         }

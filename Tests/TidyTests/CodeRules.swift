@@ -97,6 +97,43 @@ enum CodeRules {
         return found
     }
 
+    // MARK: Habits
+
+    /// The comma-separated elements of the list that opens at `start`, and the index of its closing parenthesis.
+    private static func list(at start: Int, in tokens: [Token]) -> (elements: [ArraySlice<Token>], end: Int)? {
+        guard start < tokens.count, tokens[start].isSign("(") else { return nil }
+        var elements: [ArraySlice<Token>] = []
+        var elementStart = start + 1
+        var depth = 0
+        for index in tokens.indices[start...] where tokens[index].kind == .sign {
+            switch tokens[index].text {
+            case "(", "[", "{": depth += 1
+            case ")", "]", "}": depth -= 1
+            case "," where depth == 1:
+                elements.append(tokens[elementStart..<index])
+                elementStart = index + 1
+            default: break
+            }
+            if depth == 0 { return (elements + [tokens[elementStart..<index]], index) }
+        }
+        return nil
+    }
+
+    /// Finds `(a, b) = (x, y)`, also after `let` and `var`. Unpacking one value and matching a pattern are allowed.
+    static func tupleAssignments(_ file: SourceFile) -> [Violation] {
+        let tokens = file.tokens
+        return tokens.indices.dropFirst().filter { start in
+            guard tokens[start].followsSpace, let left = list(at: start, in: tokens), left.elements.count > 1,
+                let right = list(at: left.end + 2, in: tokens), right.elements.count > 1,
+                tokens[left.end + 1].isSign("=")
+            else { return false }
+            let before = tokens[..<start].suffix(3).map(\.text)
+            let isType = before.last == ":" && ["let", "var", "_", "(", ","].contains(before[0]) && before[1] != ")"
+            return !isType && !before.suffix(2).contains("case")
+        }
+        .map { Violation(file, tokens[$0].line, "a tuple assignment: write one assignment per line") }
+    }
+
     // MARK: Around the compiler
 
     /// `x!`, `as!`, `try!` and `Type!`.

@@ -25,6 +25,18 @@ import Testing
         #expect(lines(CodeRules.commandNames(["EXEC"], file)) == [2, 4])
     }
 
+    @Test(
+        "Tuple assignments",
+        arguments: [
+            ("(a, b) = (1, 2)", true), ("let (a, b) = (\nf(1), [2, 3]\n)", true),
+            ("case .c: (self.a, b[0]) = (b[0], a)", true), ("var (a, b): (Int, Int) = (1, 2)", true),
+            ("let (a, b) = f(1, 2)", false), ("var pair: (Int, Int) = (1, 2)", false),
+            ("if case (1, 2) = (a, b) {}", false), ("(a, b) == (1, 2)", false),
+        ])
+    func tupleAssignments(text: String, isFound: Bool) {
+        #expect(lines(CodeRules.tupleAssignments(source("start()\n" + text))) == (isFound ? [2] : []))
+    }
+
     @Test("A package whose rows keep the layers passes")
     func goodPackage() { #expect(LayerRules(layout: layout).checkPackage() == []) }
 

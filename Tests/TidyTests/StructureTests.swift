@@ -111,9 +111,8 @@ import Testing
                 "struct Key { let name: Int }\nlet other = 1 // Keyring",
                 path: "Sources/Support/Base/Keys/Key+Write.swift")
         ])
-        let (swift, page) = (
-            source("let `Unknown` = 1\n  /// See `\(name)`."), source("\nSee `\(name)`.", path: "A.md")
-        )
+        let swift = source("let `Unknown` = 1\n  /// See `\(name)`.")
+        let page = source("\nSee `\(name)`.", path: "A.md")
         for file in [swift, page] { #expect(known.unresolved(in: file).map(\.line) == (resolves ? [] : [2])) }
     }
 }

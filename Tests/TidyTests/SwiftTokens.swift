@@ -102,7 +102,8 @@ struct Tokenizer {
     }
 
     private mutating func readLiteral(hashes: Int) {
-        let (start, startLine) = (at, line)
+        let start = at
+        let startLine = line
         step(hashes)
         let isMultiline = !isC && sees("\"\"\"")
         step(isMultiline ? 3 : 1)
@@ -150,7 +151,8 @@ struct Tokenizer {
     }
 
     private mutating func readCharacter() {
-        let (start, startLine) = (at, line)
+        let start = at
+        let startLine = line
         step()
         while at < bytes.count, byte() != UInt8(ascii: "'") { step(byte() == UInt8(ascii: "\\") ? 2 : 1) }
         step()
@@ -158,7 +160,8 @@ struct Tokenizer {
     }
 
     private mutating func readWordOrSign() {
-        let (start, startLine) = (at, line)
+        let start = at
+        let startLine = line
         while isWordByte(byte()) { at += 1 }
         if at > start {
             append(.word, start..<at, from: start, on: startLine)

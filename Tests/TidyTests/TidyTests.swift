@@ -14,6 +14,10 @@ import Testing
         check(SourceTree.code + [SourceTree.package], except: Exemptions([:]), CodeRules.functionLength)
     }
 
+    @Test("Each assignment has its own line") func tupleAssignments() {
+        check(SourceTree.swift, CodeRules.tupleAssignments)
+    }
+
     @Test("Every file begins with what it is") func opening() { check(SourceTree.code, TextRules.opening) }
 
     @Test("Nothing is left unfinished") func unfinishedWork() { check(SourceTree.all, TextRules.unfinishedWork) }

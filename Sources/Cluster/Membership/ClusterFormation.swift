@@ -83,12 +83,16 @@ public struct ClusterFormation: Sendable {
 
     public mutating func found(_ id: ClusterID) {
         assert(isWaiting, "only a waiting node founds")
-        (phase, hasFounded, forcedStep) = (.member(id), true, nil)
+        phase = .member(id)
+        hasFounded = true
+        forcedStep = nil
     }
 
     public mutating func join(_ id: ClusterID) {
         assert(isWaiting, "only a waiting node joins")
-        (phase, hasJoined, forcedStep) = (.joining(id), true, nil)
+        phase = .joining(id)
+        hasJoined = true
+        forcedStep = nil
     }
 
     public mutating func finishJoining() {
@@ -98,7 +102,11 @@ public struct ClusterFormation: Sendable {
 
     /// `peers` are polled too, because they may have the data of the cluster that the node gives up.
     public mutating func wait(ticket: UInt64, peers: [PeerAddress]) {
-        (phase, self.ticket, contacts, hasFounded, hasJoined) = (.waiting, ticket, [:], false, false)
+        phase = .waiting
+        self.ticket = ticket
+        contacts = [:]
+        hasFounded = false
+        hasJoined = false
         add(peers)
     }
 

@@ -10,7 +10,10 @@ public struct Placement: Equatable, Sendable {
         public var node: UInt8
         public var options: PlacementOptions
 
-        public init(node: UInt8, options: PlacementOptions) { (self.node, self.options) = (node, options) }
+        public init(node: UInt8, options: PlacementOptions) {
+            self.node = node
+            self.options = options
+        }
     }
 
     /// The partition of the tag {a2}, with the users, functions and catalogs. Every member holds it.
@@ -120,7 +123,10 @@ private struct Planner {
     /// Indices into `candidates`, for each partition.
     private(set) var holders = [[Int]](repeating: [], count: Slots.partitionCount)
 
-    init(_ candidates: [Candidate], copies: Int) { (self.candidates, self.copies) = (candidates, copies) }
+    init(_ candidates: [Candidate], copies: Int) {
+        self.candidates = candidates
+        self.copies = copies
+    }
 
     /// Accepts the pairs of partition and node by descending score, as far as zones and shares allow. Partitions that
     /// still lack copies then get another round, with every share one higher.
@@ -155,11 +161,13 @@ private struct Planner {
     private func shares() -> [Int] {
         let partitionCount = Self.spreadPartitions.count
         var shares = [Int](repeating: partitionCount, count: candidates.count)
-        var (copiesLeft, weightLeft) = (partitionCount * copies, candidates.reduce(0) { $0 + $1.weight })
+        var copiesLeft = partitionCount * copies
+        var weightLeft = candidates.reduce(0) { $0 + $1.weight }
         for index in candidates.indices.sorted(by: { candidates[$0].weight > candidates[$1].weight }) {
             let weight = candidates[index].weight
             if copiesLeft * weight > partitionCount * weightLeft {
-                (copiesLeft, weightLeft) = (copiesLeft - partitionCount, weightLeft - weight)
+                copiesLeft -= partitionCount
+                weightLeft -= weight
             } else {
                 shares[index] = (copiesLeft * weight + weightLeft - 1) / weightLeft
             }

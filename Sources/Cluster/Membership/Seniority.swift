@@ -38,12 +38,15 @@ public struct Seniority: Sendable {
         switch (side, episode) {
         case (.larger, _): episode = .none
         case (_, .decided): break
-        case (.smaller, _): (episode, startsAgain) = (.decided, true)
+        case (.smaller, _):
+            episode = .decided
+            startsAgain = true
         case (.equal, .none):
             episode = .undecided(sinceMilliseconds: now.monotonicMilliseconds, clientBytes: clientBytes)
         case (.equal, .undecided(let since, let bytes)):
             guard now.monotonicMilliseconds - since >= Self.decisionMilliseconds else { break }
-            (episode, startsAgain) = (.decided, startsAgain || bytes == clientBytes)
+            episode = .decided
+            startsAgain = startsAgain || bytes == clientBytes
         }
         if !isReady {
             readyUnixMilliseconds = 0

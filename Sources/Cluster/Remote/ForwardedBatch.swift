@@ -92,20 +92,26 @@ final class ForwardedBatch {
         _ session: borrowing Session, user: [UInt8], _ consistency: Consistency,
         _ reply: UnsafeMutablePointer<ReplyWriter>
     ) {
-        (database, isOfPlainSession) = (session.database, !session.needsSlowPath)
+        database = session.database
+        isOfPlainSession = !session.needsSlowPath
         pieces.reserveCapacity(Self.usualCount)
         items.reserveCapacity(Self.usualCount)
         plan.items.reserveCapacity(Self.usualCount)
         start = (reply.pointee.mark, reply.pointee.outputBytes)
         template.consistency = consistency
-        (template.database, template.protocolVersion) = (session.database, reply.pointee.protocolVersion)
-        (template.isNoTouch, template.skipsOwnWrites) = (session.isNoTouch, session.tracking?.skipsOwnWrites == true)
-        (template.address, template.user) = (session.address, user)
+        template.database = session.database
+        template.protocolVersion = reply.pointee.protocolVersion
+        template.isNoTouch = session.isNoTouch
+        template.skipsOwnWrites = session.tracking?.skipsOwnWrites == true
+        template.address = session.address
+        template.user = user
     }
 
     /// For a client that has disconnected: pushes back the element that was popped for it.
     init(restitution words: [[UInt8]], after batch: ForwardedBatch) {
-        (database, start, isOfPlainSession) = (batch.database, batch.start, false)
+        database = batch.database
+        start = batch.start
+        isOfPlainSession = false
         template.database = batch.template.database
         body.append(ItemFlags().rawValue)
         body.append(words: words)
@@ -148,10 +154,12 @@ final class ForwardedBatch {
             appendWhole(.scan(partition: partition))
             guard SlotRoute.isPlainScan(command), let count = SlotRoute.progress(ofScan: arguments)?.count
             else { break }
-            (item.merge, scan) = (.scan, Scan(words: arguments.words, missingCount: count))
+            item.merge = .scan
+            scan = Scan(words: arguments.words, missingCount: count)
         case .writtenHomes:
             appendWhole(.partitions(PartitionSet()))
-            (item.merge, mayBlock) = (.lowest, true)
+            item.merge = .lowest
+            mayBlock = true
         case .nodeAsked, .refused: preconditionFailure("a command for this node was forwarded")
         }
         // CLIENT CACHING applies to one command or transaction.
@@ -164,7 +172,8 @@ final class ForwardedBatch {
     func appendPlain(
         _ command: Command.Reference, _ arguments: Arguments, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) {
-        let (slot, mayWrite) = (Slots.slot(of: arguments[command.pointee.firstKey]), command.pointee.flags.mayWrite)
+        let slot = Slots.slot(of: arguments[command.pointee.firstKey])
+        let mayWrite = command.pointee.flags.mayWrite
         pieces.append(
             Piece(bytes: encode([]) { $0.append(command: arguments) }, target: .slot(slot), mayWrite: mayWrite))
         note(Item(firstPiece: pieces.count - 1, merge: .single), mayWrite: mayWrite, isAnswered: true, reply)
@@ -204,7 +213,10 @@ final class ForwardedBatch {
             }
             piece.mayWrite = transaction.hasWrites
             // A later WATCH in this batch could be taken for the one that this transaction depends on.
-            if isWatching { (piece.watchRole, isComplete) = (.guardedTransaction, true) }
+            if isWatching {
+                piece.watchRole = .guardedTransaction
+                isComplete = true
+            }
             executor.unwatch(session)
         } else if CommandReach(command) == .watch {
             piece.bytes = encode(watchFlag) { $0.append(command: arguments) }
@@ -215,7 +227,9 @@ final class ForwardedBatch {
             body.append(flags.rawValue)
             appendCommand(command, arguments, &code, &executor)
             if CommandReach.mayBlock(command, arguments) {
-                (plan.blockingCommand, mayBlock, isComplete) = (Transaction(keeping: command, arguments), true, true)
+                plan.blockingCommand = Transaction(keeping: command, arguments)
+                mayBlock = true
+                isComplete = true
             }
         }
         piece.bytes = piece.bytes.lowerBound..<body.count
@@ -273,14 +287,18 @@ final class ForwardedBatch {
     func close(_ reply: UnsafeMutablePointer<ReplyWriter>) {
         if !reply.pointee.hasOverflowed { plan.localReplies = reply.pointee.take(from: start.mark) }
         // The client is being disconnected, and its output is gone.
-        if reply.pointee.hasOverflowed { (plan.items, plan.localReplies) = ([], []) }
+        if reply.pointee.hasOverflowed {
+            plan.items = []
+            plan.localReplies = []
+        }
     }
 
     // MARK: Sending
 
     func request(for indexes: [Int], scope: PartitionSet?) -> ForwardedRequest {
         var request = template
-        (request.scope, request.needsScope) = (scope, scope != nil && !mayBlock)
+        request.scope = scope
+        request.needsScope = scope != nil && !mayBlock
         request.slots.reserveCapacity(indexes.count)
         let byteCount = indexes.reduce(0) { $0 + pieces[$1].bytes.count }
         request.body = Array(unsafeUninitializedCapacity: byteCount) { bytes, count in

@@ -110,7 +110,11 @@ public struct ForwardedMessage {
     public let id: UInt64
     public let content: Content
 
-    public init(loop: Int, id: UInt64, _ content: Content) { (self.loop, self.id, self.content) = (loop, id, content) }
+    public init(loop: Int, id: UInt64, _ content: Content) {
+        self.loop = loop
+        self.id = id
+        self.content = content
+    }
 
     /// The loop that handles a message from `sender`; nil if the message is of another protocol.
     public static func receivingLoop(of bytes: [UInt8], from sender: UInt8, loopCount: Int) -> Int? {
@@ -177,7 +181,8 @@ public struct ForwardedMessage {
         let decoded: ForwardedMessage? = bytes.withView { bytes in
             var reader = ByteReader(bytes)
             guard let kind = Kind(rawValue: reader.byte()) else { return nil }
-            let (loop, id) = (reader.figure(), reader.varint())
+            let loop = reader.figure()
+            let id = reader.varint()
             let content: Content =
                 switch kind {
                 case .request: .request(reader.forwardedRequest())
@@ -255,14 +260,17 @@ extension ByteReader {
 
     fileprivate mutating func forwardedRequest() -> ForwardedRequest {
         var request = ForwardedRequest()
-        (request.database, request.protocolVersion) = (Int(byte()), byte())
+        request.database = Int(byte())
+        request.protocolVersion = byte()
         if let consistency = Consistency(rawValue: byte()) { request.consistency = consistency } else { fail() }
         let flags = byte()
-        (request.isNoTouch, request.skipsOwnWrites, request.needsScope) = (
-            flags & 1 != 0, flags & 2 != 0, flags & 4 != 0
-        )
-        (request.address, request.user) = (lengthPrefixed().array, lengthPrefixed().array)
-        (request.scriptHashes, request.scriptTexts) = (words(), words())
+        request.isNoTouch = flags & 1 != 0
+        request.skipsOwnWrites = flags & 2 != 0
+        request.needsScope = flags & 4 != 0
+        request.address = lengthPrefixed().array
+        request.user = lengthPrefixed().array
+        request.scriptHashes = words()
+        request.scriptTexts = words()
         request.codeVersions = vector()
         if flags & 8 != 0 { request.scope = partitionList() }
         request.slots = (0..<count()).map { _ in littleEndian(UInt16.self) }
@@ -275,7 +283,9 @@ extension ByteReader {
     fileprivate mutating func forwardedReply() -> ForwardedReply {
         let ending = ForwardedReply.Ending(rawValue: byte())
         var reply = ForwardedReply(ending ?? .lost)
-        (reply.database, reply.restitution, reply.replies) = (Int(byte()), words(), rest())
+        reply.database = Int(byte())
+        reply.restitution = words()
+        reply.replies = rest()
         if ending == nil || reply.database >= Limits.databasesMax { fail() }
         return reply
     }

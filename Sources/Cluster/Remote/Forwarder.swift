@@ -52,7 +52,10 @@ public final class Forwarder {
     private static let retryMilliseconds: Int64 = 5
 
     public init(node: Node, loop: Int, statistics: LoopStatistics, random: SeededRandom) {
-        (self.node, self.loop, self.statistics, self.random) = (node, loop, statistics, random)
+        self.node = node
+        self.loop = loop
+        self.statistics = statistics
+        self.random = random
     }
 
     public var isIdle: Bool { batchCount == 0 }
@@ -71,7 +74,8 @@ public final class Forwarder {
         precondition((openBatch != nil) == session.pointee.spread.isBatchOpen, "two batches are open")
         let batch = openBatch ?? ForwardedBatch(session.pointee, user: rules(of: session), consistency, reply)
         if openBatch == nil {
-            (openBatch, session.pointee.spread.isBatchOpen) = (batch, true)
+            openBatch = batch
+            session.pointee.spread.isBatchOpen = true
             session.pointee.refreshNeedsSlowPath()
         }
         // It began to watch before the data was spread.
@@ -154,7 +158,8 @@ public final class Forwarder {
 
     private func interrupt(_ client: ForwardingClient, _ interruption: ForwardingClient.Interruption) {
         guard client.batch?.mayBlock == true else { return }
-        (client.interruption, client.timeoutMilliseconds) = (client.interruption ?? interruption, .max)
+        client.interruption = client.interruption ?? interruption
+        client.timeoutMilliseconds = .max
         cancelWait(of: client)
     }
 
@@ -185,7 +190,8 @@ public final class Forwarder {
         if let since = client.refusedSinceMilliseconds, now - since >= RouteTable.patienceMilliseconds {
             answerPending(batch, with: batch.template.consistency == .quorum ? .noQuorumInRegion : .clusterDown)
         }
-        var (index, isPending) = (0, false)
+        var index = 0
+        var isPending = false
         while index < batch.pieces.count {
             if batch.pieces[index].state == .pending {
                 if client.interruption != nil || mayAssign(batch.pieces[index], of: batch) {
@@ -263,7 +269,8 @@ public final class Forwarder {
         let scope = PartitionSet(zip(partitions.array, destinations).filter { $1 == .link(link) }.map { $0.0 })
         if scope != partitions {
             var rest = batch.pieces[index]
-            (rest.target, batch.pieces[index].target) = (.partitions(partitions.subtracting(scope)), .partitions(scope))
+            rest.target = .partitions(partitions.subtracting(scope))
+            batch.pieces[index].target = .partitions(scope)
             batch.pieces.append(rest)
         }
         add(index, of: batch, to: link, scope: scope, client)
@@ -412,11 +419,13 @@ public final class Forwarder {
     ) -> Int {
         let bytes = batch.replyBytes + reply.replies.count
         if bytes > RequestMemory.bytesMin, bytes > RequestMemory(node).temporaryBytesMax { batch.hasOverflowed = true }
-        var (count, written) = (0, PartitionSet())
+        var count = 0
+        var written = PartitionSet()
         reply.replies.withView { bytes in
             var reader = ByteReader(bytes)
             while count < part.pieces.count, !reader.isAtEnd {
-                let (index, answer) = (part.pieces[count], reader.lengthPrefixed())
+                let index = part.pieces[count]
+                let answer = reader.lengthPrefixed()
                 let piece = batch.pieces[index]
                 batch.answer(index, with: batch.hasOverflowed ? .empty : answer)
                 if piece.mayWrite {

@@ -54,12 +54,18 @@ final class ForwardingClient {
     /// The lowest count that is known for writes at homes that were lost.
     private var lostCount: Int?
 
-    init(id: UInt64, address: ClientAddress?) { (self.id, self.address) = (id, address) }
+    init(id: UInt64, address: ClientAddress?) {
+        self.id = id
+        self.address = address
+    }
 
     func begin(_ batch: ForwardedBatch?, now: Int64) {
         precondition(parts.isEmpty, "a batch is replaced while it is under way")
-        (self.batch, startMilliseconds) = (batch, now)
-        (interruption, timeoutMilliseconds, refusedSinceMilliseconds) = (nil, .max, nil)
+        self.batch = batch
+        startMilliseconds = now
+        interruption = nil
+        timeoutMilliseconds = .max
+        refusedSinceMilliseconds = nil
     }
 
     func uses(_ link: LinkEnd, for partitions: PartitionSet) -> Bool {

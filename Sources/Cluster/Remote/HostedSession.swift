@@ -42,7 +42,9 @@ public final class HostedSession {
     public var restitution: [[UInt8]] = []
 
     public init(_ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>, on node: Node) {
-        (self.session, self.reply, self.node) = (session, reply, node)
+        self.session = session
+        self.reply = reply
+        self.node = node
         session.pointee.spread.isHosted = true
     }
 
@@ -61,15 +63,21 @@ public final class HostedSession {
 
     public func begin(_ request: ForwardedRequest, _ host: some CommandHost) {
         precondition(self.request == nil, "a session has two requests")
-        (self.request, offset, ending) = (request, 0, nil)
-        (session.pointee.database, session.pointee.isNoTouch) = (request.database, request.isNoTouch)
-        (session.pointee.address, session.pointee.spread.scope) = (request.address, request.scope)
-        (reply.pointee.protocolVersion, session.pointee.consistency) = (request.protocolVersion, request.consistency)
+        self.request = request
+        offset = 0
+        ending = nil
+        session.pointee.database = request.database
+        session.pointee.isNoTouch = request.isNoTouch
+        session.pointee.address = request.address
+        session.pointee.spread.scope = request.scope
+        reply.pointee.protocolVersion = request.protocolVersion
+        session.pointee.consistency = request.consistency
         session.pointee.refreshNeedsSlowPath()
         if request.user != rules {
             guard let user = request.user.isEmpty ? User.unrestricted : node.users.user(portableRules: request.user)
             else { return ending = .finished }
-            (session.pointee.user, rules) = (user, request.user)
+            session.pointee.user = user
+            rules = request.user
         }
         if !node.scripts.knows(request.scriptHashes, afterAdding: request.scriptTexts) { ending = .needsScripts }
         // The origin asks again, until its FUNCTION LOAD has arrived.
@@ -92,7 +100,8 @@ public final class HostedSession {
                 else { return true }
                 body.begin(bytes.dropFirst(offset))
                 guard startItem(request, host) else { return ending != nil }
-                (offset, isItemRunning) = (offset + body.bytes.offset, true)
+                offset += body.bytes.offset
+                isItemRunning = true
             }
             return false
         }
@@ -168,14 +177,18 @@ public final class HostedSession {
     private func track(_ flags: ItemFlags, _ request: ForwardedRequest) {
         if session.pointee.tracking?.skipsOwnWrites != request.skipsOwnWrites {
             var tracking = Tracking()
-            (tracking.mode, tracking.skipsOwnWrites) = (.optIn, request.skipsOwnWrites)
+            tracking.mode = .optIn
+            tracking.skipsOwnWrites = request.skipsOwnWrites
             node.listeners.tracking.set(tracking, of: session)
         }
         session.pointee.tracking?.hasException = flags.contains(.isTracked)
     }
 
     /// The item that is under way has been withdrawn before it had any effect.
-    public func stop(_ ending: ForwardedReply.Ending = .finished) { (isItemRunning, self.ending) = (false, ending) }
+    public func stop(_ ending: ForwardedReply.Ending = .finished) {
+        isItemRunning = false
+        self.ending = ending
+    }
 
     /// The output now ends with a reply that takes the place of another, and the later replies are about to follow.
     public func noteReplacedReply(endingAt formerEnd: Int) {
@@ -194,7 +207,8 @@ public final class HostedSession {
     /// Call once `run` has reported the end, and the replies may leave the node.
     public func finish() -> ForwardedReply {
         var answer = ForwardedReply(ending ?? .finished)
-        (answer.database, answer.restitution) = (session.pointee.database, exchange(&restitution, with: []))
+        answer.database = session.pointee.database
+        answer.restitution = exchange(&restitution, with: [])
         let output = reply.pointee.takeAll()
         if reply.pointee.hasOverflowed || output.count > BodyReader.bytesMax / 2 {
             answer.ending = .overflowed
@@ -211,7 +225,8 @@ public final class HostedSession {
         }
         reply.pointee.buffer.shrink(to: 1 << 12)
         replyEnds.removeAll(keepingCapacity: replyEnds.count <= 64)
-        (request, session.pointee.migration) = (nil, nil)
+        request = nil
+        session.pointee.migration = nil
         return answer
     }
 }

@@ -27,7 +27,8 @@ enum ReplyMerge {
             cursor = reader.rest.slice(0, length)
             reader.rest = reader.rest.dropFirst(length + 2)
             guard let count = reader.number(after: "*") else { return nil }
-            (keyCount, keys) = (count, reader.rest)
+            keyCount = count
+            keys = reader.rest
         }
     }
 

@@ -47,7 +47,8 @@ final class CacheInvalidations {
             for index in subscribers.indices { subscribers[index].hasMissedWrites = false }
         }
         return subscribers.filter(\.isTracking).compactMap { subscriber in
-            let (node, isEverything) = (subscriber.sender.node, writes.hasFlushed || subscriber.hasMissedWrites)
+            let node = subscriber.sender.node
+            let isEverything = writes.hasFlushed || subscriber.hasMissedWrites
             guard isEverything || !writes.keys.isEmpty else { return nil }
             var bytes = ByteBuffer()
             bytes.append([StrongMessageKind.invalidations.rawValue, isEverything ? 1 : 0])
@@ -64,7 +65,8 @@ final class CacheInvalidations {
         var reader = ByteReader(bytes.dropFirst(1))
         if reader.byte() == 1 { node.listeners.tracking.invalidateStrongKeys(node) }
         while !reader.isAtEnd {
-            let (writer, key) = (reader.varint(), reader.lengthPrefixed().array)
+            let writer = reader.varint()
+            let key = reader.lengthPrefixed().array
             guard reader.isValid else { return }
             node.listeners.tracking.invalidate(strongKey: key, writtenBy: writer == 0 ? nil : writer, node)
         }
@@ -107,7 +109,8 @@ struct CacheSubscriptions {
     func resubscriptions(to ids: [KeyspaceID], _ node: Node) -> [AddressedMessage] {
         ids.compactMap { id in
             var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: 0, index: 0))
-            (request.intent, request.trackingGeneration) = (.resubscribe, node.listeners.tracking.generation)
+            request.intent = .resubscribe
+            request.trackingGeneration = node.listeners.tracking.generation
             return routes[id]?.owner.map { AddressedMessage(node: $0, bytes: request.encoded) }
         }
     }

@@ -33,7 +33,8 @@ public final class CatalogKeeper {
         var hasWarned = false
 
         init(sinceMilliseconds: Int64, generation: UInt64) {
-            (self.sinceMilliseconds, self.generation) = (sinceMilliseconds, generation)
+            self.sinceMilliseconds = sinceMilliseconds
+            self.generation = generation
         }
     }
 
@@ -126,7 +127,8 @@ public final class CatalogKeeper {
         let mayWrite = mayWrite && node.shutGate == nil && !executor.reserved.contains(StoredUsers.partition)
         if mayWrite, !node.isLoading { writeEdits(&executor) }
         let contents = node.cluster.keyspaces.contents
-        (seenGeneration, nextStepMilliseconds) = (contents.generation, node.isLoading ? now + 100 : .max)
+        seenGeneration = contents.generation
+        nextStepMilliseconds = node.isLoading ? now + 100 : .max
         if node.isLoading { return }
         // Decisions are made only while they can be written at once, so that none rests on an outdated catalog.
         // A vote can arrive before its wish, and the loops stop CRDT commands only for the wish.
@@ -178,7 +180,9 @@ public final class CatalogKeeper {
     /// Whether the catalog is on the disk as it was when the entry reached this stage.
     private func isDurable(_ progress: Progress, at stage: Progress.Stage) -> Bool {
         if progress.stage != stage {
-            (progress.stage, progress.position, progress.isPosted) = (stage, node.backlog.end, false)
+            progress.stage = stage
+            progress.position = node.backlog.end
+            progress.isPosted = false
         }
         if node.backlog.log == nil || node.isOnDisk(progress.position) { return true }
         wantsSync = true
@@ -210,7 +214,8 @@ public final class CatalogKeeper {
     /// A creator that is down may have opened its wish, and decides when it returns. Once it has left the cluster, only
     /// a member can still know of an opening, so the wish is dropped when every member has said that it knows none.
     private func reviewOldWish(_ entry: KeyspaceCatalog.Entry, _ progress: Progress) {
-        let (own, members) = (node.replica.node, node.memberNodes)
+        let own = node.replica.node
+        let members = node.memberNodes
         guard members.contains(entry.creator) else {
             let isAgreed = entry.orphanedBy.isSuperset(of: members)
             guard isAgreed || !entry.orphanedBy.contains(own) else { return }

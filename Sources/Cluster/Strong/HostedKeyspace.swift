@@ -40,7 +40,8 @@ final class HostedKeyspace {
         "TRYAGAIN The keyspace's owner has not yet received the function libraries of this node")
 
     init(_ id: KeyspaceID, _ definition: KeyspaceDefinition, _ runner: RequestExecutor) {
-        (self.id, self.runner) = (id, runner)
+        self.id = id
+        self.runner = runner
         state = KeyspaceState(definition, on: runner.node)
         scope = KeyspaceScope(Keyspace(id, definition, isOpen: true), state.partition)
     }
@@ -68,10 +69,13 @@ final class HostedKeyspace {
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             state.partition.pointee.endSweepPause()
             isUpkeepBehind = maintainAsFollower()
-            (role, reportedSummary) = (.owner(KeyspaceOwner(ballot, state, scope, runner)), nil)
+            role = .owner(KeyspaceOwner(ballot, state, scope, runner))
+            reportedSummary = nil
         case .stop:
             owner?.dropClients()
-            (role, requests, parked) = (.unreadable, [], [])
+            role = .unreadable
+            requests = []
+            parked = []
             report(.stopped)
         case .pause(let isPaused): owner?.isPaused = isPaused
         case .beginSnapshot: report(state.beginSnapshot())

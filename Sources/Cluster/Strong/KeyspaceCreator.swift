@@ -34,7 +34,10 @@ struct KeyspaceCreator {
 
     private var timeoutMilliseconds: Int64 { max(10_000, node.cluster.keyspaces.timeoutMilliseconds) }
 
-    init(node: Node, random: SeededRandom) { (self.node, self.random) = (node, random) }
+    init(node: Node, random: SeededRandom) {
+        self.node = node
+        self.random = random
+    }
 
     mutating func makeID(scanTag: Int) -> KeyspaceID {
         KeyspaceID(rawValue: (random.next() | 0x100) & ~0xFF | UInt64(scanTag))
@@ -52,7 +55,8 @@ struct KeyspaceCreator {
     /// Opens or drops a wish of this node, once its votes allow that.
     mutating func decide(_ entry: KeyspaceCatalog.Entry, ageMilliseconds: Int64) -> [Transaction] {
         guard entry.creator == node.replica.node, let definition = entry.definition else { return [] }
-        var (needed, applicants) = (Set(node.memberNodes), [Applicant]())
+        var needed = Set(node.memberNodes)
+        var applicants = [Applicant]()
         var verdict: Verdict?
         for (voter, vote) in entry.votes.sorted(by: { $0.key < $1.key }) {
             switch vote {
@@ -153,7 +157,8 @@ struct KeyspaceCreator {
     private mutating func advance(
         _ creation: inout Creation, _ catalog: KeyspaceCatalog, mayWrite: Bool, _ edits: inout [Transaction], now: Int64
     ) -> String? {
-        let (definition, isLate) = (creation.definition, now >= creation.deadlineMilliseconds)
+        let definition = creation.definition
+        let isLate = now >= creation.deadlineMilliseconds
         let live = catalog.entries.filter(\.isLive)
         let same = live.filter { $0.definition?.isRepeated(by: definition) == true }
         if let open = same.first(where: \.isOpen) {
@@ -169,7 +174,9 @@ struct KeyspaceCreator {
                     ? nil : "-ERR this node accepts no writes; the keyspace may still be created"
             }
             switch verdicts.removeValue(forKey: wish) {
-            case .outranked: (creation.wish, creation.nextWishMilliseconds) = (nil, now + 300)
+            case .outranked:
+                creation.wish = nil
+                creation.nextWishMilliseconds = now + 300
             case .refused(let reason): return "-ERR " + reason
             case nil: return "-ERR the keyspace was dropped while it was being created"
             }
@@ -183,7 +190,8 @@ struct KeyspaceCreator {
         let usedTags = Set(live.map(\.id.scanTag))
         let id = makeID(scanTag: (0..<256).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
         var wished = definition
-        (wished.hashSeed, creation.wish) = (random.next(), id)
+        wished.hashSeed = random.next()
+        creation.wish = id
         edits.append(
             .setCatalogFields([(KeyspaceCatalog.Field.wish.name(of: id), [node.replica.node] + wished.encoded)]))
         return nil

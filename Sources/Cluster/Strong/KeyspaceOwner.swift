@@ -49,7 +49,10 @@ final class KeyspaceOwner {
 
     init(_ ballot: Ballot, _ state: KeyspaceState, _ scope: KeyspaceScope, _ runner: RequestExecutor) {
         invalidations = CacheInvalidations(of: scope.writes)
-        (self.ballot, self.state, self.scope, self.runner) = (ballot, state, scope, runner)
+        self.ballot = ballot
+        self.state = state
+        self.scope = scope
+        self.runner = runner
     }
 
     private var faults: StrongFaults { runner.faults }
@@ -60,7 +63,8 @@ final class KeyspaceOwner {
 
     /// Whether an idle owner has to advance the log's time: for the sweep, or for the TTLs that stale reads show.
     func isTimeDue(wallMilliseconds now: Int64) -> Bool {
-        let (age, deadline) = (now - state.timeMilliseconds, state.partition.pointee.earliestDeadlineMilliseconds)
+        let age = now - state.timeMilliseconds
+        let deadline = state.partition.pointee.earliestDeadlineMilliseconds
         timedWaiters.removeAll(where: \.isClaimed)
         if state.isClosed { return false }
         if state.rows.awaitsAging(wallMilliseconds: now), age >= 1000 { return true }
@@ -127,7 +131,8 @@ final class KeyspaceOwner {
 
     /// `failure`: answer with this error, unless the request has an outcome already.
     func handle(_ queued: QueuedRequest, failure: CommandError? = nil) {
-        let (request, id) = (queued.request, queued.id)
+        let request = queued.request
+        let id = queued.id
         invalidations.note(request, from: queued.sender)
         state.partition.pointee.hasTrackers = scope.writes.isWanted
         if request.intent == .resubscribe { return }
@@ -135,7 +140,8 @@ final class KeyspaceOwner {
         var client = clients.removeValue(forKey: id.slotKey) ?? Client(id: id, sender: queued.sender)
         if let waiter = client.waiter.take(), waiter.claim() { runner.executor.dequeue(waiter) }
         if client.watch != request.watch || request.intent == .release { runner.unwatch(id.slotKey, &client.watch) }
-        (client.id, client.sender) = (id, queued.sender)
+        client.id = id
+        client.sender = queued.sender
         let frameBytes = runner.frames.bytes.count
         if let outcome = outcome(of: request, &client, failure: failure) {
             let isOmitted = faults.contains(.omitsRowWithoutWrite) && runner.frames.bytes.count == frameBytes
@@ -152,7 +158,8 @@ final class KeyspaceOwner {
 
     /// The answer to a retry, or to a request that a later one of its request slot has overtaken.
     private func earlierOutcome(of queued: QueuedRequest) -> [UInt8]? {
-        let (id, row) = (queued.id, state.rows[queued.id.slotKey])
+        let id = queued.id
+        let row = state.rows[queued.id.slotKey]
         if let row, row.number == id.number { return row.outcome.isEmpty ? Outcome.forgotten.encoded : row.outcome }
         let client = clients[id.slotKey]
         let latest = max(row?.number ?? 0, client?.id.number ?? 0)

@@ -36,7 +36,8 @@ public final class KeyspaceState {
 
     /// The keys count toward the memory of `node`.
     public init(_ definition: KeyspaceDefinition, on node: Node? = nil) {
-        (self.definition, self.node) = (definition, node)
+        self.definition = definition
+        self.node = node
         partition.initialize(
             to: Partition(index: 0, replica: Replica(node: 1, generation: 0), hashSeed: definition.hashSeed))
     }
@@ -53,7 +54,8 @@ public final class KeyspaceState {
 
     var summary: KeyspaceSummary {
         var summary = KeyspaceSummary()
-        (summary.index, summary.keys) = (index, keyCount)
+        summary.index = index
+        summary.keys = keyCount
         summary.memoryBytes = partition.pointee.usedBytes + reportedBytes
         summary.volatileKeys = partition.pointee.volatileCount(database: definition.database)
         return summary
@@ -95,7 +97,8 @@ public final class KeyspaceState {
     {
         let version = reader.byte()
         guard version == formatVersion else { throw .version(what, found: Int(version), spoken: Int(formatVersion)) }
-        let (timeMilliseconds, isClosed) = (reader.littleEndian(Int64.self), reader.byte() != 0)
+        let timeMilliseconds = reader.littleEndian(Int64.self)
+        let isClosed = reader.byte() != 0
         guard 0..<1 << 48 ~= timeMilliseconds else { throw .malformed(what) }
         return (timeMilliseconds, isClosed)
     }
@@ -114,7 +117,8 @@ public final class KeyspaceState {
 
     private func apply(_ payload: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         var entry = try KeyspaceEntry(payload)
-        (timeMilliseconds, isClosed) = (entry.timeMilliseconds, entry.isClosed)
+        timeMilliseconds = entry.timeMilliseconds
+        isClosed = entry.isClosed
         guard rows.read(entry.rows, timeMilliseconds: timeMilliseconds) else { throw .malformed("an entry") }
         index += 1
         while let (header, records) = try entry.frames.next() {

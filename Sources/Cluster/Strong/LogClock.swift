@@ -23,11 +23,14 @@ struct LogClock {
             now.monotonicMilliseconds - (jumpedAtMilliseconds ?? now.monotonicMilliseconds) < Self.distrustMilliseconds
                 || isDisputed
         else {
-            (offsetMilliseconds, jumpedAtMilliseconds, unixMilliseconds) = (offset, nil, now.unixMilliseconds)
+            offsetMilliseconds = offset
+            jumpedAtMilliseconds = nil
+            unixMilliseconds = now.unixMilliseconds
             isUnusable = isDisputed
             return false
         }
-        (unixMilliseconds, isUnusable) = (now.monotonicMilliseconds + trusted, false)
+        unixMilliseconds = now.monotonicMilliseconds + trusted
+        isUnusable = false
         guard jumpedAtMilliseconds == nil else { return false }
         jumpedAtMilliseconds = now.monotonicMilliseconds
         return true

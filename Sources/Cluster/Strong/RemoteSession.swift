@@ -51,7 +51,10 @@ public final class RemoteSession {
         /// The commands of `task`, for the case that only the first ones run.
         var unfinished: (request: StrongRequest, mode: ReadMode, scripts: [Script], scriptMilliseconds: Int64?)?
 
-        init(_ address: ClientAddress?, requestSlot: Int) { (self.address, self.requestSlot) = (address, requestSlot) }
+        init(_ address: ClientAddress?, requestSlot: Int) {
+            self.address = address
+            self.requestSlot = requestSlot
+        }
     }
 
     private enum Task {
@@ -81,7 +84,9 @@ public final class RemoteSession {
 
     /// `leaseMilliseconds` is later than any time at which an earlier process of this node ran.
     public init(node: Node, loop: Int, statistics: LoopStatistics, leaseMilliseconds: Int64) {
-        (self.node, self.loop, self.statistics) = (node, loop, statistics)
+        self.node = node
+        self.loop = loop
+        self.statistics = statistics
         tracker = RequestTracker(node, firstNumber: UInt64(max(leaseMilliseconds, 0)) << 20)
     }
 
@@ -123,15 +128,15 @@ public final class RemoteSession {
         session.pointee.strong.openKeyspace = nil
         session.pointee.refreshNeedsSlowPath()
         guard var request = builder.finish(reply) else { preconditionFailure("no request is open") }
-        let (client, mode) = (client(of: session), session.pointee.strong.readMode)
+        let client = client(of: session)
+        let mode = session.pointee.strong.readMode
         request.allowsStaleState = mode != .consistent && !request.mayWrite && !builder.needsOwner
         if builder.needsUser { request.user = rules(of: session.pointee.user, client) }
         if builder.plan.endsWithWatch, !client.watched.contains(request.keyspace) {
             client.watched.append(request.keyspace)
         }
-        (client.task, client.database) = (
-            .commands(builder.plan, protocolVersion: request.protocolVersion), request.database
-        )
+        client.task = .commands(builder.plan, protocolVersion: request.protocolVersion)
+        client.database = request.database
         guard request.body.count <= BodyReader.bytesMax else {
             let error = Array("ERR the request is too large for a strong keyspace".utf8)
             return complete(client, request.keyspace, .refused(error))
@@ -160,8 +165,12 @@ public final class RemoteSession {
     {
         guard let request = client.unfinished?.request, request.maySplit else { return false }
         let count = replies.withView { bytes in
-            var (reader, count) = (ByteReader(bytes), 0)
-            while !reader.isAtEnd { (_, count) = (reader.lengthPrefixed(), count + 1) }
+            var reader = ByteReader(bytes)
+            var count = 0
+            while !reader.isAtEnd {
+                _ = reader.lengthPrefixed()
+                count += 1
+            }
             return count
         }
         guard count > 0, count < plan.items.count else { return false }
@@ -185,7 +194,8 @@ public final class RemoteSession {
         else { return }
         guard let id = rest.popFirst() else { return events.append(.completed(address, Completion(output: reply))) }
         var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
-        (request.intent, request.trackingGeneration) = (.subscribe, node.listeners.tracking.generation)
+        request.intent = .subscribe
+        request.trackingGeneration = node.listeners.tracking.generation
         if id == watch?.keyspace { request.watch = watch?.token }
         client.task = .subscribing(rest: rest, watch: watch, reply: reply)
         tracker.start(request, now: now)
@@ -196,15 +206,18 @@ public final class RemoteSession {
         _ command: Command.Reference, _ arguments: Arguments, from keyspaces: [Keyspace],
         session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, now: Int64
     ) {
-        let (client, reach) = (client(of: session), CommandReach(command))
+        let client = client(of: session)
+        let reach = CommandReach(command)
         let watch = session.pointee.strong.watch?.keyspace
         var request = makeRequest(for: watch ?? keyspaces[0].id, session, reply)
         var body = ByteBuffer()
         body.append(ItemFlags().rawValue)
         body.append(command: arguments)
-        (request.body, request.user) = (body.array, rules(of: session.pointee.user, client))
+        request.body = body.array
+        request.user = rules(of: session.pointee.user, client)
         request.migration = session.pointee.migration.take()
-        (request.mayWrite, request.intent) = (command.pointee.flags.mayWrite, reach == .drop ? .close : .run)
+        request.mayWrite = command.pointee.flags.mayWrite
+        request.intent = reach == .drop ? .close : .run
         // A digest compares copies, so each node asks for its own.
         let mode = reach == .digest ? .nearest : session.pointee.strong.readMode
         if reach == .kill {
@@ -220,9 +233,12 @@ public final class RemoteSession {
     ) -> StrongRequest {
         let client = client(of: session)
         var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
-        (request.database, request.protocolVersion) = (session.pointee.database, reply.pointee.protocolVersion)
-        (request.isNoTouch, request.events) = (session.pointee.isNoTouch, node.listeners.audience.events)
-        (request.minimumIndex, request.isOriginFull) = (client.seenIndexes[id] ?? 0, node.memory.isFullForStrongKeys)
+        request.database = session.pointee.database
+        request.protocolVersion = reply.pointee.protocolVersion
+        request.isNoTouch = session.pointee.isNoTouch
+        request.events = node.listeners.audience.events
+        request.minimumIndex = client.seenIndexes[id] ?? 0
+        request.isOriginFull = node.memory.isFullForStrongKeys
         request.trackingGeneration = node.listeners.tracking.generation
         if let watch = session.pointee.strong.watch, watch.keyspace == id { request.watch = watch.token }
         return request
@@ -283,7 +299,8 @@ public final class RemoteSession {
             return freeSlots.append(client.requestSlot)
         }
         var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
-        (request.intent, client.task) = (.release, .cleanup)
+        request.intent = .release
+        client.task = .cleanup
         tracker.start(request, now: now)
     }
 
@@ -354,7 +371,10 @@ public final class RemoteSession {
         var body = ByteBuffer()
         body.append(ItemFlags().rawValue)
         body.append(words: restitution)
-        (request.body, request.database, request.mayWrite, client.task) = (body.array, client.database, true, .cleanup)
+        request.body = body.array
+        request.database = client.database
+        request.mayWrite = true
+        client.task = .cleanup
         tracker.start(request, now: now)
     }
 
@@ -374,7 +394,9 @@ public final class RemoteSession {
         if case .gathering = client.task { return continueGathering(client, after: .refused(error), now: now) }
         if let sent, case .commands(let plan, _, _) = client.task, plan.blockingCommand != nil {
             let orphan = Client(nil, requestSlot: client.requestSlot)
-            (orphan.task, orphan.database, orphan.watched) = (.cleanup, client.database, client.watched)
+            orphan.task = .cleanup
+            orphan.database = client.database
+            orphan.watched = client.watched
             clientsBySlot[client.requestSlot] = orphan
             assignSlot(to: client)
             tracker.keepCancelling(sent, now: now)
@@ -405,7 +427,8 @@ public final class RemoteSession {
         }
         switch outcome {
         case .done(let replies, let watch, _):
-            (token, completion.scriptCalls) = (watch ?? .unknown, details.calls)
+            token = watch ?? .unknown
+            completion.scriptCalls = details.calls
             completion.uncachedKeys = plan.uncachedKeys + details.readKeys
             completion.output = replies.withView { bytes in
                 var reader = ByteReader(bytes)
@@ -455,7 +478,8 @@ public final class RemoteSession {
             return events.append(.completed(address, completion))
         }
         var request = template
-        (request.keyspace, request.minimumIndex) = (id, client.seenIndexes[id] ?? 0)
+        request.keyspace = id
+        request.minimumIndex = client.seenIndexes[id] ?? 0
         if id != watch { request.watch = nil }
         client.task = .gathering(template, mode, rest: rest, replies: replies, watch: watch)
         tracker.start(request, mode, now: now)

@@ -42,19 +42,22 @@ public struct ReplyPlan {
         var rest = self
         rest.items = items[count...].map { item in
             var item = item
-            (item.localEnd, item.bodyEnd) = (item.localEnd - last.localEnd, item.bodyEnd - last.bodyEnd)
+            item.localEnd -= last.localEnd
+            item.bodyEnd -= last.bodyEnd
             return item
         }
         rest.localReplies.removeFirst(last.localEnd)
         items.removeSubrange(count...)
         localReplies.removeSubrange(last.localEnd...)
-        (endsWithWatch, uncachedKeys) = (false, [])
+        endsWithWatch = false
+        uncachedKeys = []
         return rest
     }
 
     /// Merges the replies of the items, which `next` yields in order, with the local ones.
     public func output(expectedBytes: Int = 0, _ next: (Item) -> ByteView) -> [UInt8] {
-        var (output, localStart) = ([UInt8](), 0)
+        var output = [UInt8]()
+        var localStart = 0
         output.reserveCapacity(expectedBytes + localReplies.count)
         for item in items {
             if localStart < item.localEnd { output += localReplies[localStart..<item.localEnd] }
@@ -86,7 +89,11 @@ final class RequestBuilder {
 
     func begin(_ request: StrongRequest, at reply: UnsafeMutablePointer<ReplyWriter>) {
         precondition(self.request == nil, "two requests are open")
-        (self.request, scripts, plan, needsOwner, needsUser) = (request, [], ReplyPlan(), false, false)
+        self.request = request
+        scripts = []
+        plan = ReplyPlan()
+        needsOwner = false
+        needsUser = false
         scriptMilliseconds = nil
         start = (reply.pointee.mark, reply.pointee.outputBytes)
     }
@@ -109,8 +116,12 @@ final class RequestBuilder {
             body.append(varint: transaction.queue.count)
             transaction.forEach { appendCommand($0, $1, session, &executor) }
             // The owner checks the permissions again, which may have changed since the commands were queued.
-            (mayWrite, needsUser) = (transaction.hasWrites, true)
-            if session.pointee.strong.watch.take() != nil { (needsOwner, session.pointee.watchedBytes) = (true, 0) }
+            mayWrite = transaction.hasWrites
+            needsUser = true
+            if session.pointee.strong.watch.take() != nil {
+                needsOwner = true
+                session.pointee.watchedBytes = 0
+            }
         } else {
             plan.endsWithWatch = CommandReach(command) == .watch
             // The owner holds the keys, but only this node can evict the client.
@@ -186,7 +197,10 @@ final class RequestBuilder {
         body.shrink(to: 1 << 16)
         if !reply.pointee.hasOverflowed { plan.localReplies = reply.pointee.take(from: mark) }
         // The client is being disconnected, and its output is gone.
-        if reply.pointee.hasOverflowed { (plan.items, plan.localReplies) = ([], []) }
+        if reply.pointee.hasOverflowed {
+            plan.items = []
+            plan.localReplies = []
+        }
         return request
     }
 }
@@ -221,7 +235,9 @@ public struct CodeLookup {
     ) -> Need {
         let node = executor.node
         if generation != node.scripts.generation || loaded.count > Self.loadedMax {
-            (loaded, versions, generation) = ([:], nil, node.scripts.generation)
+            loaded = [:]
+            versions = nil
+            generation = node.scripts.generation
         }
         let isReserved = executor.reserved.contains(StoredCode.partition)
         switch call.source {

@@ -73,10 +73,12 @@ final class RequestExecutor {
 
     /// `watch` is the token under which the request slot watches keys here. `ballot` is nil for a read of a committed state.
     func run(_ request: StrongRequest, _ id: RequestID, watch: inout WatchToken?, ballot: Ballot?) -> Result {
-        let (session, reply) = (client.session, client.reply)
+        let session = client.session
+        let reply = client.reply
         session.pointee = Session(id: id.slotKey, isAuthenticated: true)
         session.pointee.database = request.database
-        (session.pointee.strong.isHosted, session.pointee.migration) = (true, request.migration)
+        session.pointee.strong.isHosted = true
+        session.pointee.migration = request.migration
         if request.reportsReads { session.pointee.tracking = Tracking() }
         executor.monitoredCalls = request.reportsCalls ? [] : nil
         session.pointee.strong.isShortOfMemory = request.isOriginFull || node.memory.isFullForStrongKeys
@@ -165,7 +167,8 @@ final class RequestExecutor {
         _ command: Command.Reference?, _ arguments: Arguments, _ flags: ItemFlags, _ run: inout ItemRun,
         _ watch: inout WatchToken?
     ) {
-        let (session, reply) = (client.session, client.reply)
+        let session = client.session
+        let reply = client.reply
         if let refusal = refusal(command, run) { return executor.refuse(refusal, reply) }
         guard let command else { return }
         if CommandReach(command) == .watch {
@@ -198,7 +201,8 @@ final class RequestExecutor {
     }
 
     private func runTransaction(_ count: Int, _ flags: ItemFlags, _ run: inout ItemRun, _ watch: inout WatchToken?) {
-        let (session, reply) = (client.session, client.reply)
+        let session = client.session
+        let reply = client.reply
         session.pointee.beginTransaction()
         var failure: CommandError?
         for _ in 0..<count {

@@ -46,7 +46,8 @@ struct RequestRows {
     mutating func read(_ bytes: ByteView, timeMilliseconds: Int64) -> Bool {
         var reader = ByteReader(bytes)
         while !reader.isAtEnd {
-            let (slotKey, number) = (reader.littleEndian(UInt64.self), reader.littleEndian(UInt64.self))
+            let slotKey = reader.littleEndian(UInt64.self)
+            let number = reader.littleEndian(UInt64.self)
             self[slotKey] = Row(
                 number: number, outcome: reader.lengthPrefixed().array, timeMilliseconds: timeMilliseconds)
         }

@@ -30,7 +30,9 @@ final class RequestTracker {
         var startUnixMilliseconds: Int64 = 0
 
         init(_ request: StrongRequest, _ readMode: ReadMode, _ scripts: [Script], startMilliseconds: Int64) {
-            (self.request, self.readMode, self.scripts) = (request, readMode, scripts)
+            self.request = request
+            self.readMode = readMode
+            self.scripts = scripts
             self.startMilliseconds = startMilliseconds
         }
     }
@@ -53,7 +55,10 @@ final class RequestTracker {
     private static let tickMillisecondsMin: Int64 = 5
     private static let probeMillisecondsMin: Int64 = 25
 
-    init(_ node: Node, firstNumber: UInt64) { (self.node, nextNumber) = (node, firstNumber) }
+    init(_ node: Node, firstNumber: UInt64) {
+        self.node = node
+        nextNumber = firstNumber
+    }
 
     func isPending(requestSlot: Int) -> Bool { requestSlot < pending.count && pending[requestSlot] != nil }
 
@@ -84,7 +89,8 @@ final class RequestTracker {
         pending.probeMilliseconds = now + Self.probeMillisecondsMin
         guard let destination = destination(of: pending, routes[pending.request.keyspace]) else { return }
         var probe = StrongRequest(keyspace: pending.request.keyspace, requestSlot: pending.request.requestSlot)
-        (probe.number, probe.intent) = (pending.request.number, .probeScript)
+        probe.number = pending.request.number
+        probe.intent = .probeScript
         messages.append(AddressedMessage(node: destination, bytes: probe.encoded))
     }
 
@@ -132,7 +138,9 @@ final class RequestTracker {
     /// Ends the wait of a blocking command. Only the owner can say whether it has been served meanwhile.
     func cancel(requestSlot: Int, now: Int64) {
         guard let pending = pending[requestSlot], pending.request.intent == .run else { return }
-        (pending.request.intent, pending.request.body, pending.timerMilliseconds) = (.cancel, [], .max)
+        pending.request.intent = .cancel
+        pending.request.body = []
+        pending.timerMilliseconds = .max
         awaitOutcome(of: pending, now: now)
         send(pending, now: now)
     }
@@ -157,7 +165,8 @@ final class RequestTracker {
         switch reply.outcome {
         case .blocked(let timeoutMilliseconds, let body):
             guard pending.request.intent == .run, sender == routes[pending.request.keyspace]?.owner else { return }
-            (pending.request.body, pending.giveUpMilliseconds) = (body, nil)
+            pending.request.body = body
+            pending.giveUpMilliseconds = nil
             // Add one, because the first millisecond was partly over.
             if timeoutMilliseconds > 0 {
                 setTimer(of: pending, to: pending.startMilliseconds + timeoutMilliseconds + 1)
@@ -192,7 +201,8 @@ final class RequestTracker {
     /// may still have the waiter, or have popped an element for it.
     func keepCancelling(_ request: consuming StrongRequest, now: Int64) {
         let requestSlot = request.requestSlot.index
-        (request.intent, request.body) = (.cancel, [])
+        request.intent = .cancel
+        request.body = []
         let orphan = Pending(request, .consistent, [], startMilliseconds: now)
         orphan.giveUpMilliseconds = now + RequestRows.keptMilliseconds / 2
         orphan.sendCount = 1

@@ -81,7 +81,8 @@ enum Outcome {
     fileprivate init?(reading reader: inout ByteReader) {
         switch reader.byte() {
         case 0:
-            let (watch, restitution) = (reader.watch(), reader.words())
+            let watch = reader.watch()
+            let restitution = reader.words()
             self = .done(replies: reader.view(reader.remaining).array, watch: watch, restitution: restitution)
         case 1: self = .blocked(timeoutMilliseconds: Int64(reader.figure()), body: reader.view(reader.remaining).array)
         case 2: self = .cancelled
@@ -146,7 +147,8 @@ extension StrongReply {
         guard reader.byte() == StrongMessageKind.reply.rawValue else { return nil }
         requestSlot = RequestSlot(reading: &reader)
         number = reader.littleEndian(UInt64.self)
-        (index, keyCount) = (reader.figure(), reader.figure())
+        index = reader.figure()
+        keyCount = reader.figure()
         details.readKeys = reader.words()
         details.calls = (0..<reader.count()).map { _ in reader.words() }
         guard let outcome = Outcome(reading: &reader), reader.isValid else { return nil }

@@ -16,10 +16,14 @@ struct RequestSlot: Hashable {
     let loop: Int
     let index: Int
 
-    init(loop: Int, index: Int) { (self.loop, self.index) = (loop, index) }
+    init(loop: Int, index: Int) {
+        self.loop = loop
+        self.index = index
+    }
 
     init(reading reader: inout ByteReader) {
-        (loop, index) = (reader.figure(), reader.figure())
+        loop = reader.figure()
+        index = reader.figure()
         if loop >= 1 << 16 || index >= 1 << 32 { reader.fail() }
     }
 
@@ -91,7 +95,10 @@ struct StrongRequest {
     var migration: MigrationOutcome?
     var body: [UInt8] = []
 
-    init(keyspace: KeyspaceID, requestSlot: RequestSlot) { (self.keyspace, self.requestSlot) = (keyspace, requestSlot) }
+    init(keyspace: KeyspaceID, requestSlot: RequestSlot) {
+        self.keyspace = keyspace
+        self.requestSlot = requestSlot
+    }
 
     func firstScript(of kind: ScriptKind, startMilliseconds: Int64) -> LongScript? {
         body.withView { bytes in
@@ -149,16 +156,23 @@ struct StrongRequest {
         guard let intent = Intent(rawValue: reader.byte()) else { return nil }
         self.intent = intent
         let flags = reader.byte()
-        (mayWrite, allowsStaleState, isNoTouch) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
-        (isOriginFull, reportsCalls, reportsReads) = (flags & 8 != 0, flags & 16 != 0, flags & 32 != 0)
+        mayWrite = flags & 1 != 0
+        allowsStaleState = flags & 2 != 0
+        isNoTouch = flags & 4 != 0
+        isOriginFull = flags & 8 != 0
+        reportsCalls = flags & 16 != 0
+        reportsReads = flags & 32 != 0
         maySplit = flags & 64 != 0
-        (database, protocolVersion) = (Int(reader.byte()), reader.byte())
+        database = Int(reader.byte())
+        protocolVersion = reader.byte()
         events = KeyEvents(rawValue: reader.littleEndian(UInt16.self))
         minimumIndex = reader.figure()
-        (trackingGeneration, quietClient) = (reader.varint(), reader.varint())
+        trackingGeneration = reader.varint()
+        quietClient = reader.varint()
         watch = reader.watch()
         user = reader.lengthPrefixed().array
-        (scriptHashes, scriptTexts) = (reader.words(), reader.words())
+        scriptHashes = reader.words()
+        scriptTexts = reader.words()
         for _ in 0..<min(reader.count(), Replica.countMax) { codeVersions.advance(to: reader.stamp()) }
         migration = reader.words().first?.withView { MigrationOutcome(decoding: $0) }
         body = reader.view(reader.remaining).array
@@ -214,7 +228,9 @@ public struct BodyReader: ~Copyable {
             ranges.append(ArgumentRange(offset: Int32(bytes.offset), count: length))
             _ = bytes.view(length)
         }
-        let (start, noBlocks, isValid) = (bytes.bytes.start, noBlocks, bytes.isValid && !ranges.isEmpty)
+        let start = bytes.bytes.start
+        let noBlocks = noBlocks
+        let isValid = bytes.isValid && !ranges.isEmpty
         if !isValid { ranges = [ArgumentRange(offset: 0, count: 0)] }
         ranges.withUnsafeBufferPointer { ranges in
             guard let first = ranges.baseAddress else { return }

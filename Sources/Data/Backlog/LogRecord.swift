@@ -110,7 +110,8 @@ public enum LogRecord {
         case .frames: self = .frames(content)
         case .state:
             var reader = ByteReader(content)
-            let (partition, flags) = (reader.partitionNumber(), LogStateFlags(rawValue: reader.byte()))
+            let partition = reader.partitionNumber()
+            let flags = LogStateFlags(rawValue: reader.byte())
             guard reader.isValid else { return nil }
             self = .state(partition: partition, flags, reader.view(reader.remaining))
         case .keyStates:

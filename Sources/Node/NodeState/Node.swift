@@ -157,7 +157,8 @@ public final class Node: Sendable {
     /// The address that clients are given for this node. `host` is used where no option names one.
     public func entrance(at host: String) -> Entrance {
         let settings = settings
-        let (first, tls) = (process.readings().port, settings.integer(.tlsPort))
+        let first = process.readings().port
+        let tls = settings.integer(.tlsPort)
         func announced(_ option: Option, or port: Int) -> UInt16 {
             UInt16(settings.integer(option) == 0 ? port : settings.integer(option))
         }

@@ -10,7 +10,10 @@ public struct CallStatus: Error, Equatable, Sendable {
     public let code: Code
     public let message: String
 
-    public init(_ code: Code, _ message: String) { (self.code, self.message) = (code, message) }
+    public init(_ code: Code, _ message: String) {
+        self.code = code
+        self.message = message
+    }
 
     public static let ok = CallStatus(.ok, "")
     public static let malformedMessage = CallStatus(.internalError, "the message is not valid protobuf for this method")

@@ -52,7 +52,8 @@ public final class HTTP2Session {
     public static let memoryBytes = 28 << 10
 
     public init(isServer: Bool) {
-        var (callbacks, options) = (Self.makeCallbacks(), OpaquePointer?.none)
+        var callbacks = Self.makeCallbacks()
+        var options = OpaquePointer?.none
         precondition(nghttp2_option_new(&options) == 0, "no memory for HTTP/2")
         nghttp2_option_set_no_closed_streams(options, 1)
         let context = Unmanaged.passUnretained(self).toOpaque()
@@ -101,7 +102,10 @@ public final class HTTP2Session {
     private func remove(_ stream: HTTP2Stream) {
         assert(streams[stream.position] === stream, "a stream is closed twice")
         let last = streams.removeLast()
-        if last !== stream { (streams[stream.position], last.position) = (last, stream.position) }
+        if last !== stream {
+            streams[stream.position] = last
+            last.position = stream.position
+        }
         stream.closed()
         guard accept != nil, spareStreams.count < Self.spareStreamsMax else { return }
         stream.outgoing.removeAll()
@@ -112,7 +116,8 @@ public final class HTTP2Session {
     private func takeStream() -> HTTP2Stream? {
         // The owner may still have a closed stream in a list of its own.
         guard var stream = spareStreams.popLast(), isKnownUniquelyReferenced(&stream) else { return accept?() }
-        (stream.hasSentHead, stream.ending) = (false, .open)
+        stream.hasSentHead = false
+        stream.ending = .open
         stream.startOver()
         return stream
     }

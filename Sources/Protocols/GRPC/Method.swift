@@ -22,8 +22,12 @@ public final class Method: Sendable {
         _ name: String, messages: String? = nil, _ shape: Shape = .unary, isPublic: Bool = false,
         plan: @escaping @Sendable (ByteView, CallContext) throws(CallStatus) -> CallPlan
     ) {
-        (request, response) = ((messages ?? name) + "Request", (messages ?? name) + "Response")
-        (self.name, self.shape, self.isPublic, self.plan) = (name, shape, isPublic, plan)
+        request = (messages ?? name) + "Request"
+        response = (messages ?? name) + "Response"
+        self.name = name
+        self.shape = shape
+        self.isPublic = isPublic
+        self.plan = plan
     }
 
     fileprivate static let all = ProtoFile.all.flatMap(\.methods)
@@ -63,7 +67,8 @@ public struct CallContext: Sendable {
     let isSelfContained: @Sendable (CommandWords) -> Bool
 
     public init(nodeName: String, isSelfContained: @escaping @Sendable (CommandWords) -> Bool) {
-        (self.nodeName, self.isSelfContained) = (nodeName, isSelfContained)
+        self.nodeName = nodeName
+        self.isSelfContained = isSelfContained
     }
 }
 
@@ -79,7 +84,10 @@ public struct CallPlan {
     /// Appends the response messages, and returns the next step of a stream.
     public let respond: Responder
 
-    init(queue: CommandQueue, respond: @escaping Responder) { (commands, self.respond) = (queue, respond) }
+    init(queue: CommandQueue, respond: @escaping Responder) {
+        commands = queue
+        self.respond = respond
+    }
 
     init(_ commands: [[[UInt8]]], respond: @escaping Responder) {
         self.init(queue: CommandQueue(commands), respond: respond)
@@ -127,13 +135,15 @@ func requireKey(_ key: ByteView) throws(CallStatus) -> ByteView {
 
 /// The last occurrence of a field of bytes, which is the one that counts.
 func bytes(ofField number: Int, in message: ByteView) throws(CallStatus) -> ByteView {
-    var (reader, found) = (ProtobufReader(message), ByteView.empty)
+    var reader = ProtobufReader(message)
+    var found = ByteView.empty
     while let field = try reader.next() { if field.number == number { found = try field.bytes() } }
     return found
 }
 
 func unsigned(ofField number: Int, in message: ByteView) throws(CallStatus) -> UInt64 {
-    var (reader, found) = (ProtobufReader(message), UInt64(0))
+    var reader = ProtobufReader(message)
+    var found = UInt64(0)
     while let field = try reader.next() { if field.number == number { found = try field.unsigned() } }
     return found
 }
@@ -148,7 +158,8 @@ func elements(ofField number: Int, in message: ByteView, countMax: Int) throws(C
 func forEachElement(
     ofField number: Int, in message: ByteView, countMax: Int, _ body: (ByteView) -> Void
 ) throws(CallStatus) {
-    var (reader, count) = (ProtobufReader(message), 0)
+    var reader = ProtobufReader(message)
+    var count = 0
     while let field = try reader.next() {
         guard field.number == number else { continue }
         guard count < countMax else { throw CallStatus(.resourceExhausted, "more than \(countMax) elements") }

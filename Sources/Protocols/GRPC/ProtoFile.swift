@@ -15,7 +15,10 @@ public struct ProtoFile: Sendable {
             _ name: String, _ fields: String..., oneof: (String, [String])? = nil,
             enumeration: (String, [String])? = nil
         ) {
-            (self.name, self.fields, self.oneof, self.enumeration) = (name, fields, oneof, enumeration)
+            self.name = name
+            self.fields = fields
+            self.oneof = oneof
+            self.enumeration = enumeration
         }
     }
 
@@ -116,7 +119,8 @@ public struct ProtoFile: Sendable {
     private func appendDescriptor(of message: Message, to descriptor: inout ByteBuffer) {
         descriptor.append(field: 1, text: message.name)
         for field in Self.fields(of: message) {
-            let (scalar, isEnum) = (Self.scalarTypes[field.type], field.type == message.enumeration?.name)
+            let scalar = Self.scalarTypes[field.type]
+            let isEnum = field.type == message.enumeration?.name
             descriptor.append(field: 2) {
                 $0.append(field: 1, text: field.name)
                 $0.append(field: 3, integer: Int64(field.number))

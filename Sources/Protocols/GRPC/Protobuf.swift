@@ -66,7 +66,8 @@ public struct ProtobufReader {
 
     /// Unlike `ByteReader.varint`, this accepts padding, which some encoders use to fill in lengths afterwards.
     private mutating func varint() throws(CallStatus) -> UInt64 {
-        var (value, shift) = (UInt64(0), UInt64(0))
+        var value = UInt64(0)
+        var shift = UInt64(0)
         while shift < 64, !input.isAtEnd {
             let byte = input.byte()
             value |= UInt64(byte & 0x7F) << shift

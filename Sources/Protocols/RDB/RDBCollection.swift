@@ -40,26 +40,66 @@ public struct RDBCollectionForm: Sendable {
     /// The form for an RDB type byte; nil if it is not a collection type.
     public init?(_ typeByte: UInt8, isValkey: Bool = false) {
         switch typeByte {
-        case 22 where isValkey: (type, layout) = (.hash, .valkeyExpiringFields)
-        case Self.expiringHash where !isValkey: (type, layout) = (.hash, .expiringFields)
-        case 25 where !isValkey: (type, layout) = (.hash, .packedExpiringFields)
-        case 1: (type, layout) = (.list, .strings)
-        case 10: (type, layout) = (.list, .packed(.ziplist))
-        case 14: (type, layout) = (.list, .ziplists)
-        case 18: (type, layout) = (.list, .listpacks)
-        case 2: (type, layout) = (.set, .strings)
-        case 11: (type, layout) = (.set, .packed(.integerSet))
-        case 20: (type, layout) = (.set, .packed(.listpack))
-        case 3: (type, layout) = (.sortedSet, .textScores)
-        case 5: (type, layout) = (.sortedSet, .binaryScores)
-        case 12: (type, layout) = (.sortedSet, .packed(.ziplist))
-        case 17: (type, layout) = (.sortedSet, .packed(.listpack))
-        case 4: (type, layout) = (.hash, .strings)
-        case 9: (type, layout) = (.hash, .packed(.zipmap))
-        case 13: (type, layout) = (.hash, .packed(.ziplist))
-        case 16: (type, layout) = (.hash, .packed(.listpack))
-        case 15, 19, 21: (type, layout) = (.stream, .stream(typeByte))
-        case 26 where !isValkey, 27 where !isValkey: (type, layout) = (.stream, .stream(typeByte))
+        case 22 where isValkey:
+            type = .hash
+            layout = .valkeyExpiringFields
+        case Self.expiringHash where !isValkey:
+            type = .hash
+            layout = .expiringFields
+        case 25 where !isValkey:
+            type = .hash
+            layout = .packedExpiringFields
+        case 1:
+            type = .list
+            layout = .strings
+        case 10:
+            type = .list
+            layout = .packed(.ziplist)
+        case 14:
+            type = .list
+            layout = .ziplists
+        case 18:
+            type = .list
+            layout = .listpacks
+        case 2:
+            type = .set
+            layout = .strings
+        case 11:
+            type = .set
+            layout = .packed(.integerSet)
+        case 20:
+            type = .set
+            layout = .packed(.listpack)
+        case 3:
+            type = .sortedSet
+            layout = .textScores
+        case 5:
+            type = .sortedSet
+            layout = .binaryScores
+        case 12:
+            type = .sortedSet
+            layout = .packed(.ziplist)
+        case 17:
+            type = .sortedSet
+            layout = .packed(.listpack)
+        case 4:
+            type = .hash
+            layout = .strings
+        case 9:
+            type = .hash
+            layout = .packed(.zipmap)
+        case 13:
+            type = .hash
+            layout = .packed(.ziplist)
+        case 16:
+            type = .hash
+            layout = .packed(.listpack)
+        case 15, 19, 21:
+            type = .stream
+            layout = .stream(typeByte)
+        case 26 where !isValkey, 27 where !isValkey:
+            type = .stream
+            layout = .stream(typeByte)
         default: return nil
         }
     }
@@ -69,7 +109,8 @@ public struct RDBCollectionForm: Sendable {
         if let form = Self(dumpTag, isValkey: isValkey) {
             self = form
         } else if let own = ValueType.allCases.first(where: { $0 != .string && $0.rules.dumpTag == dumpTag }) {
-            (type, layout) = (own, .strings)
+            type = own
+            layout = .strings
         } else {
             return nil
         }

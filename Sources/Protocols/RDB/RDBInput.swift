@@ -14,7 +14,10 @@ public struct RDBFailure: Error, Equatable, CustomStringConvertible {
     public let kind: Kind
     public let description: String
 
-    public init(_ kind: Kind, _ description: String) { (self.kind, self.description) = (kind, description) }
+    public init(_ kind: Kind, _ description: String) {
+        self.kind = kind
+        self.description = description
+    }
 }
 
 public final class RDBInput {
@@ -35,12 +38,16 @@ public final class RDBInput {
 
     /// Without `keepsChecksum` the dump's checksum is not verified.
     public init(name: String, keepsChecksum: Bool = true, reading: @escaping Reading) {
-        (self.name, self.reading, self.keepsChecksum) = (name, reading, keepsChecksum)
+        self.name = name
+        self.reading = reading
+        self.keepsChecksum = keepsChecksum
         buffer = ByteBuffer(capacity: Self.chunkBytes)
     }
 
     public init(_ bytes: ByteView, name: String) {
-        (self.name, reading, keepsChecksum) = (name, nil, true)
+        self.name = name
+        reading = nil
+        keepsChecksum = true
         buffer = ByteBuffer(capacity: bytes.count)
         buffer.append(bytes)
     }
@@ -59,7 +66,8 @@ public final class RDBInput {
         guard let reading else { return false }
         droppedChecksum = checksum ?? 0
         buffer.consume(position)
-        (droppedCount, position) = (offset, 0)
+        droppedCount = offset
+        position = 0
         while buffer.count < count {
             buffer.reserve(Self.chunkBytes / 2)
             let got = try reading(buffer.writable, buffer.writableCount)

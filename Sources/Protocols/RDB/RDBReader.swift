@@ -52,7 +52,9 @@ public final class RDBReader {
     }
 
     private init(payload input: RDBInput, name: ByteView, isValkey: Bool) {
-        (self.input, version, self.isValkey) = (input, 0, isValkey)
+        self.input = input
+        version = 0
+        self.isValkey = isValkey
         key.append(name)
     }
 
@@ -112,7 +114,8 @@ public final class RDBReader {
 
     private func checkEnd() throws(RDBFailure) {
         if version >= 5 {
-            let (computed, stored) = (input.checksum, try input.littleEndian(UInt64.self))
+            let computed = input.checksum
+            let stored = try input.littleEndian(UInt64.self)
             // Zero means that the writer had checksums disabled.
             if let computed, stored != 0, stored != computed {
                 throw RDBFailure(
@@ -126,7 +129,8 @@ public final class RDBReader {
     }
 
     private func readFact() throws(RDBFailure) {
-        let (name, value) = (try wholeString(), try wholeString())
+        let name = try wholeString()
+        let value = try wholeString()
         // Some tools write thousands; they are only informational.
         guard facts.count < 64 else { return }
         facts.append((String(decoding: name, as: UTF8.self), String(decoding: value, as: UTF8.self)))
@@ -225,7 +229,8 @@ public final class RDBReader {
         case 0xC1: output.append(decimal: Int64(try input.littleEndian(Int16.self)))
         case 0xC2: output.append(decimal: Int64(try input.littleEndian(Int32.self)))
         case 0xC3:
-            let (compressedCount, count) = (try stringLength(try length()), try stringLength(try length()))
+            let compressedCount = try stringLength(try length())
+            let count = try stringLength(try length())
             var compressed = ByteBuffer(capacity: min(compressedCount, 64 * 1024))
             try input.read(compressedCount) { compressed.append($0) }
             guard Lzf.expand(compressed.view, count: count, into: &output) else {

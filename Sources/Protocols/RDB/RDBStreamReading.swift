@@ -31,7 +31,8 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
     /// iteration reads at least one byte, so the input size bounds the loops.
     mutating func read(into cells: inout NameList) throws(Failure) -> Bool {
         for _ in 0..<(try number()) {
-            let (first, packed) = (try string(), try string())
+            let first = try string()
+            let packed = try string()
             guard first.count == StreamID.byteCount,
                 packed.withView({ readNode($0, first: first.withView(StreamID.init(endOf:)), &cells) })
             else { return false }
@@ -95,7 +96,8 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
         let fields = (0..<count()).map { _ in text() }
         _ = integer()
         for _ in 0..<entries where isSound {
-            let (flags, id) = (integer(), StreamID(first.milliseconds &+ integer(), first.sequence &+ integer()))
+            let flags = integer()
+            let id = StreamID(first.milliseconds &+ integer(), first.sequence &+ integer())
             let parts = flags & 2 != 0 ? fields.flatMap { [$0, text()] } : (0..<2 * count()).map { _ in text() }
             _ = integer()
             if flags & 1 != 0 { continue }
@@ -124,13 +126,15 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
         for (lane, _) in ledger.numbers { progress.handedOut.insert(.zero...start.id, lane: lane) }
         append(start, as: StreamName.group.prefix(name), &cells)
         append(progress, as: StreamName.progress.prefix(name, then: [0, 0]), &cells)
-        var (claims, consumers) = ([[UInt8]: StreamClaim](), Set<[UInt8]>())
+        var claims = [[UInt8]: StreamClaim]()
+        var consumers = Set<[UInt8]>()
         for _ in 0..<(try number()) {
             let id = try bytes(StreamID.byteCount)
             claims[id] = StreamClaim([], node: 0, at: try time(), deliveries: Int64(clamping: try number()))
         }
         for _ in 0..<(try number()) {
-            let (consumer, seen) = (try string(), try time())
+            let consumer = try string()
+            let seen = try time()
             guard consumers.insert(consumer).inserted, !cells.hasOverflowed else { return false }
             append(
                 ConsumerTimes(seen: seen, active: type >= 21 ? try time() : seen),

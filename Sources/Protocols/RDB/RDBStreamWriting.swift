@@ -15,7 +15,8 @@ struct RDBStreamWriter {
     init(cells: ByteView) {
         var reader = ByteReader(cells)
         while !reader.isAtEnd {
-            let (name, value) = (reader.lengthPrefixed(), reader.lengthPrefixed())
+            let name = reader.lengthPrefixed()
+            let value = reader.lengthPrefixed()
             if StreamName.isOfEntry(name) {
                 entries.append(StreamEntry(name: name, value: value))
             } else {

@@ -27,7 +27,8 @@ public struct CommandQueue {
 
     public mutating func beginCommand(expectedBytes: Int) {
         if count == 0, expectedBytes > 0 { bytes.reserveCapacity(expectedBytes) }
-        (lastOffset, count) = (bytes.count, count + 1)
+        lastOffset = bytes.count
+        count += 1
         append(number: 0)
     }
 
@@ -67,14 +68,18 @@ public struct CommandWords: Sequence, IteratorProtocol {
     public private(set) var count: Int
     private var rest: ByteView
 
-    fileprivate init(_ bytes: ByteView) { (count, rest) = (Int(bytes.word32(at: 0)), bytes.dropFirst(4)) }
+    fileprivate init(_ bytes: ByteView) {
+        count = Int(bytes.word32(at: 0))
+        rest = bytes.dropFirst(4)
+    }
 
     public var name: ByteView { rest.slice(4, Int(rest.word32(at: 0))) }
 
     public mutating func next() -> ByteView? {
         guard count > 0 else { return nil }
         let word = name
-        (count, rest) = (count - 1, rest.dropFirst(4 + word.count))
+        count -= 1
+        rest = rest.dropFirst(4 + word.count)
         return word
     }
 }

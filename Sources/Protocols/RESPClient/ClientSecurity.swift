@@ -23,7 +23,8 @@ public enum ClientSecurity {
         }
 
         public init(_ profile: TLSProfile, serverName: String?) {
-            (self.profile, self.serverName) = (profile, serverName)
+            self.profile = profile
+            self.serverName = serverName
         }
 
         public init(authorityFile: String) {

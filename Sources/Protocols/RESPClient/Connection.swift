@@ -66,7 +66,8 @@ public final class Connection {
     public init(socket: Int32, name: String) {
         var endpoint = Endpoint(port: 0)
         endpoint.socketPath = name
-        (self.endpoint, isGivenUp) = (endpoint, { false })
+        self.endpoint = endpoint
+        isGivenUp = { false }
         transport = Transport(endpoint, connected: socket)
     }
 

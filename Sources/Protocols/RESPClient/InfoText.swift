@@ -37,7 +37,9 @@ public struct InfoText: Sendable, Equatable {
             let count = buffer.count
             var start = 0
             while start < count {
-                var (end, colon, isPrintable) = (start, -1, true)
+                var end = start
+                var colon = -1
+                var isPrintable = true
                 while end < count, text[end] != 0x0A, text[end] != 0x0D {
                     if colon < 0, text[end] == 0x3A { colon = end }
                     if text[end] < 0x20 || text[end] > 0x7E { isPrintable = false }

@@ -41,8 +41,10 @@ public struct PlacementReading: Sendable {
         guard let rows = reply["partitions"]?.elements, rows.count == Slots.partitionCount,
             let node = number(reply["node"]), let copies = number(reply["copies"])
         else { return nil }
-        (self.node, self.copies) = (node, copies)
-        (isSpread, region) = (reply["spread"]?.integer == 1, reply["region"]?.text ?? "")
+        self.node = node
+        self.copies = copies
+        isSpread = reply["spread"]?.integer == 1
+        region = reply["region"]?.text ?? ""
         members = (reply["members"]?.elements ?? []).map(\.fields).map {
             Member(
                 id: number($0["id"]) ?? 0, name: $0["name"]?.text ?? "", region: $0["region"]?.text ?? "",
@@ -90,7 +92,8 @@ extension PartitionSet {
 
     /// For messages, such as "3, 17, 40 and 58 more".
     public var brief: String {
-        let (all, shownMax) = (array, 8)
+        let all = array
+        let shownMax = 8
         return all.prefix(shownMax).map { "\($0)" }.joined(separator: ", ")
             + (all.count > shownMax ? " and \(all.count - shownMax) more" : "")
     }

@@ -40,8 +40,11 @@ extension Endpoint {
         guard !address.isEmpty, let parsed = try? Endpoint(uri: address) else { return nil }
         let isBeside = Self.isLoopback(parsed.host) && !Self.isLoopback(host) && socketPath == nil
         var sibling = self
-        (sibling.host, sibling.port) = (isBeside ? host : parsed.host, parsed.port)
-        (sibling.socketPath, sibling.name, sibling.database) = (nil, nil, 0)
+        sibling.host = isBeside ? host : parsed.host
+        sibling.port = parsed.port
+        sibling.socketPath = nil
+        sibling.name = nil
+        sibling.database = 0
         return sibling
     }
 

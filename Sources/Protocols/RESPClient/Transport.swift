@@ -53,7 +53,9 @@ public final class Transport {
     }
 
     init(_ endpoint: Endpoint, connected socket: Int32) {
-        (self.endpoint, self.socket, state) = (endpoint, socket, .open)
+        self.endpoint = endpoint
+        self.socket = socket
+        state = .open
         parser = ReplyParser(bulkBytesMax: Int(Int32.max))
     }
 
@@ -107,7 +109,8 @@ public final class Transport {
 
     private func connect(to addresses: ArraySlice<SocketAddress>) throws(Failure) {
         close()
-        var (untried, failure) = (addresses, Failure.connect(reason: "the name has no address"))
+        var untried = addresses
+        var failure = Failure.connect(reason: "the name has no address")
         while let address = untried.popFirst() {
             do {
                 socket = try address.beginConnecting()

@@ -9,7 +9,8 @@ public struct HostLocking: PartitionLocking {
     private let unlock: @Sendable (Int) -> Void
 
     public init(acquire: @escaping @Sendable (Int) -> Void, release: @escaping @Sendable (Int) -> Void) {
-        (lock, unlock) = (acquire, release)
+        lock = acquire
+        unlock = release
     }
 
     public func acquire(_ partition: Int) { lock(partition) }
@@ -42,9 +43,15 @@ public struct MigrationHost: Sendable {
         announceWrites: @escaping @Sendable () -> Void, awaitLoops: @escaping @Sendable () -> Void,
         adoptReader: @escaping @Sendable (Int32) -> Void
     ) {
-        (self.node, self.locking, self.spoolDirectory) = (node, locking, spoolDirectory)
-        (self.clients, self.nextClientID, self.adoptReader) = (clients, nextClientID, adoptReader)
-        (self.mayWrite, self.announceWrites, self.awaitLoops) = (mayWrite, announceWrites, awaitLoops)
+        self.node = node
+        self.locking = locking
+        self.spoolDirectory = spoolDirectory
+        self.clients = clients
+        self.nextClientID = nextClientID
+        self.adoptReader = adoptReader
+        self.mayWrite = mayWrite
+        self.announceWrites = announceWrites
+        self.awaitLoops = awaitLoops
     }
 
     /// Call after recovery, before the first client.

@@ -18,8 +18,12 @@ public final class ReplicationClient: Sendable {
     private let killed = Atomic<Bool>(false)
 
     public init(id: UInt64, type: ClientType, socket: Int32, user: User, name: [UInt8] = []) {
-        (self.id, self.type, self.user, self.name) = (id, type, user, name)
-        (address, localAddress) = (Socket.peerAddress(socket), Socket.localAddress(socket))
+        self.id = id
+        self.type = type
+        self.user = user
+        self.name = name
+        address = Socket.peerAddress(socket)
+        localAddress = Socket.localAddress(socket)
     }
 
     public var lastInputMilliseconds: Int64 { lastInput.load(ordering: .relaxed) }

@@ -12,7 +12,8 @@ final class SpoolFile {
         let file = RawFile.open(path, for: .creating, permissions: 0o600)
         if file < 0 { throw SystemError(operation: "create a temporary file in \(directory)", errno: -file) }
         _ = RawFile.remove(path)
-        (self.file, self.directory) = (file, directory)
+        self.file = file
+        self.directory = directory
     }
 
     deinit { RawFile.close(file) }

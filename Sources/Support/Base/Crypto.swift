@@ -41,7 +41,8 @@ extension [UInt8] {
         let digits = ByteView("0123456789abcdef")
         return String(unsafeUninitializedCapacity: 2 * count) { text in
             for (index, byte) in enumerated() {
-                (text[2 * index], text[2 * index + 1]) = (digits[Int(byte >> 4)], digits[Int(byte & 15)])
+                text[2 * index] = digits[Int(byte >> 4)]
+                text[2 * index + 1] = digits[Int(byte & 15)]
             }
             return 2 * count
         }

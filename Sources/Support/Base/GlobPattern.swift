@@ -43,7 +43,8 @@ public struct GlobPattern {
 
     public func matches(_ text: ByteView) -> Bool {
         guard !text.isEmpty else { return pattern.isEmpty }
-        var (at, textAt) = (0, 0)
+        var at = 0
+        var textAt = 0
         guard matchSegment(&at, text, &textAt) else { return false }
         var starRuns = 0
         while at < pattern.count {
@@ -71,9 +72,11 @@ public struct GlobPattern {
     /// Advances both indexes past the leftmost match of a segment that follows a star.
     private func findSegment(_ at: inout Int, _ text: ByteView, _ textAt: inout Int) -> Bool {
         let segmentAt = at
-        var (start, budget) = (textAt, 1024)
+        var start = textAt
+        var budget = 1024
         while budget > 0 {
-            (at, textAt) = (segmentAt, start)
+            at = segmentAt
+            textAt = start
             let isMatch = matchSegment(&at, text, &textAt)
             if isMatch, at < pattern.count || textAt == text.count { return true }
             if textAt == text.count { return false }
@@ -83,18 +86,21 @@ public struct GlobPattern {
         let (elements, end) = segment(at: segmentAt)
         guard elements <= text.count - start else { return false }
         if end == pattern.count {
-            (at, textAt) = (segmentAt, text.count - elements)
+            at = segmentAt
+            textAt = text.count - elements
             return matchSegment(&at, text, &textAt)
         }
         guard let length = search(segmentAt: segmentAt, elements: elements, in: text.dropFirst(start)) else {
             return false
         }
-        (at, textAt) = (end, start + length)
+        at = end
+        textAt = start + length
         return true
     }
 
     private func segment(at start: Int) -> (elements: Int, end: Int) {
-        var (elements, at) = (0, start)
+        var elements = 0
+        var at = start
         while at < pattern.count, !isStar(at) {
             _ = nextElement(&at)
             elements += 1
@@ -114,7 +120,8 @@ public struct GlobPattern {
         var at = segmentAt
         for index in 0..<elements {
             let element = nextElement(&at)
-            let (column, bit) = (masks + index / 64, UInt64(1) << UInt64(index % 64))
+            let column = masks + index / 64
+            let bit = UInt64(1) << UInt64(index % 64)
             if case .literal(let byte) = element, !ignoresCase {
                 column[Int(byte) * words] |= bit
                 continue
@@ -179,7 +186,8 @@ public struct GlobPattern {
         let end = pattern.count
         let isNegated = at < end && pattern[at] == UInt8(ascii: "^")
         if isNegated { at += 1 }
-        var (members, escaped) = (ByteSet(), ByteSet())
+        var members = ByteSet()
+        var escaped = ByteSet()
         while at < end {
             if pattern[at] == UInt8(ascii: "\\"), at + 1 < end {
                 at += 1
@@ -188,7 +196,8 @@ public struct GlobPattern {
                 at += 1
                 break
             } else if at + 2 < end, pattern[at + 1] == UInt8(ascii: "-") {
-                let (left, right) = (pattern[at], pattern[at + 2])
+                let left = pattern[at]
+                let right = pattern[at + 2]
                 let isAscending = Int8(bitPattern: left) <= Int8(bitPattern: right)
                 members.insert(from: folded(isAscending ? left : right), through: folded(isAscending ? right : left))
                 at += 2
@@ -217,7 +226,8 @@ private struct ByteSet {
     }
 
     mutating func insert(from first: UInt8, through last: UInt8) {
-        let (low, high) = (Int(Int8(bitPattern: first)), Int(Int8(bitPattern: last)))
+        let low = Int(Int8(bitPattern: first))
+        let high = Int(Int8(bitPattern: last))
         negative |= Self.bits(low + 128, min(high + 128, 127))
         positive |= Self.bits(max(low, 0), high)
     }

@@ -11,7 +11,8 @@ public struct NameList: ~Copyable {
 
     /// `overheadBytes` is the cost of storing a name, in addition to its length.
     public init(bytesMax: Int = .max, overheadBytes: Int = 0) {
-        (self.bytesMax, self.overheadBytes) = (bytesMax, overheadBytes)
+        self.bytesMax = bytesMax
+        self.overheadBytes = overheadBytes
     }
 
     /// Whether this many more names fit. If not, marks the list as overflowed.

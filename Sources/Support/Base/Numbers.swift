@@ -19,7 +19,8 @@ public func writeDecimal(_ value: UInt64, to place: UnsafeMutablePointer<UInt8>)
         return 1
     }
     let length = decimalLength(value)
-    var (rest, at) = (value, place + length)
+    var rest = value
+    var at = place + length
     while rest >= 100 {
         at -= 2
         writePair(rest % 100, to: at)
@@ -36,8 +37,12 @@ private func writePair(_ pair: UInt64, to place: UnsafeMutablePointer<UInt8>) {
 
 /// How many digits `value` has in decimal.
 public func decimalLength(_ value: UInt64) -> Int {
-    var (length, rest) = (1, value)
-    while rest >= 10_000 { (length, rest) = (length &+ 4, rest / 10_000) }
+    var length = 1
+    var rest = value
+    while rest >= 10_000 {
+        length &+= 4
+        rest /= 10_000
+    }
     return length &+ (rest < 100 ? rest < 10 ? 0 : 1 : rest < 1000 ? 2 : 3)
 }
 

@@ -76,7 +76,9 @@ public struct ByteReader {
     /// Resumes at the position of another reader of the same bytes.
     public init(_ bytes: ByteView, offset: Int, bookmark: Int) {
         assert(bookmark < offset && offset <= bytes.count, "a reader outside its bytes")
-        (self.bytes, self.offset, self.bookmark) = (bytes, offset, bookmark)
+        self.bytes = bytes
+        self.offset = offset
+        self.bookmark = bookmark
     }
 
     public var remaining: Int { bytes.count - offset }
@@ -105,7 +107,9 @@ public struct ByteReader {
 
     @inline(never)
     private mutating func longVarint() -> UInt64 {
-        var (value, shift, at) = (0 as UInt64, 0 as UInt64, offset)
+        var value = 0 as UInt64
+        var shift = 0 as UInt64
+        var at = offset
         while at < bytes.count {
             let next = bytes.start[at]
             at &+= 1

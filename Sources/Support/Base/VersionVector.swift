@@ -79,7 +79,8 @@ extension Array {
     /// Bisects an array that is ascending by `key`.
     @inlinable
     public func index<Key: Comparable>(of wanted: Key, by key: (Element) -> Key) -> Int? {
-        var (low, high) = (0, count)
+        var low = 0
+        var high = count
         while low < high {
             let middle = (low + high) / 2
             if key(self[middle]) < wanted { low = middle + 1 } else { high = middle }

@@ -108,7 +108,8 @@ struct ChunkTable {
 
     private func unlink(_ span: Span, from bins: inout SpanBins) {
         let first = entry(span.first)
-        let (next, previous) = (first.pointee.next, first.pointee.previous)
+        let next = first.pointee.next
+        let previous = first.pointee.previous
         if next != 0 { entry(next).pointee.previous = previous }
         if previous != 0 {
             entry(previous).pointee.next = next
@@ -133,7 +134,8 @@ struct ChunkTable {
 
     /// Joins `span` with the free spans of its kind before and after it, which leave their lists.
     func merge(_ span: Span, isClean: Bool, in bins: inout SpanBins) -> Span {
-        var (first, pages) = (span.first, span.pages)
+        var first = span.first
+        var pages = span.pages
         let inChunk = Int(span.first) % Self.pagesPerChunk
         if inChunk > Self.tablePages, let length = freeLength(at: first - 1, isClean: isClean) {
             let before = Span(first: first - UInt32(length), pages: length)

@@ -61,7 +61,8 @@ public final class ScratchDirectory {
     public init(prefix: String) throws(SystemError) {
         let parent = Environment.all["TMPDIR"].flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "/tmp"
         path = "\(parent)/\(prefix)-\(String(Entropy.seed, radix: 36))"
-        var (readEnd, writeEnd): (Int32, Int32) = (-1, -1)
+        var readEnd: Int32 = -1
+        var writeEnd: Int32 = -1
         try check(a2_pipe(&readEnd, &writeEnd), "create a pipe")
         defer { _ = a2_close(readEnd) }
         lease = writeEnd
@@ -101,7 +102,8 @@ extension Socket {
         let holder = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         guard holder >= 0 else { throw SystemError(operation: "socket", errno: errno) }
         var address = sockaddr_in()
-        (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), port.bigEndian)
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = port.bigEndian
         address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
         let result = withUnsafePointer(to: address) {
             $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {

@@ -53,7 +53,8 @@ public final class Certificate {
         X509_gmtime_adj(X509_getm_notBefore(handle), -3600)
         X509_gmtime_adj(X509_getm_notAfter(handle), days * 86_400)
         X509_set_pubkey(handle, key.handle)
-        let (subject, name) = (X509_get_subject_name(handle), purpose.commonName)
+        let subject = X509_get_subject_name(handle)
+        let name = purpose.commonName
         try require(X509_NAME_add_entry_by_NID(subject, NID_commonName, MBSTRING_FLAG, name, -1, -1, 0), name)
         X509_set_issuer_name(handle, X509_get_subject_name(signer.certificate.handle))
         var context = X509V3_CTX()
@@ -78,7 +79,8 @@ public final class Certificate {
 
     /// Negative once it has expired.
     public var secondsLeft: Int {
-        var (days, seconds): (Int32, Int32) = (0, 0)
+        var days: Int32 = 0
+        var seconds: Int32 = 0
         ASN1_TIME_diff(&days, &seconds, nil, X509_get0_notAfter(handle))
         return Int(days) * 86_400 + Int(seconds)
     }

@@ -50,7 +50,8 @@ public final class TLSContext: @unchecked Sendable {
     public static func withThrowawayKey() throws(TLSFailure) -> TLSContext {
         var profile = TLSProfile()
         profile.minorVersions = 3...3
-        let (context, key) = (try TLSContext(profile), try PrivateKey())
+        let context = try TLSContext(profile)
+        let key = try PrivateKey()
         let certificate = try Certificate(.server(names: ["a2"]), for: key, days: 1, signedBy: nil)
         defer { withExtendedLifetime((certificate, key)) {} }
         SSL_CTX_set_num_tickets(context.handle, 0)

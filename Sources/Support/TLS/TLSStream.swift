@@ -143,7 +143,8 @@ public final class TLSStream {
             ERR_clear_error()
             return transport.pointee.error
         default:
-            let (reason, verdict) = (TLSFailure.takeReason() ?? "protocol error", SSL_get_verify_result(session))
+            let reason = TLSFailure.takeReason() ?? "protocol error"
+            let verdict = SSL_get_verify_result(session)
             let isAboutCertificate = verdict != X509_V_OK && SSL_get_verify_mode(session) != SSL_VERIFY_NONE
             failure =
                 reason + (isAboutCertificate ? ": " + String(cString: X509_verify_cert_error_string(verdict)) : "")

@@ -16,7 +16,11 @@ struct Transport {
 
     init(socket: Int32) { self.socket = socket }
 
-    mutating func beginCall() { (isDrained, error, allowanceBytes) = (false, 0, 256 << 10) }
+    mutating func beginCall() {
+        isDrained = false
+        error = 0
+        allowanceBytes = 256 << 10
+    }
 
     /// A one-byte record takes 30 bytes.
     mutating func noteDecrypted(bytes: Int) { allowanceBytes += 32 * bytes }
@@ -32,7 +36,8 @@ struct Transport {
         guard readsSocket else { return report(Errno.wouldBlock, wire, BIO_FLAGS_READ) }
         let got = allowanceBytes > 0 ? Socket.receive(socket, into: bytes, count: count) : -Int(EPROTO)
         allowanceBytes -= max(got, 0)
-        (isDrained, hasEnded) = (got < count, got == 0)
+        isDrained = got < count
+        hasEnded = got == 0
         return report(got, wire, BIO_FLAGS_READ)
     }
 

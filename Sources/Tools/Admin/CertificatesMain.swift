@@ -26,7 +26,8 @@ public enum CertificatesMain {
 
     private static func make(_ purpose: Certificate.Purpose, _ stem: String, _ tool: Tool) throws {
         let directory = tool.value("dir") ?? "./certificates"
-        let (certificatePath, keyPath) = ("\(directory)/\(stem).crt", "\(directory)/\(stem).key")
+        let certificatePath = "\(directory)/\(stem).crt"
+        let keyPath = "\(directory)/\(stem).key"
         if let taken = [certificatePath, keyPath].first(where: { Files.permissions($0) != nil }) {
             throw ToolFailure.refused("\(taken) already exists: move it away first")
         }

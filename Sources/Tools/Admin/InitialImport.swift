@@ -9,7 +9,8 @@ public enum InitialImport {
 
     /// Throws if Redis has left data that this node cannot import by itself.
     public static func isNeeded(_ settings: Settings) throws(SettingsError) -> Bool {
-        let (directory, isEphemeral) = (settings.text(.dataDir), settings.flag(.ephemeral))
+        let directory = settings.text(.dataDir)
+        let isEphemeral = settings.flag(.ephemeral)
         guard isEphemeral || !exists(directory + "/identity"), settings.text(.replicaof).isEmpty else { return false }
         let advice = "import it into a running node with a2 snapshot import-rdb FILE --into URI"
         if !isEphemeral, case let inside = directory + "/dump.rdb", exists(inside) {
@@ -39,7 +40,8 @@ public enum InitialImport {
     /// Returns an exit status. The dump stays as it is. An interrupted import leaves no identity, and is repeated.
     public static func run(_ settings: Settings) throws(UsageError) -> Int32 {
         guard let dump = settings.redis.dumpPath else { preconditionFailure("there is no dump to import") }
-        let (directory, snapshot) = (settings.text(.dataDir), "\(dump).\(ProcessFacts.id).a2s")
+        let directory = settings.text(.dataDir)
+        let snapshot = "\(dump).\(ProcessFacts.id).a2s"
         let node = ["--node-id", String(max(settings.integer(.nodeID), 1))]
         Terminal.printError("a2: importing \(dump) into the new data directory \(directory)\n")
         defer { _ = RawFile.remove(snapshot) }

@@ -21,11 +21,13 @@ final class NodeProcesses {
             guard result >= 0 else {
                 throw BenchOptions.usage(SystemError(operation: "create \(keptPath)", errno: -result).description)
             }
-            (path, scratch) = (keptPath, nil)
+            path = keptPath
+            scratch = nil
         } else {
             let made: ScratchDirectory
             do { made = try ScratchDirectory(prefix: "a2-bench") } catch { throw BenchFailure(failed: error) }
-            (path, scratch) = (made.path, made)
+            path = made.path
+            scratch = made
         }
     }
 

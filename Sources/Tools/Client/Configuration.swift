@@ -20,8 +20,10 @@ public struct Configuration: Sendable {
             authorityFile: String? = nil, certificateFile: String? = nil, keyFile: String? = nil,
             serverName: String? = nil
         ) {
-            (self.authorityFile, self.certificateFile) = (authorityFile, certificateFile)
-            (self.keyFile, self.serverName) = (keyFile, serverName)
+            self.authorityFile = authorityFile
+            self.certificateFile = certificateFile
+            self.keyFile = keyFile
+            self.serverName = serverName
         }
     }
 
@@ -43,7 +45,10 @@ public struct Configuration: Sendable {
 
     /// All other settings have defaults.
     public init(nodes: [String], user: String? = nil, password: String? = nil, encryption: Encryption? = nil) {
-        (self.nodes, self.user, self.password, self.encryption) = (nodes, user, password, encryption)
+        self.nodes = nodes
+        self.user = user
+        self.password = password
+        self.encryption = encryption
     }
 
     func endpoints() throws(DatabaseError) -> [Endpoint] {
@@ -61,8 +66,14 @@ public struct Configuration: Sendable {
             }
             return try nodes.map { address in
                 var endpoint = try Endpoint(uri: address)
-                if endpoint.password == nil { (endpoint.user, endpoint.password) = (user, password) }
-                if let security { (endpoint.security, endpoint.scheme) = (security, .encrypted) }
+                if endpoint.password == nil {
+                    endpoint.user = user
+                    endpoint.password = password
+                }
+                if let security {
+                    endpoint.security = security
+                    endpoint.scheme = .encrypted
+                }
                 return endpoint
             }
         } catch { throw .invalidArgument("\(error)") }

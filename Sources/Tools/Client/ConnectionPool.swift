@@ -24,7 +24,9 @@ final class Request: Sendable {
         listener: (@Sendable (Message?) -> Void)? = nil
     ) {
         self.commands = commands.map { $0.map(\.array) }
-        (self.readMode, self.onlyReads, self.listener) = (readMode, onlyReads, listener)
+        self.readMode = readMode
+        self.onlyReads = onlyReads
+        self.listener = listener
         deadlineMilliseconds = SystemClock.monotonicMilliseconds + timeout.milliseconds
     }
 
@@ -51,7 +53,9 @@ final class ConnectionPool: Sendable {
     private let state = Guarded(State())
 
     init(_ nodes: NodeList, threadsMax: Int, parent: ConnectionPool? = nil) {
-        (self.nodes, self.threadsMax, self.parent) = (nodes, threadsMax, parent)
+        self.nodes = nodes
+        self.threadsMax = threadsMax
+        self.parent = parent
     }
 
     /// A pool that keeps the state of its one connection, and never replaces it. Its calls end with this pool's.

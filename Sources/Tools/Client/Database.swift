@@ -24,7 +24,10 @@ public final class Database: Sendable {
     /// A client with the default settings. Each node is `host:port` or a `redis://` URI.
     public convenience init(nodes: [String]) throws { try self.init(Configuration(nodes: nodes)) }
 
-    private init(_ pool: ConnectionPool, timeout: Duration) { (self.pool, self.timeout) = (pool, timeout) }
+    private init(_ pool: ConnectionPool, timeout: Duration) {
+        self.pool = pool
+        self.timeout = timeout
+    }
 
     deinit { close() }
 
@@ -126,7 +129,9 @@ public final class Database: Sendable {
     public func scan(
         from start: Bytes, to end: Bytes? = nil, limit: Int = 100, reversed: Bool = false, mode: ReadMode = .consistent
     ) async throws -> [Entry] {
-        var (start, end, entries) = (start, end ?? "", [Entry]())
+        var start = start
+        var end = end ?? ""
+        var entries = [Entry]()
         while entries.count < limit {
             let count = Bytes(min(limit - entries.count, Self.scanPageKeysMax))
             let page = try await read(["A2.SCAN", start, end, "LIMIT", count] + (reversed ? ["REV"] : []), mode)

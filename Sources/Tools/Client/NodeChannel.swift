@@ -48,7 +48,9 @@ final class NodeChannel {
     ]
 
     init(_ nodes: NodeList, isDedicated: Bool, isPoolClosed: @escaping () -> Bool) {
-        (self.nodes, self.isDedicated, self.isPoolClosed) = (nodes, isDedicated, isPoolClosed)
+        self.nodes = nodes
+        self.isDedicated = isDedicated
+        self.isPoolClosed = isPoolClosed
     }
 
     private var isGivenUp: Bool { request?.isCancelled.load(ordering: .relaxed) == true || isPoolClosed() }
@@ -56,7 +58,8 @@ final class NodeChannel {
     func run(_ request: Request) throws(DatabaseError) -> [Reply] {
         self.request = request
         defer { self.request = nil }
-        var (failures, reason) = (0, "the timeout has passed")
+        var failures = 0
+        var reason = "the timeout has passed"
         while !isGivenUp, request.millisecondsLeft > 0 {
             switch try attempt(request) {
             case .done(let replies): return replies
@@ -114,7 +117,9 @@ final class NodeChannel {
             nodes.endpoints[nodeIndex], protocolVersion: .two,
             timeoutMilliseconds: min(nodes.connectMilliseconds, request.millisecondsLeft)
         ) { [unowned self] in isGivenUp }
-        (connection, readMode, hasConnected) = (fresh, .consistent, true)
+        connection = fresh
+        readMode = .consistent
+        hasConnected = true
         return fresh
     }
 

@@ -35,7 +35,8 @@ final class CallTunnel {
     private var unsent = ByteBuffer()
 
     init(_ socket: Int32, _ tls: TLSStream?, to target: LoadTarget) {
-        (self.socket, self.tls) = (socket, tls)
+        self.socket = socket
+        self.tls = tls
         tls?.negotiateHTTP2()
         var fields: [(StaticString, String)] = [
             (":method", "POST"), (":scheme", tls == nil ? "http" : "https"), (":path", RedisService.executePath),

@@ -160,7 +160,8 @@ public struct Histogram: Sendable, Equatable {
 
     /// The number of doublings that HdrHistogram's layout needs for the highest value.
     public var bucketCount: Int {
-        var (buckets, covered) = (1, Int64(subBucketMask) + 1)
+        var buckets = 1
+        var covered = Int64(subBucketMask) + 1
         while covered <= max(Self.highestTrackableMicroseconds, largest) {
             covered <<= 1
             buckets += 1

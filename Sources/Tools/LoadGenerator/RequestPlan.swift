@@ -199,7 +199,10 @@ struct RequestRenderer: ~Copyable {
             _ = memory.initialize(from: elements)
             return memory
         }
-        var (commands, stepCount, partCount, byteCount) = ([Command](), 0, 0, 0)
+        var commands = [Command]()
+        var stepCount = 0
+        var partCount = 0
+        var byteCount = 0
         for plan in plans {
             let sizes = plan.shape.valueSizes
             commands.append(

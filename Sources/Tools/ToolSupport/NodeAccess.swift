@@ -13,7 +13,8 @@ public enum NodeAccess {
         let hasTwoServers = arguments.has("into") || arguments.operands.count > 1
         let hasPassword = ["password", "password-file", "askpass"].contains(where: arguments.has)
         if endpoint.name != nil, arguments.has("user") || hasPassword && !hasTwoServers {
-            (endpoint.user, endpoint.password) = (arguments.value("user") ?? endpoint.user, nil)
+            endpoint.user = arguments.value("user") ?? endpoint.user
+            endpoint.password = nil
         }
         if let user = arguments.value("user"), endpoint.user == nil { endpoint.user = user }
         if endpoint.password == nil { endpoint.password = try password(arguments) }

@@ -67,7 +67,8 @@ public enum TimeText {
 
     private static func midnight(_ date: Substring) -> Int64? {
         guard let fields = numbers(date, between: "-"), fields.count == 3 else { return nil }
-        let (year, month) = (fields[0] - (fields[1] <= 2 ? 1 : 0), (fields[1] + 9) % 12)
+        let year = fields[0] - (fields[1] <= 2 ? 1 : 0)
+        let month = (fields[1] + 9) % 12
         let leapDays = year / 4 - year / 100 + year / 400
         let dayOfYear = (153 * month + 2) / 5 + fields[2] - 1
         let time = (year * 365 + leapDays + dayOfYear - 719_468) * dayMilliseconds

@@ -13,15 +13,15 @@ import Testing
         }
         var configuration = Configuration(
             VoterSet(zones: [voters], zoneFailures: 0), scope: .local, namedNodes: [1, 2], founder: 1)
-        (configuration.next, configuration.pinnedOwner) = (VoterSet(zones: voters.map { [$0] }, zoneFailures: 1), 2)
+        configuration.next = VoterSet(zones: voters.map { [$0] }, zoneFailures: 1)
+        configuration.pinnedOwner = 2
         return configuration
     }
 
     /// One of each kind, with numbers from `number`.
     private static func examples(_ number: () -> Int) -> [DirectMessage] {
-        let (ballot, configuration) = (
-            Ballot(counter: number(), voter: VoterID(rawValue: 2)), configuration(own: VoterID(rawValue: 1))
-        )
+        let ballot = Ballot(counter: number(), voter: VoterID(rawValue: 2))
+        let configuration = configuration(own: VoterID(rawValue: 1))
         let position = LogPosition(index: number(), ballot: Ballot(counter: number(), voter: VoterID(rawValue: 2)))
         let items = [
             LogItem(ballot: ballot, .barrier), LogItem(ballot: ballot, .payload([1, 2])),
@@ -88,9 +88,8 @@ import Testing
     }
 
     @Test("Large messages travel in pieces, in order with small ones") func pieces() throws {
-        let (ballot, large) = (
-            Ballot(counter: 1, voter: VoterID(rawValue: 2)), [1] + [UInt8](repeating: 7, count: 3 << 20) + [2]
-        )
+        let ballot = Ballot(counter: 1, voter: VoterID(rawValue: 2))
+        let large = [1] + [UInt8](repeating: 7, count: 3 << 20) + [2]
         let items = [LogItem(ballot: ballot, .payload([5])), LogItem(ballot: ballot, .payload(large))]
         let piece = SnapshotPiece(snapshotIndex: 1, offset: 0, chunks: [[3], large], nextOffset: 9)
         let messages: [DirectMessage] = [
@@ -101,7 +100,8 @@ import Testing
             .voting(Self.keyspace, .snapshotPiece(ballot, piece)), .application([1]),
             .relayed(RelayedMessage(source: 1, target: 2, link: 3, content: .message(number: 4, .application(large)))),
         ]
-        var (sender, received) = (MessageSender(), [DirectMessage]())
+        var sender = MessageSender()
+        var received = [DirectMessage]()
         var receiver = MessageReceiver()
         var wire = ByteBuffer()
         for message in messages { sender.queue(message) }

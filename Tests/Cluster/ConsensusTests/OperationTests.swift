@@ -37,7 +37,8 @@ import Testing
     @Test("A voter knows of a commit when its client does, so that it can answer LOCAL reads without the owner")
     func commitBeforeReply() throws {
         let cluster = try ToyCluster(ToyCluster.plan([1, 1, 1]))
-        let (owner, origin) = (cluster.world.machine(1), cluster.world.machine(2))
+        let owner = cluster.world.machine(1)
+        let origin = cluster.world.machine(2)
         var commits: [Int?] = []
         cluster.application.write(to: cluster.keyspace, at: origin) {
             commits = [owner, origin].map { $0.status(cluster.keyspace)?.commit }
@@ -57,7 +58,8 @@ import Testing
 
     @Test("Voters whose syncs outlast the election timeout still elect an owner") func slowDisks() throws {
         var plan = ToyCluster.plan([5])
-        (plan.namedNodes, plan.diskMicroseconds) = ([1, 2, 3, 4, 5], 6_000_000)
+        plan.namedNodes = [1, 2, 3, 4, 5]
+        plan.diskMicroseconds = 6_000_000
         let application = ToyApplication(plan, seed: 1, hasClients: false)
         for machine in application.world.machines { machine.start() }
         #expect(application.world.run(milliseconds: 120_000) { application.isReady })
@@ -109,7 +111,8 @@ import Testing
     @Test("AUTO grows from one voter to three and nine under load, by snapshot, and replaces a wiped one")
     func growth() throws {
         var plan = ToyCluster.plan([1], roundTripMilliseconds: 4)
-        (plan.settings.snapshotAfterBytes, plan.settings.cacheBytes) = (1000, 0)
+        plan.settings.snapshotAfterBytes = 1000
+        plan.settings.cacheBytes = 0
         let cluster = try ToyCluster(plan)
         cluster.keepWriting(at: 1, everyMilliseconds: 20)
         cluster.world.run(milliseconds: 1000)

@@ -49,7 +49,8 @@ import Testing
         #expect(try StrongFolder.list(in: directory, on: disk) == [keyspace])
         let folder = try StrongFolder(keyspace, in: directory, on: disk)
         #expect(folder.label == [7] && folder.commit == 30 && folder.lastIndex == 40 && folder.promised == ballot)
-        var (chunks, payloads): ([[UInt8]], [[UInt8]]) = ([], [])
+        var chunks: [[UInt8]] = []
+        var payloads: [[UInt8]] = []
         try folder.replay { order in
             if case .load(let chunk) = order { chunks.append(chunk) }
             if case .apply(let more, _) = order { payloads += more }
@@ -77,7 +78,8 @@ import Testing
             return store
         }
         for round in 1...5 {
-            let (store, indices) = (try start(), 20 * round - 19...20 * round)
+            let store = try start()
+            let indices = 20 * round - 19...20 * round
             let mark = SnapshotMark(
                 first: LogPosition(index: indices.upperBound, ballot: ballot), lastIndex: indices.upperBound,
                 configuration: Configuration(voters, scope: .automatic, founder: 1), byteCount: 1)
@@ -93,7 +95,8 @@ import Testing
         for (count, reach, oldest) in [(2, 999, 0), (2, 2500, 2), (3, .max, 3), (2, .max, 4), (1, .max, 5)] {
             for _ in 0..<5 { try store.maintain(SnapshotRetention(count: count, reachUnixMilliseconds: Int64(reach))) }
             let earlier = try StrongFolder.earlierCheckpoints(of: keyspace, in: "/", on: disk)
-            var (chunks, payloads): ([[UInt8]], [[UInt8]]) = ([], [])
+            var chunks: [[UInt8]] = []
+            var payloads: [[UInt8]] = []
             try StrongFolder(keyspace, in: "/", from: earlier.first, on: disk).replay { order in
                 if case .load(let chunk) = order { chunks.append(chunk) }
                 if case .apply(let more, _) = order { payloads += more }
@@ -152,7 +155,8 @@ import Testing
     func restored() throws {
         let disk = SimDisk(seed: 1)
         try StrongFolder.writeRestored(keyspace, label: [7], chunks: [[1], [2]], in: "/", on: disk)
-        let (store, new) = (StrongStore(in: "/", on: disk, segmentBytes: 4096), KeyspaceID(rawValue: 2))
+        let store = StrongStore(in: "/", on: disk, segmentBytes: 4096)
+        let new = KeyspaceID(rawValue: 2)
         let node = ConsensusNode(node: 1, region: "", isDurable: true, random: SeededRandom(seed: 1))
         let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
         for input in [
@@ -174,7 +178,8 @@ import Testing
     }
 
     @Test("A copy keeps the log, and is another voter") func copy() throws {
-        let (original, copy) = (try TemporaryDirectory(), try TemporaryDirectory())
+        let original = try TemporaryDirectory()
+        let copy = try TemporaryDirectory()
         try fill(original.path, on: SystemDisk())
         try FileManager.default.copyItem(atPath: original.file("strong"), toPath: copy.file("strong"))
         let (voter, hasWarning) = try open(StrongStore(in: copy.path, on: SystemDisk()), as: 2)

@@ -17,7 +17,9 @@ final class ToyCluster {
         plan.roundTripMicroseconds = (0..<3).map { from in
             (0..<3).map { $0 == from ? 500 : roundTripMilliseconds * 1000 }
         }
-        (plan.diskMicroseconds, plan.queueMicroseconds, plan.segmentBytes) = (0, 0, 16 << 10)
+        plan.diskMicroseconds = 0
+        plan.queueMicroseconds = 0
+        plan.segmentBytes = 16 << 10
         return plan
     }
 
@@ -57,7 +59,8 @@ final class ToyCluster {
 
     /// Until the node stops.
     func keepWriting(at node: UInt8, everyMilliseconds: Int64 = 50) {
-        let (machine, start) = (world.machine(node), world.now)
+        let machine = world.machine(node)
+        let start = world.now
         application.write(to: keyspace, at: machine) { [unowned self] in
             slowestMilliseconds = max(slowestMilliseconds, Int(world.now - start) / 1000)
             machine.after(everyMilliseconds * 1000) { [unowned self] in

@@ -88,7 +88,8 @@ private struct DetectorCluster {
     }
 
     private mutating func deliver(_ delivery: Delivery) {
-        let (from, to) = (replica(delivery.from), delivery.to - 1)
+        let from = replica(delivery.from)
+        let to = delivery.to - 1
         switch delivery.message {
         case .heartbeat(let incarnation, let reports):
             detectors[to].heard(from: from, incarnation: incarnation, at(now))

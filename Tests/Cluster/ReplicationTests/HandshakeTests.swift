@@ -54,7 +54,9 @@ private func run(
         let step = isAcceptorsTurn ? acceptor.receive(current, acceptorFacts) : dialler.receive(current, diallerFacts)
         switch step {
         case .send(let next): message = next
-        case .unrelated, .introduced: (ending.acceptor, message) = (step, nil)
+        case .unrelated, .introduced:
+            ending.acceptor = step
+            message = nil
         case .established(_, let next), .refused(_, _, let next):
             if isAcceptorsTurn { ending.acceptor = step } else { ending.dialler = step }
             message = next
@@ -89,7 +91,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 @Suite struct HandshakeTests {
     @Test("Two nodes of a cluster agree")
     func agreement() throws {
-        let (one, two) = (try identity(1), try identity(2))
+        let one = try identity(1)
+        let two = try identity(2)
         var dialling = dialler(one)
         var accepting = acceptor(two)
         let facts = HandshakeFacts(resumePoints: [
@@ -148,7 +151,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     @Test("Who is unsure of its name is refused where another incarnation had it, unless that name is free again")
     func unsure() throws {
-        let (one, two) = (try identity(1), try identity(2))
+        let one = try identity(1)
+        let two = try identity(2)
         var former = one
         former.incarnation += 1
         var table = MemberTable()
@@ -172,7 +176,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     @Test("An acceptor cannot talk a dialler into a version it does not speak")
     func forcedVersion() throws {
-        let (one, two) = (try identity(1), try identity(2))
+        let one = try identity(1)
+        let two = try identity(2)
         var dialling = dialler(one, protocols: 2...2)
         _ = dialling.start()
         let step = dialling.receive(
@@ -226,7 +231,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         var facts = HandshakeFacts()
         facts.holders = [NodeIDHolder(1, name: holder, .promised)]
         var claims = HandshakeClaims(clusterID: ClusterID(rawValue: 1))
-        (claims.isJoining, claims.hasAssignedID) = (true, true)
+        claims.isJoining = true
+        claims.hasAssignedID = true
         #expect(try ending(claims, facts).refusal?.code == (holder == "n1" ? nil : .idTaken))
     }
 
@@ -252,7 +258,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     @Test("A node id belongs to whoever is connected with it")
     func duplicates() throws {
-        let (one, two) = (try identity(1), try identity(2))
+        let one = try identity(1)
+        let two = try identity(2)
         let facts = HandshakeFacts(connected: [try identity(3), one])
         func ending(_ peer: PeerIdentity, dials: Bool) -> RefusalCode? {
             var dialling = dialler(dials ? peer : two)
@@ -275,7 +282,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     @Test("Who was expelled or has left is told how to come back, by either side")
     func gone() throws {
-        let (one, two) = (try identity(1), try identity(2))
+        let one = try identity(1)
+        let two = try identity(2)
         var table = MemberTable()
         table.admit(one)
         table.expel(one.replica, cut: .zero, isForced: false)
@@ -305,7 +313,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     @Test("Any message out of turn ends the handshake, also after its end")
     func outOfTurn() throws {
-        let (one, two) = (try identity(1), try identity(2))
+        let one = try identity(1)
+        let two = try identity(2)
         var honestDialler = dialler(one)
         var honestAcceptor = acceptor(two)
         let hello = try started(&honestDialler)

@@ -27,7 +27,9 @@ private struct Ending {
 private func run(
     _ dialler: LinkOpening, _ acceptor: LinkOpening, change: (LinkMessage) -> LinkMessage = { $0 }
 ) -> Ending {
-    var (dialler, acceptor, ending) = (dialler, acceptor, Ending())
+    var dialler = dialler
+    var acceptor = acceptor
+    var ending = Ending()
     var message = dialler.start()
     var isAcceptorsTurn = true
     while let current = message {
@@ -56,8 +58,10 @@ private func run(
         "Only one TLS session from end to end replaces the seal: a relay between two sessions, or to plaintext, is refused",
         arguments: [([1], [1]), ([1], [2]), ([1], []), ([], [1])] as [([UInt8], [UInt8])])
     func channelBinding(_ diallers: [UInt8], _ acceptors: [UInt8]) {
-        var (one, two) = (dialler(), acceptor())
-        (one.binding, two.binding) = (diallers, acceptors)
+        var one = dialler()
+        var two = acceptor()
+        one.binding = diallers
+        two.binding = acceptors
         let ending = run(one, two)
         #expect(ending.refusal == (diallers == acceptors ? nil : .secretWrong))
         #expect(ending.said.count == 4 && ending.dialler == nil && ending.acceptor == nil)
@@ -66,7 +70,8 @@ private func run(
     @Test("Two that know the secret understand each other in both directions, whatever the pieces come in")
     func agreement() throws {
         let ending = run(dialler(), acceptor())
-        var (one, two) = (try #require(ending.dialler), try #require(ending.acceptor))
+        var one = try #require(ending.dialler)
+        var two = try #require(ending.acceptor)
         #expect(ending.refusal == nil && ending.said.count == 4)
         var random = SeededRandom(seed: 5)
         for round in 0..<40 {
@@ -89,7 +94,8 @@ private func run(
                     try one.open(&arriving, into: &opened)
                 }
             }
-            let (isAllTaken, isAllOpened) = (plain.isEmpty, arriving.isEmpty)
+            let isAllTaken = plain.isEmpty
+            let isAllOpened = arriving.isEmpty
             #expect(opened.array == text && isAllTaken && isAllOpened)
         }
     }
@@ -195,7 +201,8 @@ private func run(
             arriving.append(bytes)
             return (try? receiver.open(&arriving, into: &opened)) != nil && arriving.isEmpty
         }
-        let (first, second) = (sealed("SET a 1"), sealed("SET a 2"))
+        let first = sealed("SET a 1")
+        let second = sealed("SET a 2")
         #expect(opens(first + second, receiver))
         #expect(!opens(second, receiver) && !opens(first + first, receiver) && !opens(second + first, receiver))
         #expect(!opens(first, sender) && !opens(first, other))

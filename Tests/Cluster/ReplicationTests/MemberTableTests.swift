@@ -164,7 +164,8 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
 
     @Test("What has changed since a version is all that another table lacks, in messages of bounded size")
     func changes() throws {
-        var (one, other) = (MemberTable(), MemberTable())
+        var one = MemberTable()
+        var other = MemberTable()
         var random = SeededRandom(seed: 3)
         var told: UInt64 = 0
         for round in 0..<300 {
@@ -191,7 +192,8 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
                 replica: replica(3), incarnation: life &* 7919 % 1009, name: "", region: "", address: .unreachable,
                 status: life == lives.upperBound ? .member : .replaced, epoch: UInt64(life))
         }
-        var (one, other) = (MemberTable(), MemberTable())
+        var one = MemberTable()
+        var other = MemberTable()
         for row in rows { one.merge([row]) }
         for row in rows.reversed() { other.merge([row]) }
         #expect(one == other && one.entries.count == MemberTable.rowsPerReplicaMax)

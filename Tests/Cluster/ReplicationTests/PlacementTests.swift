@@ -33,7 +33,8 @@ struct PlacementTests {
     @Test(arguments: [(6, 101, 102), (30, 102, 106), (60, 102, 118), (99, 104, 156), (252, 132, 198)])
     func balance(nodes: Int, fullestPercent: Int, busiestPercent: Int) {
         let plan = Self.plan(1...nodes)
-        var (loads, homes) = ([Int](repeating: 0, count: 256), [Int](repeating: 0, count: 256))
+        var loads = [Int](repeating: 0, count: 256)
+        var homes = [Int](repeating: 0, count: 256)
         for partition in Self.spread {
             let holders = plan.holders(of: partition).map(Int.init)
             #expect(holders.map { $0 % 3 }.sorted() == [0, 1, 2])
@@ -86,7 +87,8 @@ struct PlacementTests {
     }
 
     @Test(arguments: [[4], [1, 4, 7]] as [Set<UInt8>]) func deadHoldersGetSubstitutes(dead: Set<UInt8>) {
-        let (healthy, plan) = (Self.plan(1...9), Self.plan(1...9, replaced: dead))
+        let healthy = Self.plan(1...9)
+        let plan = Self.plan(1...9, replaced: dead)
         for partition in Self.spread {
             #expect(plan.holders(of: partition) == healthy.holders(of: partition) + plan.substitutes(of: partition))
             let living = plan.holders(of: partition).filter { !dead.contains($0) }

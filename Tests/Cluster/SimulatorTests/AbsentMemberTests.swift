@@ -24,7 +24,8 @@ import A2NodeState
             plan.networkFails = false
             plan.faults = faults
             regions = Regions(plan)
-            (present, absent) = (Array(0..<members - 1), members - 1)
+            present = Array(0..<members - 1)
+            absent = members - 1
             for node in regions.simulation.nodes { node.executor.rehearsesRollback = false }
             for (node, command) in before { regions.run(node, command) }
             if hasMet { regions.settle() }

@@ -40,7 +40,8 @@ import Testing
         let core = desk.node.core
         let partition = Array("k".utf8).withView { Slots.partition(of: $0) }
         var entries: [SimEntry] = []
-        var (announced, forgotten) = (0, 0)
+        var announced = 0
+        var forgotten = 0
         for round in 0..<50 {
             // Idle now and then, when nothing need be written that says no more than what is.
             if round % 12 < 7 { _ = core.run(["SET", "k", "\(round)"].map { Array($0.utf8) }) }
@@ -59,9 +60,8 @@ import Testing
             if let last = said.last {
                 announced += 1
                 let life = try Self.comeBack(entries, desk)
-                let (fencesKept, cutKept) = (
-                    life.partition(partition).pointee.causal.fences, life.partition(partition).pointee.causal.cut
-                )
+                let fencesKept = life.partition(partition).pointee.causal.fences
+                let cutKept = life.partition(partition).pointee.causal.cut
                 let written = core.partition(partition).pointee.versions.stamps.max()?.unixMilliseconds ?? 0
                 // Nothing was written up to there that the disk does not have: then it need not have the fence itself.
                 func isKept(_ stamp: Stamp, _ kept: Stamp) -> Bool {

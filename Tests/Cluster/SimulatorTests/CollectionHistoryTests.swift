@@ -197,7 +197,8 @@ import Testing
         var trace: [String] = []
         for _ in 0..<6 {
             for _ in 0..<12 {
-                let (node, other) = (random.below(3), random.below(3))
+                let node = random.below(3)
+                let other = random.below(3)
                 var commands = (0..<max(random.below(7) - 2, 1)).map { _ in command(seed, &random) }
                 if commands.count > 1 { commands = ["MULTI"] + commands + ["EXEC"] }
                 for command in commands { regions.run(node, command) }

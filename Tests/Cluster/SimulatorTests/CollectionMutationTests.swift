@@ -18,7 +18,10 @@
             let answer: String
 
             init(_ name: String, _ faults: Faults, _ steps: String, _ question: String, _ answer: String) {
-                (description, self.faults, self.question, self.answer) = (name, faults, question, answer)
+                description = name
+                self.faults = faults
+                self.question = question
+                self.answer = answer
                 self.steps = steps.split(separator: ";").map { String($0.drop { $0 == " " }) }
             }
         }

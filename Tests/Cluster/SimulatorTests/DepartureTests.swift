@@ -28,7 +28,8 @@ import Testing
     func members() throws {
         let desk = try Desk()
         let (from, to) = try desk.becomeWritable()
-        let (third, fourth) = (try Self.identity(3), try Self.identity(4))
+        let third = try Self.identity(3)
+        let fourth = try Self.identity(4)
         let fromThird = try desk.linkFrom(third)
         desk.reportNothing(fromThird)
         desk.say(.members([MemberEntry(fourth)]), from)

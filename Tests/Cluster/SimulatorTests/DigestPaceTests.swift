@@ -67,7 +67,8 @@ import A2NodeState
         func expiry() {
             var regions = Regions(2)
             regions.run(0, "SET k v PX 5000")
-            let (partition, now) = (regions.simulation.nodes[0].partition(Slots.partition("{a}")), regions.now)
+            let partition = regions.simulation.nodes[0].partition(Slots.partition("{a}"))
+            let now = regions.now
             let sums = [1000, 9000, 2000].map { partition.pointee.digest(before: now + $0, key: (1, 2)).sum }
             #expect(sums[0] != 0 && sums[1] == 0 && sums[2] == sums[0])
         }

@@ -25,7 +25,8 @@ import A2Replication
             scenario.pass(2000)
             // The joiner lacks the write, so no cut may pass it.
             let partition = scenario.node(1).core.partition(Slots.partition("{a}"))
-            let (cut, write) = (partition.pointee.announcedCut, partition.pointee.latestOwnStamp)
+            let cut = partition.pointee.announcedCut
+            let write = partition.pointee.latestOwnStamp
             #expect((cut < write) == hasRule)
         }
 

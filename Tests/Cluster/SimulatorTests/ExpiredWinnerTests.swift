@@ -52,7 +52,8 @@ import Testing
             ["MULTI", "SETBIT k 1 1", "GET k", "EXEC"],
         ])
     func writing(contest: [String], commands: [String]) {
-        var (regions, empty) = (expired(contest), Regions(2))
+        var regions = expired(contest)
+        var empty = Regions(2)
         for command in commands + ["TTL k"] { #expect(regions.run(1, command) == empty.run(1, command), "\(command)") }
         regions.synchronize()
         empty.synchronize()

@@ -11,7 +11,10 @@ import Testing
 extension Scenario {
     /// Three members with disks.
     fileprivate init(releases: [FormatLevel]) {
-        self.init([], .disks) { ($0.nodes, $0.walkMilliseconds) = (3, 0) }
+        self.init([], .disks) {
+            $0.nodes = 3
+            $0.walkMilliseconds = 0
+        }
         for index in 0..<3 {
             cluster.slots[index].release = releases[index]
             cluster.start(index, seeds: others(index))

@@ -17,11 +17,13 @@ import Testing
         -> Scenario
     {
         let scenario = Scenario([], seed: seed) { plan in
-            (plan.nodes, plan.durablePercent) = (3, disks ? 100 : 0)
+            plan.nodes = 3
+            plan.durablePercent = disks ? 100 : 0
             adjust(&plan)
         }
         scenario.cluster.delays = scenario.cluster.delays.map { $0.map { _ in 1 } }
-        (scenario.cluster.delays[0][2], scenario.cluster.delays[1][0]) = (200, 40)
+        scenario.cluster.delays[0][2] = 200
+        scenario.cluster.delays[1][0] = 40
         return scenario
     }
 

@@ -97,7 +97,8 @@ import A2Replication
             arguments: kinds)
         func visited(kind: Kind) {
             let count = getenv("A2_SIM_ELEMENTS").flatMap { Int(String(cString: $0)) } ?? 6000
-            let (small, large) = (costs(kind, count: 1000), costs(kind, count: count))
+            let small = costs(kind, count: 1000)
+            let large = costs(kind, count: count)
             // A sample of 64 entries takes some buckets more or less. A walk of the large table takes over 1,000.
             for (step, cost) in large { #expect(cost <= small[step, default: 0] + 40, "\(step)") }
         }

@@ -44,7 +44,8 @@ import Testing
 
     @Test("Renamed and renamed back, also with a value larger than the whole backlog", arguments: [40_000, 100_000])
     func thereAndBack(valueBytes: Int) {
-        let (scenario, names) = (slowMesh(), Self.names[0])
+        let scenario = slowMesh()
+        let names = Self.names[0]
         let statesBefore = scenario.sum(\.statesJoined)
         scenario.run(0, "SET \(names[1]) \(String(repeating: "v", count: valueBytes))")
         scenario.pass(1000)

@@ -25,7 +25,11 @@ struct LifetimeStory: CustomTestStringConvertible, Sendable {
     var rule: Faults = []
 
     init(_ name: String, _ steps: String, _ value: String, _ milliseconds: Int64?, without rule: Faults = []) {
-        (self.name, self.steps, self.value, self.milliseconds, self.rule) = (name, steps, value, milliseconds, rule)
+        self.name = name
+        self.steps = steps
+        self.value = value
+        self.milliseconds = milliseconds
+        self.rule = rule
     }
 
     var testDescription: String { name }
@@ -228,7 +232,8 @@ extension Regions {
         "Equal versions show the same, and a key has a TTL if every creator gave it one", .longRunning, arguments: 0..<8
     )
     func randomSchedules(batch: UInt64) {
-        let (first, count) = (environment("A2_SIM_SEED") ?? 0, environment("A2_SIM_RUNS") ?? 50)
+        let first = environment("A2_SIM_SEED") ?? 0
+        let count = environment("A2_SIM_RUNS") ?? 50
         for seed in first + batch * count..<first + (batch + 1) * count {
             var schedule = LifetimeSchedule(seed: seed)
             let failures = schedule.run()
@@ -256,13 +261,15 @@ private struct LifetimeSchedule {
 
     init(seed: UInt64) {
         random = SeededRandom(seed: seed)
-        (writes, isMortal) = (Self.writesByType[Int(seed % 5)], seed % 2 == 1)
+        writes = Self.writesByType[Int(seed % 5)]
+        isMortal = seed % 2 == 1
     }
 
     mutating func run() -> [String] {
         var away: Int?
         for _ in 0..<70 where regions.simulation.failures.isEmpty {
-            let (node, origin) = (random.below(3), random.below(3))
+            let node = random.below(3)
+            let origin = random.below(3)
             take("wait \(random.below(8))")
             switch random.below(100) {
             case 0..<42: take("\(node) \(command(on: node))")

@@ -33,7 +33,8 @@ import Testing
         scenario.breakConnections()
         scenario.pass(20_000)
         expelFirst(by: 2, scenario)
-        (scenario.cluster.delays[1][2], scenario.cluster.delays[2][1]) = (200, 200)
+        scenario.cluster.delays[1][2] = 200
+        scenario.cluster.delays[2][1] = 200
         scenario.pass(200 * phase)
         scenario.join(2, 1)
         for key in 0..<200 where scenario.node(1).network.members.present.count == 3 {
@@ -55,7 +56,8 @@ import Testing
         expelFirst(by: 2, scenario)
         scenario.join(2, 1)
         scenario.pass(20_000 + 200 * phase)
-        (scenario.cluster.delays[3][2], scenario.cluster.delays[2][3]) = (200, 200)
+        scenario.cluster.delays[3][2] = 200
+        scenario.cluster.delays[2][3] = 200
         scenario.join(2, 3)
         for key in 0..<200 where scenario.node(3).network.members.present.contains(where: { $0.replica.node == 1 }) {
             scenario.run(0, "SET key:\(key) v", later: 50)
@@ -71,7 +73,8 @@ import Testing
     func lostRelay(isReplaced: Bool) {
         let scenario = Scenario((0..<4).map { _ in [0, 1, 2, 3] }) { plan in
             // The periodic requests for reports would close the gap in most schedules.
-            (plan.timing.antiEntropyMilliseconds, plan.timing.gapMilliseconds) = (0, 600_000)
+            plan.timing.antiEntropyMilliseconds = 0
+            plan.timing.gapMilliseconds = 600_000
         }
         scenario.pass(5000)
         for other in [1, 2] { scenario.part(0, other) }
@@ -79,7 +82,8 @@ import Testing
         scenario.pass(600)
         scenario.crash(0)
         for other in [1, 2] { scenario.part(3, other) }
-        (scenario.cluster.delays[1][2], scenario.cluster.delays[2][1]) = (200, 200)
+        scenario.cluster.delays[1][2] = 200
+        scenario.cluster.delays[2][1] = 200
         scenario.breakConnections()
         expelFirst(by: 2, scenario)
         scenario.pass(20_000)
@@ -108,14 +112,19 @@ import Testing
     func random(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let count = 3 + random.below(2)
-        let scenario = Scenario([], seed: seed) { ($0.nodes, $0.durablePercent) = (count + 1, 100) }
+        let scenario = Scenario([], seed: seed) {
+            $0.nodes = count + 1
+            $0.durablePercent = 100
+        }
         let cluster = scenario.cluster
         cluster.delays = cluster.delays.map { $0.map { _ in [1, 20, 150][random.below(3)] } }
         for index in 0..<count { cluster.start(index, seeds: Array(0..<count)) }
         for index in 0..<count { scenario.runUntilTaken(index, "INCR started") }
-        let (expelStep, joinStep) = (random.below(150), random.below(150))
+        let expelStep = random.below(150)
+        let joinStep = random.below(150)
         for step in 0..<200 {
-            let (left, right) = (random.below(count + 1), random.below(count + 1))
+            let left = random.below(count + 1)
+            let right = random.below(count + 1)
             switch random.below(20) {
             case 0..<4 where left != right: scenario.part(left, right)
             case 4..<8: scenario.join(left, right)

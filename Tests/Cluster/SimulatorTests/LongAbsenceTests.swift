@@ -58,7 +58,8 @@ import Testing
     func tenMinutes() {
         let scenario = withoutThirdNode()
         let bytes = load(scenario, seconds: 600, keysPerSecond: 6)
-        let (first, last) = (bytes[50..<60].reduce(0, +) / 10, bytes[590..<600].reduce(0, +) / 10)
+        let first = bytes[50..<60].reduce(0, +) / 10
+        let last = bytes[590..<600].reduce(0, +) / 10
         print("a member is away: \(first) bytes after one minute, \(last) after ten")
         #expect(last * 10 <= first * 11)
         expectAgreement(scenario)

@@ -51,7 +51,8 @@ import Testing
         while !export.writeSlice(partition, bucketsMax: 1, into: &bytes) {}
         let byteCount = bytes.count
         #expect(byteCount < 70_000)
-        var (reader, entries) = (try StateReader(bytes.view), 0)
+        var reader = try StateReader(bytes.view)
+        var entries = 0
         while let item = try reader.next() {
             if case .entry(.plain(let entry)) = item, entry.place.key.count == Self.name.count { entries += 1 }
         }
@@ -75,7 +76,9 @@ import Testing
                 }
             }
         }
-        var (reader, names, decoded) = (ByteReader(bytes.view), SharedKeyNames(), [DatabaseKey]())
+        var reader = ByteReader(bytes.view)
+        var names = SharedKeyNames()
+        var decoded = [DatabaseKey]()
         while case .key(let key, _) = RecordCodec.decode(&reader, sharing: &names) { decoded.append(key) }
         for keys in [decoded, clears.sortedKeys.map(\.key)] {
             #expect(keys.count == 10 && Set(keys.map { $0.key.withView(\.start) }).count == 1)

@@ -25,7 +25,10 @@ private final class LargeCluster {
 
     init(nodes: Int) {
         var plan = ClusterPlan(.calm, nodes: nodes)
-        (plan.copies, plan.placeCount, plan.turnMilliseconds, plan.timing) = (3, nodes, 100, ReplicationTiming())
+        plan.copies = 3
+        plan.placeCount = nodes
+        plan.turnMilliseconds = 100
+        plan.timing = ReplicationTiming()
         plan.backlogBytes = 1 << 18
         cluster = Cluster(seed: 1, plan: plan)
         if getenv("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
@@ -86,7 +89,8 @@ private final class LargeCluster {
         let count = nodes.count
         return nodes.allSatisfy { node in
             guard let plan = node.core.node.cluster.plans.current, plan.members.count == count else { return false }
-            let (own, planned) = (node.core.node.cluster.holdings.view.own, plan.partitions(of: node.replica.node))
+            let own = node.core.node.cluster.holdings.view.own
+            let planned = plan.partitions(of: node.replica.node)
             return own.held == PartitionSet(planned) && own.confirmed == own.held
         }
     }
@@ -119,10 +123,12 @@ private final class LargeCluster {
             try #require(large.cluster.failures == [])
         }
 
-        let (bytesBefore, seconds) = (large.cluster.counts.bytes, 10)
+        let bytesBefore = large.cluster.counts.bytes
+        let seconds = 10
         large.pass(seconds: Int64(seconds))
         let idleBytesPerSecond = (large.cluster.counts.bytes - bytesBefore) / count / seconds
-        let (lag, framesBefore) = (large.settleLagMilliseconds, large.framesSent)
+        let lag = large.settleLagMilliseconds
+        let framesBefore = large.framesSent
         print("\(count) nodes: each sends \(idleBytesPerSecond) bytes a second at rest; the settle cut lags \(lag) ms")
         if count <= 128 { #expect(idleBytesPerSecond < 300_000 && lag < 10_000) }
 

@@ -35,11 +35,16 @@
 
         init(without rule: ReplicatorFaults) {
             var plan = ClusterPlan(.disks, nodes: 4)
-            (plan.copies, plan.faultsOfReplication, plan.restMilliseconds) = (2, rule, 20_000)
+            plan.copies = 2
+            plan.faultsOfReplication = rule
+            plan.restMilliseconds = 20_000
             plan.timing.heartbeatIdleMilliseconds = Self.beatMilliseconds
             plan.timing.gapMilliseconds = Self.beatMilliseconds
-            (plan.timing.linkSilenceMilliseconds, plan.timing.antiEntropyMilliseconds) = (60_000, 0)
-            (plan.skewMilliseconds, plan.driftMax, plan.timing.dialMillisecondsMax) = (0, 0, 100)
+            plan.timing.linkSilenceMilliseconds = 60_000
+            plan.timing.antiEntropyMilliseconds = 0
+            plan.skewMilliseconds = 0
+            plan.driftMax = 0
+            plan.timing.dialMillisecondsMax = 100
             cluster = Cluster(seed: 1, plan: plan)
             if getenv("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
             cluster.delays = cluster.delays.map { $0.map { _ in 1 } }
@@ -55,7 +60,8 @@
 
         private func follow(_ index: Int) {
             var plan = [[UInt8]](repeating: [2], count: Slots.partitionCount)
-            (plan[Self.partition], plan[Workload.partitions[1]]) = (holders, [2, 3])
+            plan[Self.partition] = holders
+            plan[Workload.partitions[1]] = [2, 3]
             if cluster.slots[1].isGone { plan = plan.map { $0.contains(2) ? [3] : $0 } }
             cluster.spreading.keptPlans[index] = plan
             cluster.force(plan, on: index)
@@ -142,7 +148,8 @@
             }
             node.core.setClock(cluster.moment(index).unixMilliseconds)
             cluster.renewLease(index)
-            let (seen, amount) = (node.versions(Self.partition), Int64(1) << (2 * increments.count))
+            let seen = node.versions(Self.partition)
+            let amount = Int64(1) << (2 * increments.count)
             let words = isDelete ? ["DEL"] : ["INCRBY", "\(amount)"]
             _ = node.core.run([Array(words[0].utf8), Self.name(key)] + words.dropFirst().map { Array($0.utf8) })
             let stamp = node.versions(Self.partition)[node.replica]
@@ -185,7 +192,9 @@
             let story: String
 
             init(_ name: String, _ fault: ReplicatorFaults, _ story: String) {
-                (description, self.fault, self.story) = (name, fault, story)
+                description = name
+                self.fault = fault
+                self.story = story
             }
         }
 
@@ -231,7 +240,8 @@
         @Test("A node at 80% of maxmemory takes nothing and says so, and the holders keep their copies")
         func lacksMemory() throws {
             let story = MoveStory(without: [])
-            let (taker, giver) = (try #require(story.cluster.slots[2].node), try #require(story.cluster.slots[0].node))
+            let taker = try #require(story.cluster.slots[2].node)
+            let giver = try #require(story.cluster.slots[0].node)
             _ = taker.core.run([Array("SET".utf8), Array("{b}large".utf8), [UInt8](repeating: 97, count: 9000)])
             taker.core.node.memory.report(taker.core.partition(Workload.partitions[1]))
             try taker.core.node.change([("maxmemory", "\(taker.core.node.memory.dataBytes * 10 / 9)")])
@@ -289,7 +299,8 @@
 
         @Test("Nodes that leave together are emptied, also if the one that stays has the weight 0") func drains() {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) {
-                ($0.copies, $0.timing.planDelayMilliseconds) = (3, 200)
+                $0.copies = 3
+                $0.timing.planDelayMilliseconds = 200
             }
             scenario.pass(1500)
             scenario.runUntilTaken(0, "INCR {a}n")
@@ -308,7 +319,9 @@
 
         @Test("A node that restarts after A2.LEAVE still leaves") func leavesAfterRestart() {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
-                ($0.copies, $0.durablePercent, $0.timing.planDelayMilliseconds) = (2, 100, 1000)
+                $0.copies = 2
+                $0.durablePercent = 100
+                $0.timing.planDelayMilliseconds = 1000
             }
             scenario.pass(8000)
             scenario.node(0).stack.request(.leave, scenario.cluster.moment(0))
@@ -324,7 +337,9 @@
 
         @Test("A node that had no partitions to drain still leaves after a restart") func drainedLeavesAfterRestart() {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
-                ($0.copies, $0.durablePercent, $0.timing.planDelayMilliseconds) = (2, 100, 1000)
+                $0.copies = 2
+                $0.durablePercent = 100
+                $0.timing.planDelayMilliseconds = 1000
             }
             scenario.pass(8000)
             let weightless = PeerRequest.place(PlacementOptions(copies: 2, weight: 0), replaceAfterMilliseconds: 0)
@@ -347,7 +362,8 @@
             where (0..<3).contains(where: { world.scenario.node($0).phase(MoveStory.partition) != .confirmed }) {
                 world.pass(250)
             }
-            let (quota, node) = (world.make("budget 90 0 0"), world.scenario.node(2))
+            let quota = world.make("budget 90 0 0")
+            let node = world.scenario.node(2)
             world.take(2, quota, waits: true)
             world.pass(500)
             // While node 2 is away, nothing is dropped.

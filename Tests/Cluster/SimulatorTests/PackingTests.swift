@@ -28,7 +28,9 @@ private struct Trio {
     mutating func choose(_ words: [String]) -> String { words[random.below(words.count)] }
 
     mutating func command() -> String {
-        let (name, other, index) = ("\(random.below(14))", "m\(random.below(14))", random.below(12) - 3)
+        let name = "\(random.below(14))"
+        let other = "m\(random.below(14))"
+        let index = random.below(12) - 3
         let value = choose(["v", "7", "-300", "2.5", String(repeating: "x", count: 50)])
         let key = choose(["{a}l", "{a}h", "{a}s", "{a}z", "{a}x"])
         if random.below(25) == 0 {
@@ -114,7 +116,8 @@ private struct Trio {
                 guard case .entry(var entry) = item else { continue }
                 if let member = Self.member(entry), member.stamp <= partition.pointee.settleCut {
                     var plain = PlainEntry()
-                    (plain.place, plain.stamp) = (member.place, Stamp(tick: 1, replica: member.stamp.replica))
+                    plain.place = member.place
+                    plain.stamp = Stamp(tick: 1, replica: member.stamp.replica)
                     entry = .plain(plain)
                 }
                 var bytes = ByteBuffer()

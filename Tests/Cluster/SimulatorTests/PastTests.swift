@@ -16,7 +16,8 @@ import Testing
 
     @Test("A disk gives what its node showed at a moment, with snapshots, repairs and crashes in between")
     func randomMoments() throws {
-        var (undone, run) = (UndoCounts(), Cluster.Counts())
+        var undone = UndoCounts()
+        var run = Cluster.Counts()
         for seed in seeds(6) {
             var plan = ClusterPlan(seed % 4 == 3 ? .slowWalks : .snapshots, nodes: 3)
             plan.undoes = true
@@ -58,8 +59,11 @@ import Testing
             ["ZADD k 1 a 2 b", "ZADD k 9 a", "ZADD k 9 a 2 b"], ["SADD k a", "SADD k b", "SADD k a b"],
         ], [false, true])
     func race(commands: [String], isEarlier: Bool) throws {
-        let (former, racing, outcome) = (commands[0], commands[1], commands[2])
-        var (regions, expected) = (Regions(2), Regions(2))
+        let former = commands[0]
+        let racing = commands[1]
+        let outcome = commands[2]
+        var regions = Regions(2)
+        var expected = Regions(2)
         expected.run(0, outcome)
         expected.synchronize()
         regions.run(0, former)

@@ -36,7 +36,8 @@
         func cost(load: Load) {
             var regions = Regions(3)
             for step in load.setup { regions.play(step) }
-            var (visits, moves) = ([Int](), 0)
+            var visits = [Int]()
+            var moves = 0
             for number in 0..<400 {
                 let before = (visits: Table.visits, addresses: addresses(regions))
                 for step in load.round { regions.play(step.replacing("#", with: "\(number * 7)")) }
@@ -60,7 +61,8 @@
 
     extension Regions {
         func state(_ index: Int) -> KeyState {
-            let (node, partition) = (simulation.nodes[index], simulation.nodes[index].partition(Self.partition))
+            let node = simulation.nodes[index]
+            let partition = simulation.nodes[index].partition(Self.partition)
             return Array(Self.key.utf8).withView { name in
                 KeyHandle(
                     partition: partition, context: node.executor.context, database: 0,

@@ -18,7 +18,9 @@
             var description: String { story.description }
 
             init(_ name: String, _ without: Faults, _ steps: String, _ answer: String, sizes: [Int] = [2, 3]) {
-                (story, self.without, self.sizes) = (Story(name, steps, "GET k", answer), without, sizes)
+                story = Story(name, steps, "GET k", answer)
+                self.without = without
+                self.sizes = sizes
             }
         }
 
@@ -119,7 +121,8 @@
             var packs = 0
             for seed in 0..<max(SimulationTests.seedsPerBatch / 4, 1) {
                 var plan = SimulationPlan(members: members, steps: 240)
-                (plan.types, plan.faults) = (.patches, .packsEagerly)
+                plan.types = .patches
+                plan.faults = .packsEagerly
                 var simulation = Simulation(seed: seed, plan: plan)
                 simulation.run()
                 #expect(simulation.failures == [], "seed \(seed)")
@@ -135,7 +138,8 @@
             var packs = 0
             for seed in 0..<max(ClusterTests.seeds / 3, 1) {
                 var plan = ClusterTests.plan(profile, seed: seed)
-                (plan.patchesMostly, plan.mergeFaults) = (true, .packsEagerly)
+                plan.patchesMostly = true
+                plan.mergeFaults = .packsEagerly
                 plan.clientMilliseconds = 10
                 let cluster = Cluster(seed: seed, plan: plan)
                 cluster.run()
@@ -150,7 +154,8 @@
     extension Regions {
         fileprivate init(_ members: Int, without faults: Faults) {
             var plan = SimulationPlan(members: members)
-            (plan.networkFails, plan.faults) = (false, faults)
+            plan.networkFails = false
+            plan.faults = faults
             self.init(plan)
             settle()
         }

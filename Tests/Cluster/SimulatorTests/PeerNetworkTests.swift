@@ -64,7 +64,8 @@ private final class Echo: PeerProtocol {
 
     /// Two members, of which the first has dialled the second.
     private func linkedPair() throws -> (Echo, Echo) {
-        let (one, two) = (try member(1, seeds: [try PeerAddress("n2:1")]), try member(2, seeds: []))
+        let one = try member(1, seeds: [try PeerAddress("n2:1")])
+        let two = try member(2, seeds: [])
         one.network.dialled(target: 0, link: 1, now)
         two.network.accepted(link: 1, from: "n1", now)
         exchange(one, two)

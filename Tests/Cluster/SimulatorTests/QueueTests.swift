@@ -43,7 +43,8 @@ import Testing
             loop.send(kind.pop, as: 1)
         }
         scenario.pass(300)
-        var (done, wakes) = ([Int](repeating: 0, count: Self.jobCount), [-1, -1, -1])
+        var done = [Int](repeating: 0, count: Self.jobCount)
+        var wakes = [-1, -1, -1]
         for step in 0..<3000 where done.contains(0) {
             if step < Self.jobCount { loops[max(random.below(8) - 5, 0)].send(kind.push("job\(step)"), as: 0) }
             if cuts, step % 40 == 0 {
@@ -107,7 +108,8 @@ import Testing
         @Test("A message waits for a value that comes by repair", arguments: [true, false])
         func messageFollowsData(hasRule: Bool) {
             let scenario = Scenario.mesh(2)
-            let (sender, listener) = (SimulatedLoop(scenario, 0), SimulatedLoop(scenario, 1))
+            let sender = SimulatedLoop(scenario, 0)
+            let listener = SimulatedLoop(scenario, 1)
             if !hasRule { scenario.node(1).stack.leaveOut(.messagesPassFrames) }
             #expect(sender.call("PUBLISH", "changes", "unheard") == .integer(0))
             listener.subscribe("changes")

@@ -76,7 +76,9 @@
             prepare: (Scenario) -> Void = { _ in }
         ) -> Scenario {
             let scenario = Scenario((0..<count).map { index in (0..<count).filter { $0 != index } }, seed: seed) {
-                ($0.faultsOfReplication, $0.copies, $0.timing.planDelayMilliseconds) = (faults, copies, 200)
+                $0.faultsOfReplication = faults
+                $0.copies = copies
+                $0.timing.planDelayMilliseconds = 200
             }
             prepare(scenario)
             #expect(scenario.passes(20_000) { (0..<count).allSatisfy { scenario.node($0).takesWrites } })
@@ -133,7 +135,8 @@
 
         @Test("An expel does not let the node that missed a write read alone", arguments: copyCounts)
         func expelledHolder(copies: UInt8?) throws {
-            let (scenario, key) = (Scenario.linked(3, copies: copies), Self.key)
+            let scenario = Scenario.linked(3, copies: copies)
+            let key = Self.key
             try #require(scenario.passes(60_000) { (0..<3).allSatisfy { scenario.phase($0, key) == .confirmed } })
             scenario.pass(1000)
             for other in [0, 1] { scenario.part(2, other) }
@@ -169,7 +172,8 @@
             arguments: copyCounts)
         func missedExpel(copies: UInt8?) throws {
             // Every node holds this partition, also in a spread cluster.
-            let (scenario, key) = (Scenario.linked(4, copies: copies), "{a2}n")
+            let scenario = Scenario.linked(4, copies: copies)
+            let key = "{a2}n"
             try #require(scenario.passes(60_000) { (0..<4).allSatisfy { scenario.phase($0, key) == .confirmed } })
             scenario.pass(1000)
             #expect(scenario.increment(0, key) == true)
@@ -189,7 +193,10 @@
 
         @Test("A node whose plan still has one copy waits for the second, which already reads alone")
         func growingRegion() throws {
-            let scenario = Scenario([[], [0]], seed: 7) { ($0.copies, $0.timing.planDelayMilliseconds) = (2, 600_000) }
+            let scenario = Scenario([[], [0]], seed: 7) {
+                $0.copies = 2
+                $0.timing.planDelayMilliseconds = 600_000
+            }
             try #require(
                 scenario.passes(60_000) { scenario.phase(1, Self.key) == .confirmed && scenario.serves(1, Self.key) })
             scenario.pass(500)
@@ -237,13 +244,17 @@
             var random = SeededRandom(seed: seed)
             let scenario = Scenario.linked(5, copies: copies, seed: seed)
             let keys = (0..<4).map { "k\($0)" }
-            var (acknowledged, attempted, readCount) = (keys.map { _ in 0 }, keys.map { _ in 0 }, 0)
+            var acknowledged = keys.map { _ in 0 }
+            var attempted = keys.map { _ in 0 }
+            var readCount = 0
             scenario.pass(10_000)
             for _ in 0..<4 {
                 let victim = random.below(5)
                 scenario.place(random.below(5), copies: copies, weight: [0, 100, 300][random.below(3)])
                 for step in 0..<40 where scenario.cluster.failures.isEmpty {
-                    let (left, right, key) = (random.below(5), random.below(5), random.below(keys.count))
+                    let left = random.below(5)
+                    let right = random.below(5)
+                    let key = random.below(keys.count)
                     if step % 8 == 0, left != right { scenario.part(left, right) }
                     if step == 20 {
                         scenario.crash(victim)

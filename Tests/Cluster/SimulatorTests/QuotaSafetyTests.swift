@@ -24,7 +24,8 @@ import Testing
         ]
         let world = QuotaWorld(nodes: 2 + random.below(3), seed: seed) { plan in
             plan.faults = faults.map { ($0, [0, 1, 4][random.below(3)]) } + [(.crash, 1)]
-            (plan.driftMax, plan.skewMilliseconds) = (500, [30, 2000, 20_000][random.below(3)])
+            plan.driftMax = 500
+            plan.skewMilliseconds = [30, 2000, 20_000][random.below(3)]
         }
         let cluster = world.cluster
         if TestEnvironment.variable("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
@@ -43,7 +44,8 @@ import Testing
                 for index in running { world.set(budget, on: index) }
             }
             for _ in 0..<4 {
-                let (quota, index) = (cluster.pick(world.quotas), cluster.pick(running))
+                let quota = cluster.pick(world.quotas)
+                let index = cluster.pick(running)
                 switch random.below(quota.rule.kind == .budget ? 14 : 24) {
                 // A budget that was lost with its only node would be a new one.
                 case 0 where quota.rule.kind == .budget && world.call(index, "EXISTS \(quota.name)") != ["1"]: break
@@ -78,7 +80,10 @@ import Testing
                 _ name: String, _ fault: QuotaFaults, _ quota: String,
                 _ schedule: @escaping @Sendable (QuotaWorld, QuotaWorld.Quota) -> Void
             ) {
-                (description, self.fault, self.quota, self.schedule) = (name, fault, quota, schedule)
+                description = name
+                self.fault = fault
+                self.quota = quota
+                self.schedule = schedule
             }
         }
 

@@ -70,7 +70,8 @@ import Testing
         isDead: Bool
     ) {
         let world = QuotaWorld(nodes: 3)
-        let (rate, stock) = (world.make("sliding 30 500 0"), world.make("budget 30 0 0"))
+        let rate = world.make("sliding 30 500 0")
+        let stock = world.make("budget 30 0 0")
         world.drain(rate, on: 2, for: 1000)
         world.scenario.crash(2)
         world.expel(2, isDead: isDead)
@@ -158,10 +159,13 @@ import Testing
                 weights: (0..<nodes).map { _ in pow(log(fraction()), 2) }
             )
         }
-        var (due, before, messages) = ([0.0, 0, 0, 0], [(Int64, Int64)](), 0)
+        var due = [0.0, 0, 0, 0]
+        var before = [(Int64, Int64)]()
+        var messages = 0
         for time in stride(from: 0, to: 12 * window, by: 10) {
             if time == 4 * window {
-                (before, messages) = (settings.map { ($0.quota.admitted, $0.ideal.admitted) }, world.messageCount)
+                before = settings.map { ($0.quota.admitted, $0.ideal.admitted) }
+                messages = world.messageCount
             }
             for (shape, setting) in settings.enumerated() {
                 while due[shape] < Double(time) {

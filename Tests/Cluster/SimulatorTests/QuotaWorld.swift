@@ -21,7 +21,10 @@ final class QuotaWorld {
         private var inWindow: [Int64: Int64] = [:]
         private var bucket = (missing: 0.0, time: Int64(0))
 
-        init(_ name: String, _ rule: QuotaRule) { (self.name, self.rule) = (name, rule) }
+        init(_ name: String, _ rule: QuotaRule) {
+            self.name = name
+            self.rule = rule
+        }
 
         /// What counts against the limit at a true time; a fixed window is told by the clock of its node.
         func used(at time: Int64, clock: Int64) -> Int64 {
@@ -43,7 +46,8 @@ final class QuotaWorld {
 
         func admit(_ count: Int64, at time: Int64, clock: Int64) {
             _ = used(at: time, clock: clock)
-            (admitted, bucket.missing) = (admitted + count, bucket.missing + Double(count))
+            admitted += count
+            bucket.missing = bucket.missing + Double(count)
             if rule.kind == .sliding { uses.append((time, count)) }
             inWindow[rule.kind == .fixed ? clock / rule.windowMilliseconds : 0, default: 0] += count
         }
@@ -70,7 +74,9 @@ final class QuotaWorld {
         prepare: (Cluster) -> Void = { _ in }
     ) {
         scenario = Scenario([], backlogBytes: 1 << 20, .disks, seed: seed) { plan in
-            (plan.nodes, plan.hasQuotas, plan.faultsOfQuotas) = (nodes, true, faults)
+            plan.nodes = nodes
+            plan.hasQuotas = true
+            plan.faultsOfQuotas = faults
             plan.timing.quotaIsolationMilliseconds = 3000
             plan.timing.antiEntropyMilliseconds = 30_000
             adjust(&plan)
@@ -104,7 +110,8 @@ final class QuotaWorld {
     @discardableResult
     func call(_ index: Int, _ line: String, _ attempt: QuotaContext.Attempt = .only) -> [String]? {
         guard let node = cluster.slots[index].node, !node.isGivenUp else { return [] }
-        let (loop, context) = (SimulatedLoop(scenario, index), node.core.executor.context)
+        let loop = SimulatedLoop(scenario, index)
+        let context = node.core.executor.context
         cluster.renewLease(index)
         context.pointee.quotas.attempt = attempt
         loop.send(line.split(separator: " ").map(String.init), as: 0)
@@ -120,7 +127,8 @@ final class QuotaWorld {
     }
 
     private func run(_ request: Request, _ attempt: QuotaContext.Attempt) -> Bool {
-        var (request, quota) = (request, request.quota)
+        var request = request
+        let quota = request.quota
         let reply = call(request.index, "QUOTATAKE 1 \(quota.name) AMOUNT \(request.amount)", attempt)
         guard let core = cluster.slots[request.index].node?.core else { return false }
         request.changeCount = core.node.quotas.changeCount.load(ordering: .relaxed)

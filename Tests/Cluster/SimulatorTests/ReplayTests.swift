@@ -159,7 +159,8 @@ import Testing
     @Test("Commands get the same replies during a snapshot, while expired keys are not freed")
     func repliesDuringSnapshot() {
         for seed in 0..<Self.runs {
-            let (walked, idle) = (Lone(seed: seed), Lone(seed: seed))
+            let walked = Lone(seed: seed)
+            let idle = Lone(seed: seed)
             for partition in Workload.partitions { walked.node.partition(partition).pointee.causal.beginWalk() }
             for lone in [walked, idle] {
                 lone.workload.types = CollectionTypes.allCases[Int(seed) % CollectionTypes.allCases.count]
@@ -193,9 +194,14 @@ import Testing
     }
 
     private func expireDuringSnapshot(_ setup: [String], _ write: String, _ access: String) throws {
-        let (node, again, idle, key) = (fresh(seed: 1), fresh(seed: 2), fresh(seed: 3), Array("k".utf8))
-        let (start, number): (Int64, Int) = (1_750_000_000_000, key.withView { Slots.partition(of: $0) })
-        let (end, what): (Int64, Comment) = (start + 20_000, "\(setup), \(write), \(access)")
+        let node = fresh(seed: 1)
+        let again = fresh(seed: 2)
+        let idle = fresh(seed: 3)
+        let key = Array("k".utf8)
+        let start: Int64 = 1_750_000_000_000
+        let number: Int = key.withView { Slots.partition(of: $0) }
+        let end: Int64 = start + 20_000
+        let what: Comment = "\(setup), \(write), \(access)"
         func run(_ line: String) {
             let words = line.split(separator: " ").map { Array($0.utf8) }
             #expect(node.run(words) == idle.run(words), what)

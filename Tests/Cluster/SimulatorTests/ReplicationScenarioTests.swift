@@ -268,7 +268,8 @@ import Testing
     func leavingUnderLoad() {
         let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks)
         for (other, delay) in [(0, Int64(20)), (1, 60)] {
-            (scenario.cluster.delays[2][other], scenario.cluster.delays[other][2]) = (delay, delay)
+            scenario.cluster.delays[2][other] = delay
+            scenario.cluster.delays[other][2] = delay
         }
         for index in 0..<3 { scenario.runUntilTaken(index, "INCR {a}x") }
         scenario.pass(2000)

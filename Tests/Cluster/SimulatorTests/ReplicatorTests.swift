@@ -259,7 +259,8 @@ final class Desk {
     func oneself() throws {
         let desk = try Desk()
         for _ in 0..<2 {
-            let (dialled, accepted) = (try desk.dialled(), desk.accept())
+            let dialled = try desk.dialled()
+            let accepted = desk.accept()
             for hello in try desk.heard(dialled, { $0 }) { desk.say(hello, accepted) }
             for refusal in try desk.heard(accepted, { $0 }) { desk.say(refusal, dialled) }
             for _ in 0..<3 { desk.turn() }

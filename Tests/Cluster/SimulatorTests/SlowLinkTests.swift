@@ -96,7 +96,8 @@ import Testing
     }
 
     private func millisecondsToHandOver(_ scenario: Scenario) -> Int64 {
-        let (cluster, start) = (scenario.cluster, scenario.cluster.now)
+        let cluster = scenario.cluster
+        let start = scenario.cluster.now
         scenario.node(0).stack.request(.handOver, cluster.moment(0))
         while !scenario.node(0).stack.hasHandedOver(cluster.moment(0)) { scenario.pass(10) }
         return cluster.now - start

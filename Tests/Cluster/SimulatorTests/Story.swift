@@ -16,7 +16,9 @@ struct Story: Sendable, CustomStringConvertible {
     let answer: String
 
     init(_ name: String, _ steps: String, _ question: String, _ answer: String) {
-        (description, self.question, self.answer) = (name, question, answer)
+        description = name
+        self.question = question
+        self.answer = answer
         self.steps = steps.split(separator: ";").map { String($0.drop { $0 == " " }) }
     }
 
@@ -60,7 +62,8 @@ extension Regions {
 
     /// Snapshots have the same format.
     func sendState(from origin: Int, to node: Int) {
-        let (sender, receiver) = (simulation.nodes[origin], simulation.nodes[node])
+        let sender = simulation.nodes[origin]
+        let receiver = simulation.nodes[node]
         var export = StateExport(receiver.partition(Self.partition).pointee.stateRequest())
         var state = ByteBuffer()
         export.writeHead(sender.partition(Self.partition), into: &state)

@@ -84,9 +84,11 @@ import Testing
     @Test("Spans hold the ids that were put in, and their gaps all others") func spans() {
         var random = SeededRandom(seed: 3)
         for _ in 0..<100 {
-            var (spans, model) = (StreamSpans(), Set<UInt64>())
+            var spans = StreamSpans()
+            var model = Set<UInt64>()
             for _ in 0..<12 {
-                let (low, lane) = (UInt64(random.below(40)), UInt16(random.below(3)))
+                let low = UInt64(random.below(40))
+                let lane = UInt16(random.below(3))
                 let high = low + UInt64(random.below(8))
                 spans.insert(StreamID(0, low)...StreamID(0, high), lane: lane)
                 if lane == 1 { model.formUnion(low...high) }

@@ -27,7 +27,8 @@ import Testing
         let scenario = mesh()
         for node in 0...1 { scenario.run(node, "XADD s * f first\(node)") }
         scenario.pass(1000)
-        var (last, seen) = (["0", "0", "0"], [[String]](repeating: [], count: 3))
+        var last = ["0", "0", "0"]
+        var seen = [[String]](repeating: [], count: 3)
         for round in 0..<250 {
             if round < 200 { for node in 0...1 { scenario.run(node, "XADD s * f \(node)-\(round)", later: 3) } }
             scenario.pass(2)

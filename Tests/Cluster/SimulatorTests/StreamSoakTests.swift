@@ -17,7 +17,8 @@ import Testing
     func noneIsLost(seed: UInt64) {
         let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks, seed: seed) {
             $0.faults = [(.crash, 2), (.restart, 1), (.cut, 2), (.isolate, 2), (.step, 1), (.reset, 1)]
-            ($0.skewMilliseconds, $0.driftMax) = (800, 500)
+            $0.skewMilliseconds = 800
+            $0.driftMax = 500
         }
         let cluster = scenario.cluster
         scenario.runUntilTaken(0, "XGROUP CREATE {a}q g 0 MKSTREAM")

@@ -46,7 +46,8 @@
                 ["SET {a}# v", "SET k #"],
             ], [0, 1])
         func catchUp(commands: [String], first: Int) {
-            let (few, many) = (visitsPerJob(200, commands, first: first), visitsPerJob(1600, commands, first: first))
+            let few = visitsPerJob(200, commands, first: first)
+            let many = visitsPerJob(1600, commands, first: first)
             #expect(many <= few * 3 / 2 + 4, "\(few) visits a job for 200 jobs, \(many) for 1,600")
         }
 
@@ -74,7 +75,8 @@
 
         @Test("A queue costs about as much with one slow link as without", arguments: [0, 1] as [UInt64])
         func steadyQueue(seed: UInt64) {
-            let (even, uneven) = (visitsPerJob(seed: seed, .calm), visitsPerJob(seed: seed, .unequalDelays))
+            let even = visitsPerJob(seed: seed, .calm)
+            let uneven = visitsPerJob(seed: seed, .unequalDelays)
             #expect(uneven <= 2 * even, "\(even) visits a job with equal delays, \(uneven) with unequal ones")
         }
 
@@ -95,7 +97,8 @@
             let replicas = (1...3).map { Replica(node: $0, generation: 0) }
             func stamp(_ tick: UInt64, _ replica: Int) -> Stamp { Stamp(tick: tick, replica: replicas[replica]) }
             func key(_ tick: UInt64) -> DatabaseKey { DatabaseKey(database: 0, key: Array("\(tick)".utf8)) }
-            var (clears, versions) = (PendingClears(), VersionVector())
+            var clears = PendingClears()
+            var versions = VersionVector()
             for tick in 1...100 as ClosedRange<UInt64> {
                 let seen = VersionVector([stamp(tick, 0), stamp(101 - tick, 1)])
                 clears.insert(

@@ -36,7 +36,8 @@ import Testing
                 ? .overwrite(offset: random.below(1500), bytes: (0...random.below(100)).map { UInt8($0) })
                 : .setBit(offset: random.below(16000), bit: random.below(2) == 0)
         }
-        var (packed, loose) = (state(operations, packed: true), state(operations, packed: false))
+        var packed = state(operations, packed: true)
+        var loose = state(operations, packed: false)
         #expect(packed.cell.patches.count == 1 && survivesEncoding(packed))
         #expect(packed.cell.visible == loose.cell.visible)
         // Bits that no write has touched keep the value of the base.

@@ -13,7 +13,9 @@ import Testing
 
     @Test("A patch in a frame finds a base that holds later patches already")
     func inFrame() {
-        let (set, settledByPeer, appended) = (stamp(1, node: 1), stamp(2, node: 2), stamp(3, node: 1))
+        let set = stamp(1, node: 1)
+        let settledByPeer = stamp(2, node: 2)
+        let appended = stamp(3, node: 1)
         var state = KeyState(value: bytes("v"), stamp: set, deadline: nil, isSettled: false)
         state.cell.insert(Patch(stamp: appended, target: set, operations: [.append(bytes("a"))]))
         // A later record keeps the key from settling as a whole.
@@ -31,7 +33,9 @@ import Testing
 
     @Test("A patch in a state finds a value that has settled under an earlier stamp", arguments: [true, false])
     func inState(isPatchedHere: Bool) {
-        let (set, touched, appended) = (stamp(1, node: 1), stamp(3, node: 2), stamp(5, node: 1))
+        let set = stamp(1, node: 1)
+        let touched = stamp(3, node: 2)
+        let appended = stamp(5, node: 1)
         let fences = VersionVector([stamp(4, node: 1), stamp(4, node: 2)])
         let plain = (
             state: KeyState(settledValue: bytes("v"), dot: set, deadline: nil),

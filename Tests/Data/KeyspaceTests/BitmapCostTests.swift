@@ -9,7 +9,8 @@
     @Suite(.longRunning) struct BitmapCostTests {
         @Test("The 100,000th SETBIT costs at most twice the average of the first thousand, also on the peer")
         func hundredThousandBits() throws {
-            let (nodes, name) = (pair(), Array("k".utf8))
+            let nodes = pair()
+            let name = Array("k".utf8)
             var firstThousand = 0
             for number in 1...100_000 {
                 let before = Table.visits

@@ -9,7 +9,8 @@ import Testing
     @Test("Listeners hear that a hash has expired, also beside a hash with field deadlines", arguments: [false, true])
     func expiredHash(hasFieldDeadlines: Bool) {
         let bench = PartitionBench()
-        let (expiring, other) = (Array("expiring".utf8), Array("other".utf8))
+        let expiring = Array("expiring".utf8)
+        let other = Array("other".utf8)
         let field: DeadlineChange = hasFieldDeadlines ? .at(milliseconds: bench.now + 9000) : .none
         for (name, deadline) in [(expiring, DeadlineChange.none), (other, field)] {
             bench.with(name) {

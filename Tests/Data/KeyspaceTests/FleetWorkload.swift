@@ -27,8 +27,11 @@ extension Fleet {
     }
 
     private mutating func patchOrPack(_ node: Int, _ time: Int64) {
-        let (die, offset, bit) = (random.below(100), random.below(16), chance(60))
-        let (author, framesBefore) = (nodes[node], nodes[node].sent.count)
+        let die = random.below(100)
+        let offset = random.below(16)
+        let bit = chance(60)
+        let author = nodes[node]
+        let framesBefore = nodes[node].sent.count
         author.write(time) { bench in
             if die < 30 { return bench.with(Array("c".utf8)) { $0.setBit(at: offset, to: bit) } }
             if die < 70 { return bench.with(Array("d".utf8)) { key in _ = [UInt8(97 + offset)].withView(key.append) } }

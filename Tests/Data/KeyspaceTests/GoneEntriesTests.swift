@@ -9,7 +9,9 @@ extension UnsafeMutablePointer<Partition> {
     /// What the tables should have counted, by looking at every entry.
     func miscountedEntries(_ nowMilliseconds: Int64) -> String? {
         for database in 0..<pointee.databaseCount {
-            var (gone, goneVolatile, wrong) = (0, 0, 0)
+            var gone = 0
+            var goneVolatile = 0
+            var wrong = 0
             var position: UInt64? = 0
             while let at = position {
                 position = pointee.tables[database].visit(at) { slot in

@@ -8,7 +8,8 @@ import Testing
 extension UnsafeMutablePointer<Partition> {
     /// Whether the partition has counted what its entries own, by asking each.
     var wrongMemory: String? {
-        var (owned, shown) = (0, 0)
+        var owned = 0
+        var shown = 0
         func count(_ entry: Entry) {
             if entry.kind == .shared { owned += entry.block.footprintBytes }
             guard entry.kind == .general else { return }

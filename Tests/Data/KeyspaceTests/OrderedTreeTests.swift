@@ -77,7 +77,8 @@ import Testing
         }
         guard start < expected.count else { return }
         let item = expected[start]
-        let (found, before) = (tree[start], tree.countBefore { $0 < item })
+        let found = tree[start]
+        let before = tree.countBefore { $0 < item }
         #expect(found.entry.address == item.entry.address && before == start, moment)
     }
 }

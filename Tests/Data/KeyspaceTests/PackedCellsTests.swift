@@ -19,7 +19,11 @@ extension ModelCell {
     /// Through an entry, as export and unpacking see the cell.
     init(_ cell: PackedCell) {
         self.init(name: cell.name.array)
-        cell.withEntry { (stamp, text, isCounter) = ($0.stamp, $0.text, $0.kind == .integer) }
+        cell.withEntry {
+            stamp = $0.stamp
+            text = $0.text
+            isCounter = $0.kind == .integer
+        }
     }
 }
 
@@ -37,7 +41,9 @@ private struct Fuzzer: ~Copyable {
     static let hashSeed: UInt64 = 5
 
     init(_ type: ValueType, _ packing: Packing, seed: UInt64) {
-        (self.type, self.packing, random) = (type, packing, SeededRandom(seed: seed))
+        self.type = type
+        self.packing = packing
+        random = SeededRandom(seed: seed)
         cells = PackedCells(type, packing, hashSeed: Self.hashSeed)
     }
 
@@ -64,7 +70,8 @@ private struct Fuzzer: ~Copyable {
     mutating func listName() -> [UInt8] {
         var name = ByteBuffer()
         let place = isOrderly ? choose([0, model.count]) : random.below(model.count + 1)
-        let (left, right) = (place > 0 ? model[place - 1].name : nil, place < model.count ? model[place].name : nil)
+        let left = place > 0 ? model[place - 1].name : nil
+        let right = place < model.count ? model[place].name : nil
         let number = isOrderly ? number : choose([0, 239, 240, 256, 1 << 40, .max])
         (left ?? []).withView { leftView in
             (right ?? []).withView {
@@ -122,7 +129,9 @@ private struct Fuzzer: ~Copyable {
             try new.text.withView { text in
                 var cell = PackedCell(name: name, stamp: new.stamp, text: text)
                 if new.isCounter {
-                    (cell.kind, cell.number, cell.text) = (.integer, text.canonicalInteger ?? 0, .empty)
+                    cell.kind = .integer
+                    cell.number = text.canonicalInteger ?? 0
+                    cell.text = .empty
                 }
                 let spot = locate(name)
                 try #require(spot.stamp == former.map { model[$0].stamp })
@@ -157,7 +166,8 @@ private struct Fuzzer: ~Copyable {
     }
 
     mutating func removeByStamp() throws {
-        let (limit, bit) = (choose(model).stamp, UInt64(10 + random.below(3)))
+        let limit = choose(model).stamp
+        let bit = UInt64(10 + random.below(3))
         func isRemoved(_ stamp: Stamp) -> Bool { stamp <= limit && stamp.rawValue >> bit & 3 == 0 }
         var removed: [ModelCell] = []
         cells.removeAll(where: isRemoved) { removed.append(ModelCell($0)) }
@@ -201,7 +211,9 @@ private struct Fuzzer: ~Copyable {
     }
 
     mutating func check() throws {
-        let (found, count, latest) = (all, cells.count, cells.latestStamp())
+        let found = all
+        let count = cells.count
+        let latest = cells.latestStamp()
         try #require(count == model.count && latest == model.map(\.stamp).max() ?? .zero)
         if type.isOrdered || cells.isSmall {
             try #require(found == model)

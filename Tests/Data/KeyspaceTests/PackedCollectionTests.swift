@@ -63,7 +63,8 @@ extension PartitionBench {
     @Test("A write inside the entry leaves the same records and bytes as one that opens the hash", arguments: 0..<8)
     func closedHash(seed: Int) throws {
         let benches = [PartitionBench(), PartitionBench()]
-        var (random, directCount) = (SeededRandom(seed: UInt64(seed)), 0)
+        var random = SeededRandom(seed: UInt64(seed))
+        var directCount = 0
         for bench in benches {
             if seed & 1 == 1 { bench.partition.pointee.startCounting() }
             if seed & 2 == 2 { bench.partition.pointee.setPacking(.tiny) }
@@ -71,7 +72,8 @@ extension PartitionBench {
         for step in 0..<300 {
             let name = Array("f\(random.below(seed & 2 == 2 ? 3 : 24))".utf8)
             let text = random.below(3) == 0 ? Array("\(step)".utf8) : [UInt8](repeating: 120, count: random.below(16))
-            let (action, pause) = (random.below(30), [0, 0, 1, 5, 200_000][random.below(5)] as Int64)
+            let action = random.below(30)
+            let pause = [0, 0, 1, 5, 200_000][random.below(5)] as Int64
             let results = benches.map { bench -> [[UInt8]] in
                 bench.now += pause
                 bench.with([107]) { key in
@@ -108,7 +110,8 @@ extension PartitionBench {
             let name = Array("f\(random.below(20))".utf8)
             let text = Array(
                 ["7", "-0", "x", "\(Int64.max - 1)", String(repeating: "y", count: 45)][random.below(5)].utf8)
-            let (action, amount) = (random.below(5), [1, -3, .min][random.below(3)] as Int64)
+            let action = random.below(5)
+            let amount = [1, -3, .min][random.below(3)] as Int64
             let results = benches.map { bench -> [String] in
                 let reply: String? = bench.with([107]) { key in
                     guard let hash = key.makeCollection(.hash) else { return nil }
@@ -180,7 +183,9 @@ extension PartitionBench {
         for number in 0..<40 { bench.add(number, to: type) }
         var lasting: [[UInt8]] = []
         bench.owner?.forEachCell(database: 0) { place, _ in lasting.append(place.element.array) }
-        var (cursor, visits, added) = (CellCursor(), [[UInt8]: Int](), 0)
+        var cursor = CellCursor()
+        var visits = [[UInt8]: Int]()
+        var added = 0
         while !cursor.isAtEnd(bench.partition) {
             cursor.step(bench.partition) { place, _ in visits[place.element.array, default: 0] += 1 }
             // A long value is loose, and a short one packed.

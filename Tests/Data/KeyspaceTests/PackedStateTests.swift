@@ -10,7 +10,9 @@
             var packFrames = 0
             for seed: UInt64 in 0..<60 {
                 var plan = FleetPlan()
-                (plan.members, plan.packs, plan.faults) = (members, true, .packsEagerly)
+                plan.members = members
+                plan.packs = true
+                plan.faults = .packsEagerly
                 var fleet = Fleet(seed: seed, plan: plan)
                 fleet.run()
                 #expect(fleet.failures == [], "seed \(seed)")

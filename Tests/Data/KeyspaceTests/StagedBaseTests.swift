@@ -24,7 +24,8 @@ import Testing
         let context = nodes[1].bench.context
         let staged = StagedBase(for: taker, context.pointee)
         let base = try #require(staged)
-        var (export, isDone) = (StateExport(.everything), false)
+        var export = StateExport(.everything)
+        var isDone = false
         var piece = ByteBuffer()
         export.writeHead(nodes[0].partition, into: &piece)
         while !isDone {

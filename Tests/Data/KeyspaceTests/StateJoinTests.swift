@@ -15,7 +15,8 @@ private let start = PartitionBench.start
         var export = StateExport(nodes[1].partition.pointee.stateRequest())
         var state = ByteBuffer()
         export.writeHead(nodes[0].partition, into: &state)
-        var (slices, longest) = (0, 0)
+        var slices = 0
+        var longest = 0
         while true {
             let start = state.count
             let isLast = export.writeSlice(nodes[0].partition, bucketsMax: 1000, bytesWanted: 10_000, into: &state)

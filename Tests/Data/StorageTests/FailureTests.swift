@@ -54,7 +54,8 @@ struct FailureTests {
             }
             #expect(refusal?.isFull == true)
         }
-        let (isStopped, same) = (writer.isStopped, writer.endPosition)
+        let isStopped = writer.isStopped
+        let same = writer.endPosition
         #expect(!isStopped && same == end)
         try writer.sync()
         disk.capacityBytes += 8192
@@ -101,7 +102,8 @@ struct FailureTests {
         var file = try IdentityFile(creating: identity, in: directory)
         if isReserved { file.reserveSpace() }
         disk.capacityBytes = disk.usedBytes
-        (identity.members, identity.formatLevel) = ([UInt8](repeating: 7, count: 5000), .newest)
+        identity.members = [UInt8](repeating: 7, count: 5000)
+        identity.formatLevel = .newest
         do throws(StorageError) {
             try file.write(identity)
         } catch {

@@ -56,7 +56,8 @@ struct FuzzTests {
         let paths = small.disk.paths.filter { !$0.hasSuffix("LOCK") && !$0.hasSuffix("next") }
         let originals = paths.map { small.disk.bytes(of: $0) ?? [] }
         let end = Date().addingTimeInterval(Double(seconds))
-        var (runs, refusals) = (0, 0)
+        var runs = 0
+        var refusals = 0
         while Date() < end {
             for _ in 0..<50 {
                 let index = random.below(paths.count)

@@ -62,7 +62,8 @@ private final class Writing {
         enter(.state, [1, 0, 0] + [UInt8](repeating: 7, count: largeBytes))
         try flush()
         // A RENAME: the removal shares the batch of the large frame.
-        let (large, removal) = (frame(tick + 3, own, records: largeBytes, isLarge: true), frame(tick + 4, own))
+        let large = frame(tick + 3, own, records: largeBytes, isLarge: true)
+        let removal = frame(tick + 4, own)
         enter(.frames, large, forPeer: large)
         enter(.frames, removal, forPeer: removal)
         try flush()

@@ -14,7 +14,10 @@ struct Shrinker {
         let related = best.enumerated().filter { index, unit in
             index == best.count - 1 || unit.contains { !keys.isDisjoint(with: $0.keys) || isContext($0) }
         }.map(\.element)
-        if let still = try replay(related, like: mismatch) { (best, found) = (Array(related), still) }
+        if let still = try replay(related, like: mismatch) {
+            best = Array(related)
+            found = still
+        }
         var size = max(1, best.count / 2)
         while !deadline.hasPassed {
             var dropped = false
@@ -24,7 +27,8 @@ struct Shrinker {
                 let end = min(start + size, best.count - 1)
                 let candidate = Array(best[..<start] + best[end...])
                 if let still = try replay(candidate, like: mismatch) {
-                    (best, found) = (candidate, still)
+                    best = candidate
+                    found = still
                     dropped = true
                 } else {
                     start = end

@@ -17,7 +17,10 @@ struct SpreadFilter {
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-    mutating func noteNewConnections() { (isInTransaction, isWatching) = ([false, false], [false, false]) }
+    mutating func noteNewConnections() {
+        isInTransaction = [false, false]
+        isWatching = [false, false]
+    }
 
     mutating func allowed(_ batch: [Step]) -> [Step] {
         batch.compactMap { step in

@@ -68,7 +68,8 @@ extension CommandGenerator {
                 "{map={a=1}}", "{set={a=true}}",
             ])
         }
-        let (first, second) = (expression(depth: depth - 1), expression(depth: depth - 1))
+        let first = expression(depth: depth - 1)
+        let second = expression(depth: depth - 1)
         return choose([
             "{\(first), \(second)}", "type(\(first))", "cjson.encode(\(first))",
             "cjson.decode(cjson.encode({\(first)}))",

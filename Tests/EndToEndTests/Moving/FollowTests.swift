@@ -77,7 +77,8 @@ extension EndToEnd {
 
         /// The tag b is in slot 3300, which the first shard has.
         private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: DurableMesh) throws {
-            let (from, to) = (try shards[0].connect(), try shards[1].connect())
+            let from = try shards[0].connect()
+            let to = try shards[1].connect()
             try to.texts("CLUSTER SETSLOT 3300 IMPORTING \(try from.texts("CLUSTER MYID")[0])")
             try eventually("the key moves") {
                 try from.run("MIGRATE 127.0.0.1 \(shards[1].port) {b}kept 0 40000 COPY REPLACE") == .ok
@@ -90,7 +91,8 @@ extension EndToEnd {
         @Test("Keys that the source has renewed survive their old deadline, also across a restart", arguments: [1, 2])
         func expiry(nodeCount: Int) throws {
             let source = try RedisServer(RedisServer.programs[0], "--requirepass secret")
-            let (mesh, redis) = (try DurableMesh(nodeCount), try source.connect())
+            let mesh = try DurableMesh(nodeCount)
+            let redis = try source.connect()
             try redis.texts("AUTH secret")
             func link(_ password: String) throws { try mesh.connect(0).texts("CONFIG SET masterauth \(password)") }
             try link("secret")
@@ -134,8 +136,10 @@ extension EndToEnd {
 
         @Test("What a2 cannot take stops the follower, and changes nothing") func stops() throws {
             let source = try RedisServer(RedisServer.programs[0], "--databases 20")
-            let (server, redis) = (try ServerProcess.start(.a2), try source.connect())
-            let (node, follow) = (try server.connect(), "REPLICAOF 127.0.0.1 \(source.port)")
+            let server = try ServerProcess.start(.a2)
+            let redis = try source.connect()
+            let node = try server.connect()
+            let follow = "REPLICAOF 127.0.0.1 \(source.port)"
             func awaitFailure(_ text: String) throws {
                 try eventually(text, { server.log }) { try node.replication("a2_source_failure").contains(text) }
             }
@@ -181,7 +185,8 @@ extension EndToEnd {
 
         @Test("LSET with an index beyond 32 bits changes the element that it changed in Redis 8 and Valkey")
         func wideListIndex() throws {
-            let (server, listener) = (try ServerProcess.start(.a2), try LoopbackSocket(backlog: 8))
+            let server = try ServerProcess.start(.a2)
+            let listener = try LoopbackSocket(backlog: 8)
             let node = try server.connect()
             try node.texts("REPLICAOF 127.0.0.1 \(listener.port)")
             let dump = bytes("REDIS0010\0\u{1}n\u{1}5") + [0xFF] + [UInt8](repeating: 0, count: 8)
@@ -197,8 +202,10 @@ extension EndToEnd {
         }
 
         @Test("A damaged dump or stream changes nothing past its last whole command") func damage() throws {
-            let (server, listener) = (try ServerProcess.start(.a2), try LoopbackSocket(backlog: 8))
-            let (node, id) = (try server.connect(), String(repeating: "a", count: 40))
+            let server = try ServerProcess.start(.a2)
+            let listener = try LoopbackSocket(backlog: 8)
+            let node = try server.connect()
+            let id = String(repeating: "a", count: 40)
             try node.texts("SET own 1")
             try node.texts("REPLICAOF 127.0.0.1 \(listener.port) FORCE")
             func answer(_ reply: [UInt8]) throws -> [String] { try answerNextPSYNC(on: listener, with: reply) }
@@ -206,7 +213,8 @@ extension EndToEnd {
             let head = bytes("+FULLRESYNC \(id) 100\r\n\n$\(dump.count)\r\n")
             for broken in [Array(dump.dropLast(3)), dump.dropLast() + [1]] { _ = try answer(head + broken) }
             #expect(try node.texts("KEYS *") == ["own"])
-            let (increment, open) = ("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n", "*1\r\n$5\r\nMULTI\r\n")
+            let increment = "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n"
+            let open = "*1\r\n$5\r\nMULTI\r\n"
             #expect(try answer(head + dump + bytes(increment + open + increment)) == ["PSYNC", "?", "-1"])
             let next = 101 + increment.utf8.count
             #expect(try answer(bytes("+CONTINUE\r\n" + increment + "INCR n\r\n")) == ["PSYNC", id, "\(next)"])
@@ -218,9 +226,8 @@ extension EndToEnd {
 
         @Test("A source that refuses PSYNC is followed by its notifications", arguments: RedisServer.programs)
         func scanning(program: String) throws {
-            let (source, server) = (
-                try RedisServer(program, "--notify-keyspace-events AE"), try ServerProcess.start(.a2)
-            )
+            let source = try RedisServer(program, "--notify-keyspace-events AE")
+            let server = try ServerProcess.start(.a2)
             let redis = try source.connect()
             try redis.texts("ACL SETUSER default -psync -sync")
             var writes = try RandomWrites(seed: followSeed, asking: redis)
@@ -251,8 +258,10 @@ extension EndToEnd {
 
         @Test("a2 migrate loses and doubles no write of a running client", arguments: RedisServer.programs)
         func migrate(program: String) throws {
-            let (source, server) = (try RedisServer(program), try ServerProcess.start(.a2))
-            let (redis, line) = (try source.connect(), "migrate \(source.address) --into 127.0.0.1:\(server.port)")
+            let source = try RedisServer(program)
+            let server = try ServerProcess.start(.a2)
+            let redis = try source.connect()
+            let line = "migrate \(source.address) --into 127.0.0.1:\(server.port)"
             try redis.texts("SWAPDB 1 2")
             let refused = try runTool(line)
             #expect(refused.status == .exited(1) && refused.output.contains("lacks the command SWAPDB"), "\(refused)")

@@ -7,7 +7,8 @@ extension EndToEnd {
     @Suite struct RedisReplicas {
         @Test("A Redis replica follows the random writes of two regions", arguments: RedisServer.programs)
         func randomWrites(program: String) throws {
-            let (mesh, replica) = (try DurableMesh(2), try RedisServer(program))
+            let mesh = try DurableMesh(2)
+            let replica = try RedisServer(program)
             let hasFieldTTLs = try replica.connect().call("COMMAND", "INFO", "HPEXPIREAT").elements?[0].isNull == false
             let fieldTTLs: Set = ["HPEXPIRE", "HEXPIRE", "HPEXPIREAT", "HEXPIREAT", "HSETEX", "HGETEX"]
             var writes = try (0..<2).map {
@@ -56,9 +57,11 @@ extension EndToEnd {
         }
 
         @Test("A replica of any node gets strong keys, also after a hand-over and a flush") func strongKeys() throws {
-            let (mesh, replica) = (try DurableMesh(2), try RedisServer())
+            let mesh = try DurableMesh(2)
+            let replica = try RedisServer()
             for node in 0..<2 { try mesh.waitUntilWritable(node) }
-            let (writer, redis) = (try mesh.connect(0), try replica.connect())
+            let writer = try mesh.connect(0)
+            let redis = try replica.connect()
             func run(_ lines: String...) throws {
                 for line in lines { try eventually(line) { try !writer.run(line).isError } }
             }
@@ -81,8 +84,10 @@ extension EndToEnd {
         }
 
         @Test("A change to a large collection is sent alone, and an expired key is deleted") func elements() throws {
-            let (server, replica) = (try ServerProcess.start(.a2), try RedisServer())
-            let (node, redis) = (try server.connect(), try replica.connect())
+            let server = try ServerProcess.start(.a2)
+            let replica = try RedisServer()
+            let node = try server.connect()
+            let redis = try replica.connect()
             let many = (0..<1200).map { "\($0)" }.joined(separator: " ")
             let filling =
                 ["SADD s", "HSET h", "ZADD z", "RPUSH l"].map { "\($0) \(many)" } + (1...600).map { "XADD x \($0) f v" }
@@ -102,7 +107,8 @@ extension EndToEnd {
         }
 
         @Test("redis-cli --rdb saves a dump, for administrators only") func dump() throws {
-            let (server, directory) = (try ServerProcess.start(.a2), try TemporaryDirectory())
+            let server = try ServerProcess.start(.a2)
+            let directory = try TemporaryDirectory()
             let node = try server.connect()
             var writes = try RandomWrites(seed: followSeed, asking: node)
             _ = try node.pipeline(writes.next(count: 500))
@@ -126,8 +132,11 @@ extension EndToEnd {
         }
 
         @Test("Dumps and payloads go both ways", arguments: RedisServer.programs) func formats(program: String) throws {
-            let (source, server) = (try RedisServer(program), try ServerProcess.start(.a2))
-            let (redis, node, address) = (try source.connect(), try server.connect(), "127.0.0.1:\(server.port)")
+            let source = try RedisServer(program)
+            let server = try ServerProcess.start(.a2)
+            let redis = try source.connect()
+            let node = try server.connect()
+            let address = "127.0.0.1:\(server.port)"
             let lines = [
                 "SET a 1", "HSET h f v g w", "HPEXPIRE h 9000000 FIELDS 1 f", "SADD s a", "RPUSH l a", "ZADD z 1 a",
                 "XADD x * f v", "XADD x IDMP producer id * f v", "XGROUP CREATE x g 0",
@@ -142,7 +151,8 @@ extension EndToEnd {
             try expectNoDifference(source.address, address)
             // Valkey refuses every version of Redis from 12 on.
             for key in ["x"] + (program.contains("valkey") ? [] : ["h"]) {
-                let (payload, pending) = (try node.call("DUMP", key).bytes ?? [], try redis.texts("XPENDING x g"))
+                let payload = try node.call("DUMP", key).bytes ?? []
+                let pending = try redis.texts("XPENDING x g")
                 #expect(try redis.call(bytes: words("RESTORE \(key) 0") + [payload] + words("REPLACE")) == .ok)
                 #expect(try redis.texts("XPENDING x g") == pending)
             }
@@ -152,7 +162,8 @@ extension EndToEnd {
             }
             try redis.texts("SAVE")
             try expectNoDifference(source.directory.file("dump.rdb"), address)
-            let (isValkey, hasTTL) = (program.contains("valkey"), try node.texts("HPTTL h FIELDS 1 f") != ["-1"])
+            let isValkey = program.contains("valkey")
+            let hasTTL = try node.texts("HPTTL h FIELDS 1 f") != ["-1"]
             source.kill()
             let version = isValkey ? 80 : hasTTL ? 12 : 10
             let export = try runTool(

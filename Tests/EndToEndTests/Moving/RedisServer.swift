@@ -20,7 +20,8 @@ final class RedisServer {
     var log: String { process?.output ?? "" }
 
     init(_ program: String = programs[0], _ options: String = "") throws {
-        (port, directory) = (try ServerProcess.freePort(), try TemporaryDirectory())
+        port = try ServerProcess.freePort()
+        directory = try TemporaryDirectory()
         self.program = program.contains("/") ? program : try TestEnvironment.program(program)
         arguments =
             ["--port", "\(port)", "--bind", "127.0.0.1", "--dir", directory.path, "--save", ""]
@@ -146,7 +147,8 @@ struct RandomWrites {
     }
 
     private mutating func shortLived() -> [String] {
-        let (number, element) = (generator.random.below(40), generator.random.below(5))
+        let number = generator.random.below(40)
+        let element = generator.random.below(5)
         let writes = [
             "INCR k", "APPEND k \(element)", "HINCRBY k f\(element) 1", "SADD k \(element)", "RPUSH k \(element)",
             "ZINCRBY k 0.01 m\(element)", "XADD k * f \(element)", "HSET k f\(element) v",

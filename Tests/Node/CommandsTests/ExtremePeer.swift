@@ -34,7 +34,8 @@ struct ExtremePeer {
         head.context.versions = VersionVector([stamp])
         head.encode(to: &bytes)
         StateExport.beginSlice(versions: head.context.versions, fences: VersionVector(), settleCut: .zero, into: &bytes)
-        let (value, deadline) = (value(key), random.below(2) == 0 ? nil : random.extremeInteger())
+        let value = value(key)
+        let deadline = random.below(2) == 0 ? nil : random.extremeInteger()
         willSend("state \(key) \(value.prefix(60)) \(deadline as Any)")
         appendEntry(key, value, deadline: deadline, stamp, to: &bytes)
         StateExport.endSlice(into: &bytes)
@@ -59,7 +60,10 @@ struct ExtremePeer {
         key.withPlace { place in
             value.withView { value in
                 var plain = PlainEntry()
-                (plain.place, plain.stamp, plain.deadline, plain.value) = (place, stamp, deadline, value)
+                plain.place = place
+                plain.stamp = stamp
+                plain.deadline = deadline
+                plain.value = value
                 (isPlain ? StateEntry.plain(plain) : .general(place, state)).encode(to: &bytes)
             }
         }
@@ -81,7 +85,9 @@ struct ExtremePeer {
             let cells: [LedgerCell] = [
                 .parts(owner.node), .stock(owner), .booking(owner.node), .deal([owner]), .opening,
             ]
-            (key.database, key.type, key.element) = (QuotaLedger.database, .hash, random.pick(cells).name(database: 0))
+            key.database = QuotaLedger.database
+            key.type = .hash
+            key.element = random.pick(cells).name(database: 0)
         } else {
             key.element = element(of: key.type)
         }

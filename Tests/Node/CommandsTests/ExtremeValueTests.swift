@@ -76,8 +76,10 @@ import Testing
     /// stores is read by the others. Returns how many writes of the peer the node took.
     private func fuzz(seed: UInt64) throws -> Int {
         Self.say("extreme values: seed \(seed)")
-        let (harness, rows) = (node(seed: seed), Self.rows)
-        var (maker, peer) = (CallMaker(seed: seed, value: Self.word), ExtremePeer(seed: ~seed))
+        let harness = node(seed: seed)
+        let rows = Self.rows
+        var maker = CallMaker(seed: seed, value: Self.word)
+        var peer = ExtremePeer(seed: ~seed)
         var taken = 0
         for partition in 0..<Slots.partitionCount where seed % 2 == 1 { harness.executor.startCounting(partition) }
         for group in SampleKeys.types + ["bitmap"] {

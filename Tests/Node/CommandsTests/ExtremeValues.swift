@@ -23,7 +23,8 @@ extension SeededRandom {
     mutating func extremeDecimal() -> String { below(3) == 0 ? "\(extremeInteger())" : pick(Self.decimals) }
 
     mutating func extremeStreamID() -> String {
-        let (time, sequence) = (extremeWord(), extremeWord())
+        let time = extremeWord()
+        let sequence = extremeWord()
         return pick([
             "\(time)-\(sequence)", "(\(time)-\(sequence)", "\(time)", "\(time)-*", "1-1", "-", "+", "*", "$", ">", "0",
         ])
@@ -78,7 +79,8 @@ extension SeededRandom {
     }
 
     mutating func extremeQuotaRule() -> String {
-        let (kind, tokens) = (pick(QuotaRule.Kind.allCases), [1, 2, QuotaRule.tokensMax])
+        let kind = pick(QuotaRule.Kind.allCases)
+        let tokens = [1, 2, QuotaRule.tokensMax]
         let window = kind == .budget ? 0 : pick([1, 60_000, QuotaRule.periodMillisecondsMax])
         return
             "\(kind) \(pick(tokens + [0])) \(window) \(kind == .bucket ? pick(tokens) : 0) \(pick(["strict", "approx"]))"

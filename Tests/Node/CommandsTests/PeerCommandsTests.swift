@@ -207,7 +207,8 @@ struct PeerCommandsTests {
         let harness = harness(allowsDebugging: true)
         #expect(harness("A2.DEBUG", "CORRUPT", "k") == "-ERR no such key")
         _ = harness("SET", "k", "value")
-        let (digest, versions) = (harness("A2.DIGEST"), harness("A2.VERSIONS"))
+        let digest = harness("A2.DIGEST")
+        let versions = harness("A2.VERSIONS")
         let end = harness.node.backlog.end
         #expect(harness("A2.DEBUG", "CORRUPT", "k") == "+OK")
         #expect(harness("GET", "k") != "$5 value")

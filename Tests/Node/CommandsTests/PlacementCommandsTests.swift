@@ -17,8 +17,10 @@ struct PlacementCommandsTests {
 
     init() {
         missing = plan.partitions(of: 1)[0]
-        var (report, view) = (clusterReport(), HoldingView())
-        (report.peers[0].region, report.hasServedPlan) = ("", false)
+        var report = clusterReport()
+        var view = HoldingView()
+        report.peers[0].region = ""
+        report.hasServedPlan = false
         for node: UInt8 in [2, 3] { view.peers[node] = Holding(confirmed: PartitionSet(plan.partitions(of: node))) }
         view.own = Holding(confirmed: PartitionSet(plan.partitions(of: 1).dropFirst()))
         view.waits = [MoveWait(partition: missing, reason: .memory)]

@@ -13,7 +13,8 @@ import Testing
 
     /// Both bounds come to `RequestMemory.bytesMin`. Every request below asks for 100 MB or more.
     private func node(_ bound: Bound) -> NodeHarness {
-        var (settings, identity) = (Settings(), NodeIdentity())
+        var settings = Settings()
+        var identity = NodeIdentity()
         if bound == .maxmemory { settings.set(.maxmemory, .integer(8 << 20), from: .configSet) }
         if bound == .machine { identity.usableMemoryBytes = 64 << 20 }
         let harness = NodeHarness(settings: settings, databaseCount: Limits.storedDatabases, identity: identity)
@@ -96,7 +97,8 @@ import Testing
 
     @Test("A long key name costs no memory per element, but the time to hash it is bounded")
     func longKeyName() {
-        let (harness, name) = (node(.maxmemory), String(repeating: "x", count: 600_000))
+        let harness = node(.maxmemory)
+        let name = String(repeating: "x", count: 600_000)
         let commands = [
             ["SADD", name] + (0..<2000).map { "\($0)" }, ["COPY", "many", name], ["SUNIONSTORE", name, "many"],
         ]
@@ -110,7 +112,9 @@ import Testing
     @Test("RESTORE refuses a payload that expands too far", arguments: Bound.allCases)
     func payloads(bound: Bound) {
         let harness = node(bound)
-        var (string, list, stream) = (PayloadMaker(type: 0), PayloadMaker(type: 1), PayloadMaker(type: 15))
+        var string = PayloadMaker(type: 0)
+        var list = PayloadMaker(type: 1)
+        var stream = PayloadMaker(type: 15)
         string.append(zeroes: 100 << 20)
         list.append(length: 100)
         for _ in 0..<100 { list.append(zeroes: 1 << 20) }

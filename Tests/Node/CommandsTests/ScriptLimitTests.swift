@@ -42,7 +42,8 @@ import Testing
     }
 
     @Test("A pattern that cannot be matched in linear time is refused") func complexPattern() {
-        let (harness, pattern) = (NodeHarness(), "*\(Self.repeated("?", 40_000))*")
+        let harness = NodeHarness()
+        let pattern = "*\(Self.repeated("?", 40_000))*"
         _ = harness("SADD", "set", "a")
         let commands = [
             ["KEYS"], ["SCAN", "0", "MATCH"], ["SSCAN", "set", "0", "MATCH"], ["PSUBSCRIBE"], ["PUBSUB", "CHANNELS"],

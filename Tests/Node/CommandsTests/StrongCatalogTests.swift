@@ -127,7 +127,9 @@ import Testing
     @Test("A wish is dropped when a member does not vote, and its keys are CRDT keys again") func silence() {
         let member = Member()
         var peer = ClusterReport.Peer(replica: Replica(node: 2, generation: 0))
-        (peer.membership, peer.outgoing, peer.incoming) = ("member", "up", "up")
+        peer.membership = "member"
+        peer.outgoing = "up"
+        peer.incoming = "up"
         member.harness.node.cluster.withLock { $0.peers = [peer] }
         member.create("s", prefix: "s:")
         member.run(milliseconds: 11_000)

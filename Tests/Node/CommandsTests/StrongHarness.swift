@@ -105,7 +105,8 @@ final class StrongHarness {
         try order(.stop, to: owner)
         try order(.allowReads, to: owner)
         try catchUp(voter)
-        (owner, epoch) = (voter, epoch + 1)
+        owner = voter
+        epoch += 1
         try order(.serve(Ballot(counter: epoch, voter: VoterID(rawValue: 1))), to: voter)
         announceRoute()
     }
@@ -113,7 +114,9 @@ final class StrongHarness {
     /// Voters have the node ids from 1 on.
     func announceRoute(hasOwner: Bool = true) {
         var route = VoterRoute()
-        (route.owner, route.epoch, route.nearest) = (hasOwner ? UInt8(owner + 1) : nil, epoch, UInt8(reader + 1))
+        route.owner = hasOwner ? UInt8(owner + 1) : nil
+        route.epoch = epoch
+        route.nearest = UInt8(reader + 1)
         remoteSession.handle(.route(Self.id, route), now: steadyMilliseconds)
         collectFromOrigin()
     }
@@ -187,7 +190,8 @@ final class StrongHarness {
 
     /// Sends a pipeline that fits into one request.
     func start(_ client: Client, _ commands: [[[UInt8]]]) {
-        let (session, reply) = (client.scratch.session, client.scratch.reply)
+        let session = client.scratch.session
+        let reply = client.scratch.reply
         for words in commands {
             Transaction(words: words).forEach { found, arguments in
                 let command = CommandTable.shared.resolve(found, arguments)

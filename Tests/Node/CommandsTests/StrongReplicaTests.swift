@@ -53,9 +53,12 @@ import Testing
 
     @Test("Voters agree", arguments: seeds) func agreement(seed: Int) throws {
         let world = try StrongHarness()
-        let (client, observer) = (world.connect(), world.connect())
+        let client = world.connect()
+        let observer = world.connect()
         var workload = Workload(random: SeededRandom(seed: UInt64(seed)), keyCount: [3, 12, 60][seed % 3])
-        var (walker, history, versionsSeen) = (Int?.none, [String](), 0)
+        var walker = Int?.none
+        var history = [String]()
+        var versionsSeen = 0
         for voter in world.voters { voter.runner.snapshotBucketsMax = 1 }
         _ = try world.run(observer, "A2.READ NEAREST")
         for step in 1...1200 {

@@ -150,7 +150,9 @@ import Testing
 
     @Test("Without an owner, only a write that has left is uncertain") func errors() throws {
         let world = try StrongHarness()
-        let (sent, unsent, blocked) = (world.connect(), world.connect(), world.connect())
+        let sent = world.connect()
+        let unsent = world.connect()
+        let blocked = world.connect()
         _ = try world.run(blocked, "BLPOP q 0")
         world.start(sent, "GET k;INCR k")
         world.requests = []
@@ -170,7 +172,8 @@ import Testing
 
     @Test("A stale read is never older than what its connection has seen") func monotonicReads() throws {
         let world = try StrongHarness()
-        let (client, other) = (world.connect(), world.connect())
+        let client = world.connect()
+        let other = world.connect()
         world.reader = 1
         #expect(try world.run(client, "A2.READ NEAREST;SET k v") == "+OK +OK")
         #expect(try world.run(other, "A2.READ NEAREST;GET k") == "+OK $-1")
@@ -205,7 +208,8 @@ import Testing
                 }
                 messages[index].bytes.removeLast(random.below(2) * random.below(8))
             }
-            (world.requests, world.replies) = ([messages[0]], [messages[1]])
+            world.requests = [messages[0]]
+            world.replies = [messages[1]]
             try world.settle()
         }
         try world.catchUp(1)

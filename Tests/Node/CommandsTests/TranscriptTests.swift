@@ -11,7 +11,8 @@ enum Transcript {
 
     static func words(of request: String) -> [[UInt8]] {
         request.utf8.split(separator: 0x20).map { word in
-            var (bytes, rest) = ([UInt8](), word.elementsEqual("''".utf8) ? [] : Array(word)[...])
+            var bytes = [UInt8]()
+            var rest = word.elementsEqual("''".utf8) ? [] : Array(word)[...]
             while let byte = rest.first {
                 let digits = String(decoding: rest.dropFirst(2).prefix(2), as: UTF8.self)
                 let escaped = rest.starts(with: #"\x"#.utf8) && digits.count == 2 ? UInt8(digits, radix: 16) : nil

@@ -44,7 +44,8 @@ import Testing
                 default:
                     if random.below(4) > 0 { continue }
                     _ = harness("UNWATCH")
-                    (watched, isWritten) = ([], false)
+                    watched = []
+                    isWritten = false
                 }
             }
             _ = harness("MULTI")

@@ -111,7 +111,8 @@ private func gathered(_ writer: borrowing ReplyWriter, limit: Int) -> [UInt8] {
         #expect(store.released == [0])
         writer.removeAll { store.release($0) }
         #expect(store.released == [0, 1, 2])
-        let (hasOutput, outputBytes) = (writer.hasOutput, writer.outputBytes)
+        let hasOutput = writer.hasOutput
+        let outputBytes = writer.outputBytes
         #expect(!hasOutput && outputBytes == 0)
         writer.ok()
         #expect(gathered(writer, limit: 4) == bytes("+OK\r\n"))

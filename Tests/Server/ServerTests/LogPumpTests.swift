@@ -51,7 +51,8 @@ private final class PumpNode: Sendable {
         let unheard = Atomic<Int>(0)
         let threads = try (0..<loops).map { index in
             try Thread.start(name: "test-loop-\(index)") {
-                let (counters, mailbox) = (node.shared.counters[index], node.shared.mailboxes[index])
+                let counters = node.shared.counters[index]
+                let mailbox = node.shared.mailboxes[index]
                 for round in 0..<500 where unheard.load(ordering: .relaxed) == 0 {
                     node.append("loop \(index) round \(round)")
                     let position = node.shared.node.backlog.end

@@ -36,7 +36,8 @@ final class PeerNode {
         var options = PeerOptions()
         options.bufferBytes = bufferBytes
         options.unauthenticatedMax = unauthenticatedMax
-        let (shared, script) = (shared, script)
+        let shared = shared
+        let script = script
         let resolver = try Resolver(answeringTo: shared.peers)
         thread = try Thread.start(name: "test-peers") { [options] in
             do {

@@ -62,7 +62,8 @@ import Testing
     @Test("CLIENT UNBLOCK and CLIENT KILL end it, and so does the client itself")
     func unblocked() throws {
         let node = try PeerNode(servesClients: true)
-        let (client, other) = (try node.client(), try node.client())
+        let client = try node.client()
+        let other = try node.client()
         guard case .integer(let id) = try client.call("CLIENT", "ID") else { return #expect(Bool(false)) }
         for (reason, expected) in [
             ("TIMEOUT", Reply.integer(0)),

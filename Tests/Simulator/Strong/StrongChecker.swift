@@ -108,7 +108,8 @@
             if case .cancelled = outcome { return [] }
             guard case .done(let counted, _, _) = outcome else { return nil }
             return counted.withView { bytes in
-                var (reader, replies) = (ByteReader(bytes), [ReplyValue]())
+                var reader = ByteReader(bytes)
+                var replies = [ReplyValue]()
                 while !reader.isAtEnd { replies += ReplyValue.all(in: reader.lengthPrefixed().array) }
                 return replies
             }
@@ -188,7 +189,8 @@
             guard found.index <= index else {
                 return world.fail("\(subject) shows entry \(found.index) before its commit")
             }
-            let (model, other) = (models[found.index], contents[found.index] ?? found)
+            let model = models[found.index]
+            let other = contents[found.index] ?? found
             contents[found.index] = other
             for key in Self.keys {
                 let expected = Self.isModelled(key) ? model.keys[key] : other.keys[key]

@@ -26,7 +26,9 @@
         private var steadyMilliseconds: Int64 { process.machine.monotonicMilliseconds }
 
         init(_ process: StrongProcess, loop: Int, _ system: StrongSystem) {
-            (self.process, self.loop, self.system) = (process, loop, system)
+            self.process = process
+            self.loop = loop
+            self.system = system
             remoteSession = RemoteSession(
                 node: process.core.node, loop: loop, statistics: process.core.node.statistics.loops[0],
                 leaseMilliseconds: system.unixMilliseconds + 1)
@@ -48,7 +50,8 @@
         }
 
         private func act() {
-            let (now, tag) = (process.now.unixMilliseconds, "#\(world.random.next() >> 32)#")
+            let now = process.now.unixMilliseconds
+            let tag = "#\(world.random.next() >> 32)#"
             workload.now = now
             let next: ([ReplyValue]) -> Void = { [unowned self] _ in think() }
             let reads = workload.chance(world.plan.readPercent)
@@ -117,9 +120,13 @@
 
         /// Does what an event loop does with a pipeline that forms one request.
         private func run(_ commands: [[[UInt8]]], _ done: @escaping ([ReplyValue]) -> Void) {
-            let (session, reply, core) = (connection.session, connection.reply, process.core)
+            let session = connection.session
+            let reply = connection.reply
+            let core = process.core
             core.setClock(process.now.unixMilliseconds)
-            (completion, self.commands, requests) = (done, commands, [])
+            completion = done
+            self.commands = commands
+            requests = []
             for words in commands {
                 Transaction(words: words).forEach { command, arguments in
                     let route = core.executor.route(

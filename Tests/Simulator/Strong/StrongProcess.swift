@@ -38,12 +38,15 @@
         init(_ machine: VotingMachine, _ system: StrongSystem) {
             self.machine = machine
             self.system = system
-            let (replica, seed) = (Replica(node: machine.node, generation: 0), system.world.random.next())
+            let replica = Replica(node: machine.node, generation: 0)
+            let seed = system.world.random.next()
             core = SimNode(replica: replica, counted: [replica], seed: seed, backlogBytes: 1 << 16, keepsLog: true)
             try? core.node.change([("strong-timeout", "\(system.timeoutMilliseconds)")])
             let peers = system.world.machines.filter { $0 !== machine }.map { other in
                 var peer = ClusterReport.Peer(replica: Replica(node: other.node, generation: 0))
-                (peer.membership, peer.outgoing, peer.incoming) = ("member", "up", "up")
+                peer.membership = "member"
+                peer.outgoing = "up"
+                peer.incoming = "up"
                 return peer
             }
             core.node.cluster.withLock { $0.peers = peers }
@@ -51,7 +54,9 @@
                 node: core.node, locking: KeyspaceLocking(PlainLending()),
                 statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount), random: SeededRandom(seed: seed))
             keeper = CatalogKeeper(node: core.node, random: SeededRandom(seed: seed))
-            (runner.snapshotBucketsMax, runner.faults, keeper.faults) = (1, system.faults, system.faults)
+            runner.snapshotBucketsMax = 1
+            runner.faults = system.faults
+            keeper.faults = system.faults
             core.setClock(now.unixMilliseconds)
         }
 
@@ -202,7 +207,8 @@
 
         private func sync() {
             guard !exchange(&isSyncing, with: true) else { return }
-            let (synced, position) = (fields, core.drainedPosition)
+            let synced = fields
+            let position = core.drainedPosition
             machine.after(world.delay(10 * world.plan.diskMicroseconds)) { [unowned self] in
                 isSyncing = false
                 system.durableFields[machine.node] = synced

@@ -99,7 +99,8 @@
                 let isWhole = racesCreations && world.random.below(2) == 0
                 var definition = KeyspaceDefinition(
                     name: isWhole ? "all" : "braces", database: 0, prefix: isWhole ? [] : [123])
-                (definition.scope, definition.namedNodes) = (world.plan.scope, world.plan.namedNodes)
+                definition.scope = world.plan.scope
+                definition.namedNodes = world.plan.namedNodes
                 ticketCount += 1
                 creators[ticketCount] = (process.machine.node, process.machine.life)
                 process.keeper.submit(
@@ -127,7 +128,8 @@
         }
 
         func broadcast(from sender: StrongProcess) {
-            let (fields, node) = (sender.fields, sender.machine.node)
+            let fields = sender.fields
+            let node = sender.machine.node
             for machine in world.machines where machine.node != node && !world.isBlocked(from: node, to: machine.node) {
                 guard let receiver = processes[machine.node],
                     receiver.awaitedPeers.contains(node)
@@ -164,13 +166,18 @@
         /// The kind of run that shows the harm soonest. It has all rules.
         public func system(seed: UInt64) -> StrongSystem {
             var plan = VotingPlan(.threeRegions, seed: seed)
-            (plan.regions, plan.namedNodes, plan.faults) = ([0, 1, 2], nil, [.networkPartition, .steal, .linkReset])
-            (plan.lossPercent, plan.thinkMicroseconds, plan.readPercent, plan.malicePercent) = (0, 10_000, 50, [:])
+            plan.regions = [0, 1, 2]
+            plan.namedNodes = nil
+            plan.faults = [.networkPartition, .steal, .linkReset]
+            plan.lossPercent = 0
+            plan.thinkMicroseconds = 10_000
+            plan.readPercent = 50
+            plan.malicePercent = [:]
             if self == .backwards || self == .sweep { plan.faults = [.wallClockJump, .wallClockJump, .steal] }
             if self == .voteBeforeSync {
-                (plan.faults, plan.faultMilliseconds, plan.diskMicroseconds) = (
-                    [.crash, .networkPartition], 60, 15_000
-                )
+                plan.faults = [.crash, .networkPartition]
+                plan.faultMilliseconds = 60
+                plan.diskMicroseconds = 15_000
             }
             let system = StrongSystem(plan, seed: seed)
             system.racesCreations = self == .voteBeforeSync

@@ -117,7 +117,8 @@ public final class ToyApplication: VotingApplication {
         applicants[keyspace, default: []].append(applicant)
         guard let all = applicants[keyspace], all.count == world.machines.count else { return }
         do {
-            let (plan, founder) = (world.plan, founders[Int(keyspace.rawValue) - 1])
+            let plan = world.plan
+            let founder = founders[Int(keyspace.rawValue) - 1]
             open(
                 keyspace, try .first(applicants: all, scope: plan.scope, namedNodes: plan.namedNodes, founder: founder))
         } catch { world.fail(error.message) }
@@ -134,7 +135,8 @@ public final class ToyApplication: VotingApplication {
 
     private func think(_ machine: VotingMachine) {
         machine.after(Int64(world.random.below(2 * world.plan.thinkMicroseconds))) { [unowned self] in
-            let (keyspace, isLast) = (keyspaces[world.random.below(keyspaces.count)], world.hasHadFaults)
+            let keyspace = keyspaces[world.random.below(keyspaces.count)]
+            let isLast = world.hasHadFaults
             let reads = !isLast && world.random.below(100) < world.plan.readPercent
             let kind: ToyRequest.Kind = !reads ? .write : world.random.below(5) == 0 ? .localRead : .read
             let number = call(kind, keyspace, at: machine) { [unowned self] in

@@ -33,11 +33,13 @@ struct ToyState: Equatable {
     /// An entry is the previous digest, a register and an increment. Returns whether it was made on this history.
     mutating func apply(_ payload: [UInt8]) -> Bool {
         let fields = ToyCoding.decode(payload)
-        let (fits, register) = (fields[0] == digest, Int(fields[1]))
+        let fits = fields[0] == digest
+        let register = Int(fields[1])
         entryCount += 1
         digest = (digest ^ fields[2]) &* 0x9E37_79B9_7F4A_7C15 &+ 1
         if versions[register] < entryCount {
-            (values[register], versions[register]) = (values[register] &+ fields[2], entryCount)
+            values[register] = values[register] &+ fields[2]
+            versions[register] = entryCount
         }
         return fits
     }
@@ -57,7 +59,10 @@ struct ToyRequest {
     var bytes: [UInt8] { ToyCoding.encode([kind.rawValue, keyspace.rawValue, number] + summary) }
 
     init(_ kind: Kind, _ keyspace: KeyspaceID, number: UInt64, summary: [UInt64] = []) {
-        (self.kind, self.keyspace, self.number, self.summary) = (kind, keyspace, number, summary)
+        self.kind = kind
+        self.keyspace = keyspace
+        self.number = number
+        self.summary = summary
     }
 
     init(_ bytes: [UInt8]) {
@@ -81,20 +86,27 @@ final class ToyRunner {
     private var walk: Int?
 
     init(_ keyspace: KeyspaceID, _ machine: VotingMachine, _ world: VotingWorld) {
-        (self.keyspace, self.machine, self.world) = (keyspace, machine, world)
+        self.keyspace = keyspace
+        self.machine = machine
+        self.world = world
     }
 
     private func report(_ report: RunnerReport) { machine.post(.runner(keyspace, report)) }
 
     func obey(_ order: RunnerOrder) {
         switch order {
-        case .reset, .close: (state, allowsReads, walk) = (ToyState(), false, nil)
+        case .reset, .close:
+            state = ToyState()
+            allowsReads = false
+            walk = nil
         case .load(let chunk):
             let fields = ToyCoding.decode(chunk)
             if fields.count == 2 {
-                (state.entryCount, state.digest) = (fields[0], fields[1])
+                state.entryCount = fields[0]
+                state.digest = fields[1]
             } else {
-                (state.values[Int(fields[0])], state.versions[Int(fields[0])]) = (fields[1], fields[2])
+                state.values[Int(fields[0])] = fields[1]
+                state.versions[Int(fields[0])] = fields[2]
             }
             report(.loaded)
         case .finishLoading: break
@@ -105,9 +117,14 @@ final class ToyRunner {
             }
             report(.applied(through: index))
         case .allowReads: allowsReads = true
-        case .serve(let ballot): (self.ballot, isPaused, allowsReads) = (ballot, false, true)
+        case .serve(let ballot):
+            self.ballot = ballot
+            isPaused = false
+            allowsReads = true
         case .stop:
-            (ballot, allowsReads, waiting) = (nil, false, [])
+            ballot = nil
+            allowsReads = false
+            waiting = []
             report(.stopped)
         case .pause(let pauses):
             isPaused = pauses

@@ -94,7 +94,8 @@ final class VotingFaults {
     }
 
     private func partition(around machine: VotingMachine) {
-        let (share, holes) = (pick([0, 0, 50]), pick([0, 0, 0, 30]))
+        let share = pick([0, 0, 50])
+        let holes = pick([0, 0, 0, 30])
         let takesRegion = chance(25)
         let side = world.machines.filter {
             $0 === machine || takesRegion && $0.region == machine.region || chance(share)

@@ -62,7 +62,8 @@ public final class VotingJudge {
             case .copy(let new, _, let changes):
                 let old = history(request.keyspace)
                 let commit = machine.consensus?.inspect(request.keyspace)?.commit ?? 0
-                (history(new).written, history(new).chosen) = (old.written, Array(old.chosen.prefix(commit)))
+                history(new).written = old.written
+                history(new).chosen = Array(old.chosen.prefix(commit))
                 for payload in history(new).chosen.compactMap(\.item.payload) {
                     world.application?.noteCommitted(payload, ballot: .zero, in: new)
                 }

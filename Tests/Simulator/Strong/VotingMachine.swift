@@ -162,8 +162,14 @@ public final class VotingMachine {
         if ending != .orderly { disk.operationsLeft = world.random.below(world.random.below(2) == 0 ? 4 : 30) }
         if (try? store?.perform(diskRequests, unixMilliseconds: 0)) != nil, ending == .orderly { try? store?.close() }
         disk.operationsLeft = 0
-        (store, consensus, diskRequests, postponed, keyspaces) = (nil, nil, [], nil, [])
-        (isDiskBusy, isTurnDue, timerMicroseconds) = (false, false, .max)
+        store = nil
+        consensus = nil
+        diskRequests = []
+        postponed = nil
+        keyspaces = []
+        isDiskBusy = false
+        isTurnDue = false
+        timerMicroseconds = .max
         life += 1
         if ending == .powerLoss { disk.crash() } else { disk.kill() }
         world.network.disconnect(self)

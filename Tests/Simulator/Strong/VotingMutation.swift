@@ -10,28 +10,43 @@ public enum VotingMutation: String, CaseIterable, Sendable {
     /// The run has all rules; `leaveOut` removes this one.
     public func plan(seed: UInt64) -> VotingPlan {
         var plan = VotingPlan(self == .q1 ? .unequalRegions : .threeRegions, seed: seed)
-        (plan.regions, plan.namedNodes) = self == .q1 ? ([0, 0, 0, 1, 2], [1, 2, 3, 4, 5]) : ([0, 1, 2], nil)
+        plan.regions = self == .q1 ? [0, 0, 0, 1, 2] : [0, 1, 2]
+        plan.namedNodes = self == .q1 ? [1, 2, 3, 4, 5] : nil
         plan.faults = [.networkPartition, .steal]
         switch self {
         case .promise, .ack, .resume:
             plan.faults.append(.crash)
-            (plan.diskMicroseconds, plan.malicePercent[self == .promise ? .promised : .acknowledged]) = (15_000, 50)
+            plan.diskMicroseconds = 15_000
+            plan.malicePercent[self == .promise ? .promised : .acknowledged] = 50
         case .barrier, .slotwise, .blind:
-            (plan.settings.messageBytes, plan.settings.snapshotAfterBytes, plan.readPercent) = (1, 1 << 20, 0)
-            (plan.malicePercent[.tookOver], plan.malicePercent[.committed]) = (50, 50)
+            plan.settings.messageBytes = 1
+            plan.settings.snapshotAfterBytes = 1 << 20
+            plan.readPercent = 0
+            plan.malicePercent[.tookOver] = 50
+            plan.malicePercent[.committed] = 50
         case .joint, .overlap, .oldvoters:
             plan.faults += [.changeOfVoters, .changeOfVoters]
-            (plan.lossPercent, plan.malicePercent) = (0, [.changedVoters: 60])
+            plan.lossPercent = 0
+            plan.malicePercent = [.changedVoters: 60]
             plan.addSpareNodes()
         case .wiped: plan.faults.append(.lostFolder)
         case .logCutAtDamage: plan.faults.append(.damagedFolder)
-        case .noround: (plan.readPercent, plan.partitionMilliseconds, plan.lossPercent) = (90, 300, 0)
+        case .noround:
+            plan.readPercent = 90
+            plan.partitionMilliseconds = 300
+            plan.lossPercent = 0
         case .oldround:
             // Only an owner's first read after its last answered round is at risk, so no heartbeat may intervene.
             plan.faults = [.stoppedClock, .stoppedClock, .steal]
-            (plan.readPercent, plan.partitionMilliseconds, plan.lossPercent, plan.stallPerMille) = (60, 300, 0, 0)
-            (plan.thinkMicroseconds, plan.faultMilliseconds, plan.faultsEndMilliseconds) = (150_000, 400, 4000)
-            (plan.diskMicroseconds, plan.malicePercent) = (1000, [:])
+            plan.readPercent = 60
+            plan.partitionMilliseconds = 300
+            plan.lossPercent = 0
+            plan.stallPerMille = 0
+            plan.thinkMicroseconds = 150_000
+            plan.faultMilliseconds = 400
+            plan.faultsEndMilliseconds = 4000
+            plan.diskMicroseconds = 1000
+            plan.malicePercent = [:]
         case .snapshot, .snapshotServedEarly:
             plan.faults.append(.crash)
             plan.settings.snapshotAfterBytes = 500

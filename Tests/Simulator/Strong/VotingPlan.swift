@@ -81,16 +81,26 @@ public struct VotingPlan: Sendable {
         var random = SeededRandom(seed: seed ^ 0x706C_616E)
         func pick<Value>(_ values: Value...) -> Value { values[random.below(values.count)] }
         let patience: Int64 = pick(60, 150)
-        (settings.heartbeatMilliseconds, settings.electionMilliseconds) = (20, patience)
-        (settings.quorumLossMilliseconds, settings.reportMilliseconds) = (4 * patience, 60)
-        (settings.trafficWindowMilliseconds, settings.retentionMilliseconds) = (pick(150, 5000), 300)
+        settings.heartbeatMilliseconds = 20
+        settings.electionMilliseconds = patience
+        settings.quorumLossMilliseconds = 4 * patience
+        settings.reportMilliseconds = 60
+        settings.trafficWindowMilliseconds = pick(150, 5000)
+        settings.retentionMilliseconds = 300
         settings.changeTimeoutMilliseconds = 1000
-        (settings.messageBytes, settings.windowBytes) = (pick(1, 300, 4000), pick(300, 10_000))
-        (settings.uncommittedBytes, settings.cacheBytes) = (pick(1000, 100_000), pick(0, 1000, 100_000))
+        settings.messageBytes = pick(1, 300, 4000)
+        settings.windowBytes = pick(300, 10_000)
+        settings.uncommittedBytes = pick(1000, 100_000)
+        settings.cacheBytes = pick(0, 1000, 100_000)
         settings.snapshotAfterBytes = pick(500, 3000, 1 << 20)
-        (faultMilliseconds, faultsEndMilliseconds, partitionMilliseconds) = (pick(40, 100, 250), 1200, pick(80, 300))
-        (lossPercent, stallPerMille, diskMicroseconds) = (pick(0, 0, 2, 15), pick(0, 5, 30), pick(1000, 4000, 15_000))
-        (readPercent, thinkMicroseconds) = (pick(20, 50, 90), pick(10_000, 40_000))
+        faultMilliseconds = pick(40, 100, 250)
+        faultsEndMilliseconds = 1200
+        partitionMilliseconds = pick(80, 300)
+        lossPercent = pick(0, 0, 2, 15)
+        stallPerMille = pick(0, 5, 30)
+        diskMicroseconds = pick(1000, 4000, 15_000)
+        readPercent = pick(20, 50, 90)
+        thinkMicroseconds = pick(10_000, 40_000)
         faults = [.networkPartition] + Fault.allCases.filter { _ in pick(true, false) }
         for moment in Moment.allCases { malicePercent[moment] = pick(0, 0, 20, 50) }
         if faults.contains(.changeOfVoters) { addSpareNodes() }

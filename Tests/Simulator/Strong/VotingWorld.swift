@@ -118,7 +118,8 @@ public final class VotingWorld {
         hasFaults = true
         faults.scheduleNext()
         run(milliseconds: plan.faultsEndMilliseconds)
-        (hasFaults, hasHadFaults) = (false, true)
+        hasFaults = false
+        hasHadFaults = true
         faults.end()
         // After the loss of a folder, too few voters may remain.
         let mayStall =

@@ -15,7 +15,8 @@ import Testing
     @Test("CRC16 is the same by tables and bit by bit, at every length")
     func slotLengths() {
         var random = SeededRandom(seed: 4)
-        var (bytes, expected) = ([UInt8](), 0 as UInt16)
+        var bytes = [UInt8]()
+        var expected = 0 as UInt16
         for _ in 0..<40 {
             #expect(bytes.withView { crc16($0) } == expected, "\(bytes.count) bytes")
             bytes.append(UInt8(truncatingIfNeeded: random.next()))

@@ -103,7 +103,8 @@ import Testing
     @Test("A purge returns freed spans and those populated ahead, and leaves the others alone")
     func purgingAll() {
         let pages = HugePages()
-        let (kept, freed) = (pages.allocate(8192), pages.allocate(8192))
+        let kept = pages.allocate(8192)
+        let freed = pages.allocate(8192)
         for span in [kept, freed] { span.initializeMemory(as: UInt8.self, repeating: 1, count: 8192) }
         while pages.populateAhead() {}
         pages.release(freed, 8192)

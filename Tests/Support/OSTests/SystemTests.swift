@@ -11,7 +11,8 @@ import Testing
         // The system may take the core away between the readings of the two clocks.
         let errors = (0..<5).map { _ in
             let scale = TickScale(measuringForMilliseconds: 10)
-            let (time, tick) = (SystemClock.monotonicNanoseconds, SystemClock.ticks)
+            let time = SystemClock.monotonicNanoseconds
+            let tick = SystemClock.ticks
             while SystemClock.monotonicNanoseconds - time < 20_000_000 {}
             let measured = Double(scale.nanoseconds(SystemClock.ticks - tick))
             let real = Double(SystemClock.monotonicNanoseconds - time)

@@ -128,7 +128,8 @@ import Testing
         plan.commands.append(RequestPlan(try #require(CatalogTest.named("set").first).template, plan.shape))
         plan.weights = [3, 1]
         let result = try LoadRun.run(plan, interruption: nil)
-        let (get, set) = (result.counts(ofCommand: 0), result.counts(ofCommand: 1))
+        let get = result.counts(ofCommand: 0)
+        let set = result.counts(ofCommand: 1)
         #expect(get.replies + set.replies == 4000)
         // Six deviations.
         #expect(2836...3164 ~= get.replies, "\(get.replies)")

@@ -76,7 +76,8 @@ import Testing
                 "{\"schema_version\": 1, \"tool\": \"a2 bench\", \"runs\": [{\"name\": \"SET\", \"rps\": \(rps), "
                     + "\"error_count\": 0, \"series\": [\(series.joined(separator: ","))]}]}", to: name)
         }
-        let (fast, slow) = (try file("fast.json", 1000), try file("slow.json", 800))
+        let fast = try file("fast.json", 1000)
+        let slow = try file("slow.json", 800)
         let worse = try bench("compare", fast, slow)
         #expect(worse.exit == .exited(1) && worse.output.contains("REGRESSION: SET rps"), "\(worse.output)")
         #expect(try bench("compare", slow, fast).exit == .exited(0))

@@ -15,7 +15,8 @@ final class ScriptedServer: Sendable {
 
     init(_ handler: @escaping Handler) throws {
         let socket = try LoopbackSocket(backlog: 100)
-        (listener, port) = (socket.descriptor, socket.port)
+        listener = socket.descriptor
+        port = socket.port
         Foundation.Thread { [self] in
             serve(handler)
             isFinished.signal()

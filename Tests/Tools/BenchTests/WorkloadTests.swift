@@ -19,7 +19,8 @@ import Testing
     @Test("Zipf's law holds, rank by rank", arguments: [0.5, 0.99, 1.0, 1.5])
     func zipf(exponent: Double) {
         let seed = UInt64.random(in: 1...UInt64.max)
-        let (keys, draws) = (1000, 200_000)
+        let keys = 1000
+        let draws = 200_000
         let counts = drawn(.zipf(exponent: exponent), keys: keys, draws: draws, seed: seed)
         let weights = (1...keys).map { pow(Double($0), -exponent) }
         let total = weights.reduce(0, +)
@@ -125,7 +126,8 @@ import Testing
         for (index, time) in times.sorted().enumerated() { #expect(abs(time - Double(index) * 1e6) < 1) }
         let seed = UInt64.random(in: 1...UInt64.max)
         var poisson = ArrivalSchedule(RatePlan(perSecond: 1000), .poisson, share: 0, of: 1, seed: seed)
-        var (gaps, last) = ([Double](), 0.0)
+        var gaps = [Double]()
+        var last = 0.0
         for _ in 0..<20000 {
             gaps.append(poisson.next - last)
             last = poisson.next

@@ -11,7 +11,8 @@ import Testing
 
     private func connect(_ ports: Int..., change: (inout Configuration) -> Void = { _ in }) throws -> Database {
         var configuration = Configuration(nodes: ports.map { "127.0.0.1:\($0)" })
-        (configuration.timeout, configuration.connectTimeout) = (.seconds(60), .seconds(40))
+        configuration.timeout = .seconds(60)
+        configuration.connectTimeout = .seconds(40)
         change(&configuration)
         return try Database(configuration)
     }
@@ -81,7 +82,9 @@ import Testing
     }
 
     @Test("Calls move to another node, but a write that may have run is not repeated") func failover() async throws {
-        let (first, second, third) = (try start(), try start(), try start())
+        let first = try start()
+        let second = try start()
+        let third = try start()
         let waiting = try start([("peer", "127.0.0.1:\(try ServerProcess.freePort())")])
         let database = try connect(try ServerProcess.freePort(), waiting.port, first.port, second.port, third.port)
         #expect(try await database.command("INCR", "n") == .integer(1))
@@ -115,7 +118,8 @@ import Testing
     }
 
     @Test("TLS verifies the node, and a wrong password is not retried") func security() async throws {
-        let (directory, port) = (try TemporaryDirectory(), try ServerProcess.freePort())
+        let directory = try TemporaryDirectory()
+        let port = try ServerProcess.freePort()
         for words in [["authority"], ["server", "localhost", "127.0.0.1"]] {
             _ = try ChildProcess.run(TestEnvironment.a2Binary(), ["certificates"] + words + ["--dir", directory.path])
         }
@@ -125,12 +129,21 @@ import Testing
         let server = try start([("tls-port", "\(port)")] + files, password: "secret")
         let trust = Configuration.Encryption(authorityFile: directory.file("ca.crt"))
         #expect(
-            try await connect(port) { ($0.password, $0.encryption) = ("secret", trust) }.command("PING").string
+            try await connect(port) {
+                $0.password = "secret"
+                $0.encryption = trust
+            }.command("PING").string
                 == "PONG")
-        let wrong = try connect(port) { ($0.password, $0.encryption) = ("wrong", trust) }
+        let wrong = try connect(port) {
+            $0.password = "wrong"
+            $0.encryption = trust
+        }
         let refusal = await #expect(throws: DatabaseError.self) { try await wrong.command("PING") }
         #expect("\(refusal as Any)".contains("WRONGPASS"))
-        let untrusting = try connect(port) { ($0.password, $0.encryption) = ("secret", .init()) }
+        let untrusting = try connect(port) {
+            $0.password = "secret"
+            $0.encryption = .init()
+        }
         await #expect(throws: DatabaseError.self) { try await untrusting.command("PING", timeout: .milliseconds(300)) }
         withExtendedLifetime((server, directory)) {}
     }

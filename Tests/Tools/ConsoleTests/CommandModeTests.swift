@@ -168,7 +168,8 @@ import Testing
 
     @Test("Nodes have names, and one command goes to all of them")
     func nodes() throws {
-        let (first, second) = (try ServerProcess.start(.a2), try ServerProcess.start(.a2))
+        let first = try ServerProcess.start(.a2)
+        let second = try ServerProcess.start(.a2)
         let folder = try TemporaryDirectory()
         let path = try folder.write(
             "[console.nodes]\nnyc = \"127.0.0.1:\(first.port)\"\nlon = \"redis://127.0.0.1:\(second.port)/2\"\n",

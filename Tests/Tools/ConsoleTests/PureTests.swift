@@ -220,7 +220,8 @@ import Testing
         let bytes = Array("ab\u{1B}[A\u{1B}[200~x\ry\u{1B}[20\u{1B}[201~c\u{1B}[200~\u{1B}[201~\u{1B}".utf8)
         for size in 1...bytes.count {
             var scanner = PasteScanner()
-            var (typed, pastes): ([UInt8], [[UInt8]]) = ([], [])
+            var typed: [UInt8] = []
+            var pastes: [[UInt8]] = []
             for start in stride(from: 0, to: bytes.count, by: size) {
                 for piece in scanner.take(Array(bytes[start..<min(start + size, bytes.count)])) {
                     switch piece {

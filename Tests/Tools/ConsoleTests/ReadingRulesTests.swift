@@ -63,7 +63,8 @@ import Testing
         let samples = [(20_000, 5000), (60_000, 100)].map { end, commands in
             ReplyValue.array(request("unix-ms \(end) length-ms 20000 commands \(commands)").map { .bulk($0) })
         }
-        let (survey, node) = (PastSurvey(), ViewFixtures.node(1))
+        let survey = PastSurvey()
+        let node = ViewFixtures.node(1)
         _ = try survey.take([ClusterReply(.array(samples))], from: node)
         let span = PastSpan(endMilliseconds: 60_000, lengthMilliseconds: 60_000)
         #expect(

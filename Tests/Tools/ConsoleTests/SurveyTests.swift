@@ -40,7 +40,9 @@ import Testing
         arguments: [ServerProcess.Kind.redis, .a2])
     func lists(_ kind: ServerProcess.Kind) throws {
         let server = try ServerProcess.start(kind)
-        let (client, waiter, directory) = (try server.connect(), try server.connect(), try TemporaryDirectory())
+        let client = try server.connect()
+        let waiter = try server.connect()
+        let directory = try TemporaryDirectory()
         _ = try client.call(["MSET"] + (0..<1500).flatMap { ["user:\($0):name", "x"] })
         for page in 0..<3 { _ = try client.call("SETRANGE", "cache:page:\(page)", "200000", "x") }
         #expect(try rows(server, ":memory", "prefix", "keys") == ["cache:page:* 3", "user:*:name 1500"])
@@ -92,7 +94,8 @@ import Testing
 
     @Test("Hot keys come from A2.HOT, or from MONITOR", arguments: [ServerProcess.Kind.redis, .a2])
     func hot(_ kind: ServerProcess.Kind) throws {
-        let (server, directory) = (try ServerProcess.start(kind), try TemporaryDirectory())
+        let server = try ServerProcess.start(kind)
+        let directory = try TemporaryDirectory()
         let load = try ChildProcess(
             try TestEnvironment.program("redis-cli"),
             ["-p", "\(server.port)", "-r", "-1", "-i", "0.01", "GET", "needle"], outputPath: directory.file("log"))
@@ -110,7 +113,8 @@ import Testing
 
     @Test("A Redis Cluster: MOVED and ASK are followed, a MULTI is never torn, the views find the shards")
     func cluster() throws {
-        var (servers, busPort) = ([ServerProcess](), 0)
+        var servers = [ServerProcess]()
+        var busPort = 0
         for (epoch, slots) in [(1, "0 8191"), (2, "8192 16383")] {
             busPort = try ServerProcess.freePort()
             let settings = [
@@ -149,7 +153,8 @@ import Testing
         let ids = try clients.map { try $0.call("CLUSTER", "MYID").string ?? "" }
         _ = try clients[1].call("CLUSTER", "SETSLOT", "3300", "IMPORTING", ids[0])
         _ = try clients[0].call("CLUSTER", "SETSLOT", "3300", "MIGRATING", ids[1])
-        let (stage, other) = (try TerminalStage(port: servers[0].port), "127.0.0.1:\(servers[1].port)")
+        let stage = try TerminalStage(port: servers[0].port)
+        let other = "127.0.0.1:\(servers[1].port)"
         try stage.run("SET {b}new 1", shows: "→ \(other)\r\nOK\r\n")
         try stage.terminal.wait(for: stage.prompt())
         try stage.run("GET a", shows: "\(other)> ")

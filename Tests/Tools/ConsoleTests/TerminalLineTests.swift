@@ -6,7 +6,8 @@ import Testing
 @Suite(.blocking) struct TerminalLineTests {
     /// With the red prompt "prod> ", which the node has by its name.
     private func stage(columns: Int = 80, editor: String = "false") throws -> TerminalStage {
-        let (server, directory) = (try ServerProcess.start(.redis), try TemporaryDirectory())
+        let server = try ServerProcess.start(.redis)
+        let directory = try TemporaryDirectory()
         defer { withExtendedLifetime(directory) {} }
         let path = try directory.write(
             "[console.nodes]\nprod = { uri = \":\(server.port)\", color = \"red\" }\n", to: "a2.toml")
@@ -46,7 +47,9 @@ import Testing
 
     @Test("The arrows walk the menu of a typed word, and the history past a line that has a menu")
     func menu() throws {
-        let (stage, up, down) = (try stage(columns: 60), "\u{1B}[A", "\u{1B}[B")
+        let stage = try stage(columns: 60)
+        let up = "\u{1B}[A"
+        let down = "\u{1B}[B"
         try stage.run("GET", shows: "wrong number")
         try stage.run("ECHO la" + down + down + "ter", shows: "\"later\"")
         try stage.run(up + up + down + "!", shows: "\"later!\"")

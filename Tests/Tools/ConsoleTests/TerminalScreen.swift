@@ -69,7 +69,9 @@ struct TerminalScreen {
         case "C": column = min(column + count, columns - 1)
         case "D": column = max(column - count, 0)
         case "G": column = count - 1
-        case "H": (row, column) = (0, 0)
+        case "H":
+            row = 0
+            column = 0
         case "@": cells[row].insert(contentsOf: blanks(count), at: column)
         case "P": cells[row].removeSubrange(column..<min(column + count, columns))
         case "K", "J": cells[row].removeSubrange(column...)

@@ -9,7 +9,8 @@ import Testing
         arguments: [(ServerProcess.Kind.redis, "-2", 60), (.a2, "-2", 80), (.redis, "-3", 120), (.a2, "-3", 200)])
     func tables(_ kind: ServerProcess.Kind, _ version: String, _ columns: Int) throws {
         let stage = try TerminalStage(kind, [version], columns: columns)
-        let (client, long) = (try stage.connect(), String(repeating: "x", count: 30))
+        let client = try stage.connect()
+        let long = String(repeating: "x", count: 30)
         for line in [
             "HSET h name grüße", "ZADD z 1.5 ada", "XADD s 1-1 a \(long) b \(long)", "XGROUP CREATE s g 0",
             #"SET j {"a":[1.50,{}]}"#, "HSET e f \u{1B}[2J",

@@ -81,7 +81,8 @@ import Testing
 
     @Test("Fields and settings are completed where a command takes them, and options are explained")
     func prompt() {
-        let (catalog, field) = (Catalog.builtIn, [Completion.Subject.field(ofKey: Array("k".utf8))])
+        let catalog = Catalog.builtIn
+        let field = [Completion.Subject.field(ofKey: Array("k".utf8))]
         func subjects(_ line: String) -> [Completion.Subject]? { Completion(line, catalog: catalog)?.subjects }
         for line in ["HGET k ", "@eu 2 hdel k a b", "HSET k a 1 ", "HEXPIRE k 5 NX FIELDS 2 a ", "HINCRBY k n"] {
             #expect(subjects(line) == field, "\(line)")

@@ -115,7 +115,8 @@ extension ViewFixtures {
     /// One key that has come apart, two that are on their way to node 3, of which one is in another database.
     static var diverged: DigestReading {
         var reading = DigestReading(cluster: cut)
-        let (most, other) = (String(repeating: "a1", count: 16), String(repeating: "b2", count: 16))
+        let most = String(repeating: "a1", count: 16)
+        let other = String(repeating: "b2", count: 16)
         reading.compared = [.init(index: 0, root: most), .init(index: 1, root: most), .init(index: 2, root: other)]
         reading.partitions = Array(repeating: .equal, count: Slots.partitionCount)
         reading.partitions[7] = .diverged

@@ -69,7 +69,8 @@ import Testing
         try trio.start(1)
         try expectHealthy(trio, open, after: "a replacement")
 
-        let (program, backup) = (try TestEnvironment.a2Binary(), root.file("backup.a2s"))
+        let program = try TestEnvironment.a2Binary()
+        let backup = root.file("backup.a2s")
         let saved = try ChildProcess.run(
             program, ["snapshot", "save", "--node", "127.0.0.1:\(trio.nodes[0].port)", "--output", backup])
         try #require(saved.exit == .exited(0), "\(saved)")

@@ -46,7 +46,8 @@ private final class ScriptedCluster {
 
     /// Returns the port.
     func start(_ id: Int) throws -> Int {
-        let (script, index) = (script, servers.count)
+        let script = script
+        let index = servers.count
         let information = ViewScriptedNode.bulk("a2_version:1\r\na2_node_id:\(id)\r\na2_name:node-\(id)\r\n")
         let server = try ViewScriptedNode { command in
             if script.stopped.withLock({ $0.contains(index) }) { return .close }
@@ -90,7 +91,9 @@ private final class RequestCounter: Sendable {
     func generations(_ generations: (old: Int, new: Int), oldMembership: String) throws {
         let cluster = try ScriptedCluster()
         var old = cluster.members[2]
-        (old.generation, old.membership, old.link) = (generations.old, oldMembership, "down")
+        old.generation = generations.old
+        old.membership = oldMembership
+        old.link = "down"
         cluster.members[2].generation = generations.new
         cluster.members = (cluster.members + [old]).sorted { ($0.id, $0.generation) < ($1.id, $1.generation) }
         for view in ["nodes", "lag", "map", "top", "digest"] {
@@ -110,7 +113,8 @@ private final class RequestCounter: Sendable {
         cluster.members[1] = ScriptedPeer(id: 2, port: try cluster.start(2), generation: 1)
         #expect(gatherer.read().isWhole)
         cluster.stop(server: 3)
-        (cluster.members[1].membership, cluster.members[1].link) = ("expelled", "down")
+        cluster.members[1].membership = "expelled"
+        cluster.members[1].link = "down"
         let reading = gatherer.read()
         #expect(reading.nodes.map(\.id) == [1, 3] && reading.isWhole)
     }
@@ -140,7 +144,8 @@ private final class RequestCounter: Sendable {
 
     @Test(":digest does not say equal when a Redis is among the nodes")
     func digestWithRedis() throws {
-        let (cluster, redis) = (try ScriptedCluster(), try ServerProcess.start(.redis))
+        let cluster = try ScriptedCluster()
+        let redis = try ServerProcess.start(.redis)
         let arguments = ["--node", "127.0.0.1:\(redis.port)", "-c", ":digest --timeout 60s"]
         let text = try cluster.console(arguments)
         #expect(text.exit == .exited(1) && !text.output.contains("equal:"), "\(text)")

@@ -450,7 +450,8 @@ import Testing
         for (pane, mode) in [
             (TopChoices.Pane.nodes, TopChoices.Mode.browsing), (.nodes, .opened), (.lag, .browsing), (.hot, .help),
         ] {
-            (top.choices.pane, top.choices.mode) = (pane, mode)
+            top.choices.pane = pane
+            top.choices.mode = mode
             #expect(top.screen(height: 40, ViewStyle(width: width)).allSatisfy { $0.width <= width })
             for height in 1...8 { #expect(top.screen(height: height, ViewStyle(width: width / 20)).count == height) }
         }

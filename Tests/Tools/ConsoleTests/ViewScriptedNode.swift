@@ -23,7 +23,8 @@ final class ViewScriptedNode: Sendable {
     /// `answer` is asked for each command, on a thread per connection.
     init(_ answer: @escaping @Sendable (_ command: String) -> Answer) throws {
         let socket = try LoopbackSocket(backlog: 16)
-        (listener, port) = (socket.descriptor, socket.port)
+        listener = socket.descriptor
+        port = socket.port
         let listener = listener
         Self.onThread { [self] in
             while !isClosed.load(ordering: .relaxed) {

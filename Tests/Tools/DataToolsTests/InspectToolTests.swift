@@ -173,7 +173,8 @@ private struct LogFixture {
     func nodes() throws {
         let first = try ServerProcess.start(.a2)
         let second = try ServerProcess.start(.a2)
-        let (one, two) = ("127.0.0.1:\(first.port)", "127.0.0.1:\(second.port)")
+        let one = "127.0.0.1:\(first.port)"
+        let two = "127.0.0.1:\(second.port)"
         for server in [first, second] {
             let client = try server.connect()
             for index in 0..<100 { _ = try client.call("SET", "k:\(index)", "\(index)") }

@@ -116,7 +116,8 @@ private func fill(_ client: RESPClient, others: Bool) throws {
                     for question in [readings[type ?? ""] ?? "DUMP", "PEXPIRETIME"] {
                         let question = question.utf8.split(separator: 32).map { Array($0) }
                         let words = [question[0], name] + question.dropFirst()
-                        let (found, expected) = (try copy.call(bytes: words), try client.call(bytes: words))
+                        let found = try copy.call(bytes: words)
+                        let expected = try client.call(bytes: words)
                         let isSame =
                             found.children.map(\.description).sorted() == expected.children.map(\.description).sorted()
                         #expect(
@@ -235,7 +236,8 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         _ = try old.call("SET", "hits:1", "41")
         _ = try old.call("SET", "name", "x")
         let tool = try Snapshots()
-        let (from, into) = ("redis://127.0.0.1:\(redis.port)", "127.0.0.1:\(node.port)")
+        let from = "redis://127.0.0.1:\(redis.port)"
+        let into = "127.0.0.1:\(node.port)"
         for _ in 0..<2 {
             #expect(try tool.run("import-rdb", from, "--into", into, "--counter-keys", "hits:*", "-q").status == 0)
         }
@@ -250,8 +252,10 @@ private func fill(_ client: RESPClient, others: Bool) throws {
 
     @Test("An import or export that leaves something out says so, also with --quiet, and exits 1")
     func incomplete() throws {
-        let (redis, tool) = (try ServerProcess.start(.redis, .init(settings: [("databases", "32")])), try Snapshots())
-        let (client, node) = (try redis.connect(), try ServerProcess.start(.a2))
+        let redis = try ServerProcess.start(.redis, .init(settings: [("databases", "32")]))
+        let tool = try Snapshots()
+        let client = try redis.connect()
+        let node = try ServerProcess.start(.a2)
         for line in ["SET kept 1", "SELECT 20", "MSET a 1 b 2", "SAVE", "ACL SETUSER u on >p ~* +@all -function"] {
             try #require(try client.call(line.split(separator: " ").map(String.init)) == .ok)
         }
@@ -282,7 +286,9 @@ private func fill(_ client: RESPClient, others: Bool) throws {
             ]
             return try ServerProcess.start(.redis, .init(settings: settings))
         }
-        let (clients, node, tool) = (try shards.map { try $0.connect() }, try ServerProcess.start(.a2), try Snapshots())
+        let clients = try shards.map { try $0.connect() }
+        let node = try ServerProcess.start(.a2)
+        let tool = try Snapshots()
         func importAll() throws -> (status: Int32, output: String) {
             try tool.run("import-rdb", "127.0.0.1:\(shards[0].port)", "--into", "127.0.0.1:\(node.port)")
         }

@@ -134,7 +134,8 @@ import Testing
     }
 
     private func read(_ file: UnsafeMutablePointer<FILE>) -> String {
-        var (bytes, chunk) = ([UInt8](), [UInt8](repeating: 0, count: 4096))
+        var bytes = [UInt8]()
+        var chunk = [UInt8](repeating: 0, count: 4096)
         while case let count = fread(&chunk, 1, chunk.count, file), count > 0 { bytes += chunk[..<count] }
         return String(decoding: bytes, as: UTF8.self)
     }

@@ -22,7 +22,8 @@ import Testing
         let norc = ["zsh": "-f", "fish": "--no-config", "bash": "--norc"][tool] ?? ""
         let pipe = try #require(popen("timeout 20 \(tool) \(norc) \(path) 2>&1", "r"))
         defer { pclose(pipe) }
-        var (bytes, chunk) = ([UInt8](), [UInt8](repeating: 0, count: 4096))
+        var bytes = [UInt8]()
+        var chunk = [UInt8](repeating: 0, count: 4096)
         while case let count = fread(&chunk, 1, chunk.count, pipe), count > 0 { bytes += chunk[..<count] }
         return String(decoding: bytes, as: UTF8.self)
     }

@@ -116,13 +116,16 @@ extension RelayedMessage.Content {
 
 extension RelayedMessage {
     fileprivate init(reading reader: inout ByteReader) throws(DirectMessage.Malformed) {
-        (source, target, link) = (reader.byte(), reader.byte(), reader.littleEndian(UInt64.self))
+        source = reader.byte()
+        target = reader.byte()
+        link = reader.littleEndian(UInt64.self)
         switch reader.byte() {
         case 0: content = .inquiry
         case 1: content = .offer
         case 2: content = .closed
         case 3:
-            let (number, body) = (reader.boundedNumber(), reader.view(reader.remaining))
+            let number = reader.boundedNumber()
+            let body = reader.view(reader.remaining)
             guard body.raw.first != Kind.relayed.rawValue else { throw DirectMessage.Malformed() }
             content = .message(number: number, try DirectMessage(body: body))
         default: throw DirectMessage.Malformed()
@@ -281,12 +284,17 @@ extension ByteReader {
     }
 
     private mutating func accept() -> Accept {
-        let (ballot, previous, commit, round) = (ballot(), position(), boundedNumber(), boundedNumber())
+        let ballot = ballot()
+        let previous = position()
+        let commit = boundedNumber()
+        let round = boundedNumber()
         return Accept(ballot: ballot, previous: previous, items: list { $0.logItem() }, commit: commit, round: round)
     }
 
     private mutating func snapshotPiece() -> SnapshotPiece {
-        let (index, offset, next) = (boundedNumber(), boundedNumber(), nonZeroNumber())
+        let index = boundedNumber()
+        let offset = boundedNumber()
+        let next = nonZeroNumber()
         return SnapshotPiece(
             snapshotIndex: index, offset: offset, chunks: list { $0.lengthPrefixed().array }, nextOffset: next)
     }

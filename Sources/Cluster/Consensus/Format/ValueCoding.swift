@@ -137,7 +137,10 @@ extension ByteReader {
     }
 
     mutating func configuration() -> Configuration {
-        let (scope, founder, pinned, named) = (CommitScope(rawValue: byte()), byte(), byte(), lengthPrefixed().array)
+        let scope = CommitScope(rawValue: byte())
+        let founder = byte()
+        let pinned = byte()
+        let named = lengthPrefixed().array
         if scope == nil { fail() }
         var configuration = Configuration(
             voterSet(), scope: scope ?? .automatic, namedNodes: named.isEmpty ? nil : named, founder: founder)

@@ -28,11 +28,15 @@ final class VoterLog {
     init(_ keyspace: KeyspaceID, _ stored: StoredVoter, first: Configuration, _ context: ProtocolContext) {
         self.keyspace = keyspace
         self.context = context
-        (id, restoredBytes) = (stored.id, stored.restoredBytes)
+        id = stored.id
+        restoredBytes = stored.restoredBytes
         outline = stored.outline
-        (firstConfiguration, configuration) = (first, first)
-        (promised, durablePromise) = (stored.promised, stored.promised)
-        (commit, writtenCommit) = (stored.commit, stored.commit)
+        firstConfiguration = first
+        configuration = first
+        promised = stored.promised
+        durablePromise = stored.promised
+        commit = stored.commit
+        writtenCommit = stored.commit
         durableIndex = stored.outline.last.index
         readConfiguration()
     }
@@ -93,7 +97,8 @@ final class VoterLog {
     func install(_ mark: SnapshotMark) {
         limitDurable(to: commit)
         outline = LogOutline(after: mark)
-        (commit, writtenCommit) = (mark.first.index, mark.first.index)
+        commit = mark.first.index
+        writtenCommit = mark.first.index
         changes.append(.snapshot(mark, keepsLog: false))
         readConfiguration()
     }

@@ -96,7 +96,10 @@ final class Candidacy {
     }
 
     /// Part of a large message, or a piece of a snapshot, has come from the holder of the best log.
-    func noteProgress() { (progressMilliseconds, fetchedMilliseconds) = (context.now, context.now) }
+    func noteProgress() {
+        progressMilliseconds = context.now
+        fetchedMilliseconds = context.now
+    }
 
     private func keepSlotsOfOlderLog() {
         guard let best, best.promise.last.index < log.last.index else { return }

@@ -120,7 +120,8 @@ public final class ConsensusNode {
                 route.epoch = participant.view.route.epoch + 1
                 context.output.events.append(.route(keyspace, route))
             }
-            (openings[keyspace], labels[keyspace]) = (nil, nil)
+            openings[keyspace] = nil
+            labels[keyspace] = nil
             context.output.diskRequests.append(
                 DiskRequest(keyspace, keepsFolder && context.isDurable ? .setAside : .remove))
         case .recover(let old, let new): recover(old, as: new)
@@ -156,7 +157,10 @@ public final class ConsensusNode {
         let log = participant.log
         close(participant)
         log.request(.remove)
-        open(log.keyspace) { ($0.first, $0.route) = (log.firstConfiguration, participant.view.route) }
+        open(log.keyspace) {
+            $0.first = log.firstConfiguration
+            $0.route = participant.view.route
+        }
         context.notice(log.keyspace, "this node is no longer a voter, and has deleted its copy")
     }
 

@@ -75,7 +75,8 @@ final class OwnerView {
         next.local = nearest(of: readers.filter { $0.region == context.region }, was: route.local) ?? next.nearest
         guard next != route || found != service else { return }
         if found != service { next.epoch += 1 }
-        (route, service) = (next, found)
+        route = next
+        service = found
         context.output.events.append(.route(log.keyspace, route))
     }
 

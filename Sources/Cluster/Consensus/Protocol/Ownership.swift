@@ -230,8 +230,11 @@ final class Ownership {
     /// Stops streaming until the follower confirms that its log fits at `index`.
     private func probe(_ follower: FollowerProgress, after index: Int) {
         round += 1
-        (follower.next, follower.isProbing, follower.probeRound) = (index + 1, true, round)
-        (follower.inFlight, follower.inFlightBytes) = (Fifo(), 0)
+        follower.next = index + 1
+        follower.isProbing = true
+        follower.probeRound = round
+        follower.inFlight = Fifo()
+        follower.inFlightBytes = 0
     }
 
     func linkOpened(_ node: UInt8) {
@@ -244,7 +247,11 @@ final class Ownership {
 
     func take(_ answer: Accepted, from node: UInt8) {
         guard let follower = follower(node), answer.round <= round else { return }
-        if follower.voter != answer.voter { (follower.voter, follower.matched, follower.round) = (answer.voter, 0, 0) }
+        if follower.voter != answer.voter {
+            follower.voter = answer.voter
+            follower.matched = 0
+            follower.round = 0
+        }
         follower.heardMilliseconds = context.now
         follower.isReady = answer.isReady
         follower.round = max(follower.round, answer.round)

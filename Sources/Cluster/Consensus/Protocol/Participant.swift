@@ -104,7 +104,8 @@ final class Participant {
     func promise(_ ballot: Ballot) {
         stepDown(because: "another voter has begun to take over")
         log.promise(ballot)
-        (acknowledgement, promiseRecipient) = (nil, nil)
+        acknowledgement = nil
+        promiseRecipient = nil
     }
 
     // MARK: Messages
@@ -209,7 +210,8 @@ final class Participant {
         let skipsSync = context.faults.contains(.acknowledgementBeforeSync)
         let end = skipsSync ? owed.matched : min(owed.matched, log.durableIndex)
         guard owed.isDue || end > owed.sentEnd, log.durablePromise == log.promised || skipsSync else { return }
-        (owed.sentEnd, owed.isDue) = (end, false)
+        owed.sentEnd = end
+        owed.isDue = false
         acknowledgement = owed
         sendAccepted(fits: true, end: end, round: owed.round, to: owed.node)
     }

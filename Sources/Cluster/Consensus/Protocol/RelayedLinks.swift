@@ -67,7 +67,8 @@ struct RelayedLinks {
             if relayed.source == sender { passOn(relayed) }
             return .none
         }
-        let (source, path) = (relayed.source, Relay(node: sender, link: relayed.link))
+        let source = relayed.source
+        let path = Relay(node: sender, link: relayed.link)
         guard source != context.node, source != sender, isMember(source) else { return .none }
         let current = context.links[Int(source)]?.relay
         let isCurrent = current?.link == relayed.link && current?.node == sender

@@ -60,7 +60,9 @@ final class RunnerFeed {
     }
 
     func serve(_ ballot: Ballot) {
-        (phase, isPaused, allowsReads) = (.serving(ballot), false, true)
+        phase = .serving(ballot)
+        isPaused = false
+        allowsReads = true
         order(.serve(ballot))
     }
 
@@ -70,7 +72,8 @@ final class RunnerFeed {
 
     func stop() {
         guard case .serving(let ballot) = phase else { return }
-        (phase, allowsReads) = (.stopping(ballot), false)
+        phase = .stopping(ballot)
+        allowsReads = false
         order(.stop)
     }
 
@@ -136,7 +139,9 @@ final class RunnerFeed {
     }
 
     private func reset() {
-        (needsReload, allowsReads, loadTarget) = (false, false, log.commit)
+        needsReload = false
+        allowsReads = false
+        loadTarget = log.commit
         position = log.outline.snapshot?.first ?? .start
         phase = log.outline.snapshot == nil ? .following : .loading(offset: 0)
         order(.reset)

@@ -46,7 +46,8 @@ final class SnapshotDraft {
         case .walking(let walk): if walk.last == nil, !awaitsChunk { feed.order(.cancelSnapshot) }
         case .receiving: break
         }
-        (state, isWriting) = (.none, false)
+        state = .none
+        isWriting = false
         number += 1
         log.request(.removeDraft)
     }
@@ -152,7 +153,8 @@ final class SnapshotDraft {
         guard case .receiving(var transfer) = state, !isWriting, transfer.node == node, transfer.ballot == log.promised,
             piece.snapshotIndex == transfer.mark.first.index, piece.offset == transfer.offset
         else { return false }
-        (transfer.offset, transfer.progressMilliseconds) = (piece.nextOffset, context.now)
+        transfer.offset = piece.nextOffset
+        transfer.progressMilliseconds = context.now
         state = .receiving(transfer)
         write(piece.chunks)
         return true

@@ -67,7 +67,8 @@ final class VoterChanges {
 
     private func finished(_ joint: Configuration, with voters: VoterSet) -> Configuration {
         var configuration = joint
-        (configuration.current, configuration.next) = (voters, nil)
+        configuration.current = voters
+        configuration.next = nil
         let nodes = voters.voters.map(\.node).sorted()
         if let pinned = configuration.pinnedOwner, !nodes.contains(pinned) { configuration.pinnedOwner = nil }
         context.notice(log.keyspace, "the voters are now the nodes \(nodes.map(String.init).joined(separator: ", "))")

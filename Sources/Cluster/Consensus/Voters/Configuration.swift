@@ -57,7 +57,9 @@ public struct VoterSet: Equatable, Sendable {
     }
 
     private func tally(_ includes: (Voter) -> Bool) -> (zoneMajorities: Int, isMajority: Bool) {
-        var (zoneMajorities, included, all) = (0, 0, 0)
+        var zoneMajorities = 0
+        var included = 0
+        var all = 0
         for zone in zones {
             var count = 0
             for voter in zone where includes(voter) { count += 1 }

@@ -31,7 +31,8 @@ private enum Level: UInt8 {
     /// Reads the fields that name the subject of an answer. Nil if they are invalid.
     func subject(_ reader: inout ByteReader) -> (DigestRequest.Level, partition: Int)? {
         if self == .ranges {
-            let (database, key) = (reader.byte(), reader.lengthPrefixed().array)
+            let database = reader.byte()
+            let key = reader.lengthPrefixed().array
             let ranges = DigestRequest.Ranges(database: database, key: key, count: (reader.remaining - 8) / 4)
             return 1...DigestRequest.Ranges.countMax ~= ranges.count ? (.ranges(ranges), ranges.partition) : nil
         }
@@ -70,7 +71,10 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     /// By link number: when the next comparison is due. Looked up, never iterated.
     private var dueMilliseconds: [Int: Int64] = [:]
 
-    init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
+    init(_ replicator: Replicator<Locking>) {
+        network = replicator.network
+        self.replicator = replicator
+    }
 
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
@@ -216,7 +220,8 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private func answer(
         _ request: UInt64, _ level: DigestRequest.Level, with job: SurveyScheduler.Job, _ link: PeerLink
     ) {
-        let (found, expiry) = (job.survey, job.expiryUnixMilliseconds)
+        let found = job.survey
+        let expiry = job.expiryUnixMilliseconds
         switch level {
         case .partitions: preconditionFailure("a round is answered in batches")
         case .buckets:
@@ -292,7 +297,9 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         _ level: DigestRequest.Level, _ job: SurveyScheduler.Job, with sums: ByteView, _ link: PeerLink
     ) {
         var reader = ByteReader(sums)
-        let (here, partition, expiry) = (job.survey, job.partition, job.expiryUnixMilliseconds)
+        let here = job.survey
+        let partition = job.partition
+        let expiry = job.expiryUnixMilliseconds
         switch level {
         case .partitions:
             if here.digest.sum != reader.littleEndian(UInt128.self) {

@@ -75,7 +75,8 @@ struct DirectLinks {
 
     mutating func retry(_ node: UInt8, _ random: inout SeededRandom, _ now: Moment) {
         guard var dial = dials[node] else { return }
-        (dial.link, dial.dueMilliseconds) = (nil, now.monotonicMilliseconds + dial.backoff.failed(&random))
+        dial.link = nil
+        dial.dueMilliseconds = now.monotonicMilliseconds + dial.backoff.failed(&random)
         dials[node] = dial
     }
 

@@ -47,11 +47,19 @@ extension PeerNetwork {
         let known = members.present.filter { $0.replica.node != replica.node }.map(\.address)
         formation.wait(ticket: random.next(), peers: known)
         for peer in peers { node.cluster.acknowledgements.forget(node: peer.identity.replica.node) }
-        (peers, members, nodeIDs, incarnation) = ([], MemberTable(), NodeIDAssignment(), newNonce())
-        (storedMembersVersion, storedResumePoints, nextResumePointsMilliseconds) = (0, [], 0)
+        peers = []
+        members = MemberTable()
+        nodeIDs = NodeIDAssignment()
+        incarnation = newNonce()
+        storedMembersVersion = 0
+        storedResumePoints = []
+        nextResumePointsMilliseconds = 0
         resetMembership()
         dropClaim()
-        for index in targets.indices { (targets[index].replica, targets[index].finding) = (nil, .nothingWrong) }
+        for index in targets.indices {
+            targets[index].replica = nil
+            targets[index].finding = .nothingWrong
+        }
         actions.append(.noteResumePoints([], onceSynced: false))
         keepCluster()
     }
@@ -101,7 +109,8 @@ extension PeerNetwork {
     }
 
     private func compareClusters(_ theirs: Introduction, _ link: PeerLink, _ now: Moment) {
-        let (own, label) = (introduction(to: nil), theirs.identity.label)
+        let own = introduction(to: nil)
+        let label = theirs.identity.label
         let isOurs = theirs.clusterID == own.clusterID
         if formation.isDeparted && isOurs && theirs.phase.admitsJoiners || ClusterFormation.givesWay(own, to: theirs) {
             let reason =
@@ -143,5 +152,8 @@ extension PeerNetwork {
         }
     }
 
-    private func dropClaim() { (claimant, node[gate: .claimedByOtherCluster]) = (nil, nil) }
+    private func dropClaim() {
+        claimant = nil
+        node[gate: .claimedByOtherCluster] = nil
+    }
 }

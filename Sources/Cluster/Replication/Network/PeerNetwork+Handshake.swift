@@ -181,7 +181,8 @@ extension PeerNetwork {
             close(old)
         }
         if let welcome { link.send(welcome) }
-        (link.peer, link.protocolVersion) = (peer.identity, peer.protocolVersion)
+        link.peer = peer.identity
+        link.protocolVersion = peer.protocolVersion
         if let holding = peer.holding {
             if link.isUpstream { link.sending.filter.adopt(holding, number: 1) }
             link.receiving.question.sentNumber = 1
@@ -274,7 +275,10 @@ extension PeerNetwork {
     }
 
     func forgetResumePoint(of replica: Replica) {
-        change(replica) { ($0.resumePosition, $0.resumeOnDisk) = (nil, nil) }
+        change(replica) {
+            $0.resumePosition = nil
+            $0.resumeOnDisk = nil
+        }
         storedResumePoints.removeAll { $0.replica == replica }
     }
 }

@@ -197,7 +197,8 @@ extension PeerNetwork {
     }
 
     func noteLife(of link: PeerLink, _ now: Moment) {
-        (link.heardMilliseconds, link.wasPausedForLog) = (now.monotonicMilliseconds, false)
+        link.heardMilliseconds = now.monotonicMilliseconds
+        link.wasPausedForLog = false
         if let peer = link.peer { detector.heard(from: peer.replica, now) }
     }
 

@@ -42,7 +42,8 @@ extension PeerNetwork {
     var statedPlacement: PlacementOptions {
         var options = settings.placement
         if !membership.isStaying && holdings.isSpread || membership.isDraining {
-            (options.weight, options.isLeaving) = (0, true)
+            options.weight = 0
+            options.isLeaving = true
         }
         return options
     }

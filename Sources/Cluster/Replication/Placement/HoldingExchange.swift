@@ -82,7 +82,8 @@ struct HoldingExchange {
 
     func publish(waits: [MoveWait]) {
         var view = HoldingView()
-        (view.own, view.waits) = (network.holdings.own, waits)
+        view.own = network.holdings.own
+        view.waits = waits
         for member in network.members.present {
             if let holding = network.holdings.announced[member.replica] { view.peers[member.replica.node] = holding }
         }

@@ -36,7 +36,10 @@ struct MoveReview<Locking: PartitionLocking> {
 
     init(_ replicator: Replicator<Locking>, plan: [[UInt8]]) {
         let network = replicator.network
-        (self.replicator, self.network, self.plan, next) = (replicator, network, plan, network.holdings.own)
+        self.replicator = replicator
+        self.network = network
+        self.plan = plan
+        next = network.holdings.own
         members = network.members.present.filter { $0.replica != network.replica }.map {
             ($0.replica, network.downstream(from: $0.replica))
         }

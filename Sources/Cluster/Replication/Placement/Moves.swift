@@ -38,10 +38,12 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private static var discardSlicesPerTurn: Int { 16 }
 
     init(_ replicator: Replicator<Locking>, recovered: RecoveredState) {
-        (self.replicator, network) = (replicator, replicator.network)
+        self.replicator = replicator
+        network = replicator.network
         exchange = HoldingExchange(network: network)
         let holding = Holding(of: network.node.partitions)
-        (network.holdings.own, network.holdings.logged) = (holding, holding)
+        network.holdings.own = holding
+        network.holdings.logged = holding
         network.node.cluster.holdings.resume(holding)
         guard recovered.cluster.id != nil else { return }
         if recovered.members.isEmpty { doubt = .restored }
@@ -164,7 +166,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
                 "this node uses 80% of maxmemory or more, so it does not take \(lacking) of its planned partitions. "
                     + "Their present holders keep them: raise maxmemory, lower this node's weight, or add a node")
         }
-        (waits, isViewOutdated) = (new, true)
+        waits = new
+        isViewOutdated = true
     }
 
     private func reviewSpread() {
@@ -193,7 +196,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     private func enter(_ next: Holding) {
         if !next.unconfirmed.isEmpty, replicator.announcing.pausedFences == nil { pause() }
-        let (cut, former) = (replicator.stability.cut, holdings.logged)
+        let cut = replicator.stability.cut
+        let former = holdings.logged
         // A base covers the node's cut, also if the join found nothing new and so left the partition's cut alone.
         next.takingClients.intersection(former.unconfirmed).forEach { partition in
             replicator.executor.slice(of: partition) { node.partitions[partition].pointee.causal.raiseCut(to: cut) }
@@ -224,13 +228,15 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         guard next != former else { return }
         for partition in 0..<Slots.partitionCount where next[partition] != former[partition] {
             replicator.executor.slice(of: partition) { node.partitions[partition].pointee.phase = next[partition] }
-            (leaving.sinceMilliseconds[partition], baseLinks[partition]) = (nil, nil)
+            leaving.sinceMilliseconds[partition] = nil
+            baseLinks[partition] = nil
             holdings.based.remove(partition)
             if !next[partition].isHeld { discards.append((partition, PartitionDiscard())) }
         }
         holdings.own = next
         if next.unconfirmed.isEmpty {
-            (replicator.announcing.pausedFences, replicator.stability.isPaused) = (nil, false)
+            replicator.announcing.pausedFences = nil
+            replicator.stability.isPaused = false
         }
         replicator.adoptsCuts = true
         exchange.announce(asks: asks || !next.held.isSubset(of: former.held))
@@ -268,7 +274,10 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     /// The node has abandoned its cluster, and is about to discard all data.
     private func startOver() {
         if !holdings.logged.isEverything || !holdings.own.isEverything { changeAtOnce(to: .everything) }
-        (holdings, doubt, waits, leaving) = (MemberHoldings(), nil, [], LeavingTimes())
+        holdings = MemberHoldings()
+        doubt = nil
+        waits = []
+        leaving = LeavingTimes()
         publish()
     }
 

@@ -88,7 +88,10 @@ final class PlanFollower: PeerProtocol {
         var members = Placement.members(of: network.members, region: settings.region)
         // Zones and weights have no effect unless a member sets `copies`.
         if !isSpread { members = members.map { Placement.Member(node: $0.node, options: PlacementOptions()) } }
-        if members != latest { (latest, latestSinceMilliseconds) = (members, now.monotonicMilliseconds) }
+        if members != latest {
+            latest = members
+            latestSinceMilliseconds = now.monotonicMilliseconds
+        }
     }
 
     /// One member's `copies` applies to its whole region, which its operator may not have meant.

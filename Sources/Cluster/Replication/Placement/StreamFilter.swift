@@ -28,8 +28,11 @@ struct StreamFilter {
     }
 
     mutating func adopt(_ holding: Holding, number: UInt64) {
-        (indexed, positions) = (0..<0, [])
-        (self.number, confirmed, wanted) = (number, holding.confirmed, holding.held)
+        indexed = 0..<0
+        positions = []
+        self.number = number
+        confirmed = holding.confirmed
+        wanted = holding.held
         isActive = wanted != .all
     }
 
@@ -80,7 +83,8 @@ struct SharedPass {
             end = next
         }
         for (link, positions) in zip(links, positions) {
-            (link.sending.filter.indexed, link.sending.filter.positions) = (start..<end, positions)
+            link.sending.filter.indexed = start..<end
+            link.sending.filter.positions = positions
         }
         // The slowest link has lost its place, and must not hold the next pass back.
         if end < network.node.backlog.readableRange.lowerBound { end = limit }
@@ -96,7 +100,8 @@ struct SharedPass {
         case .skipped(let next): return (PartitionSet(), next)
         case .largeFrame(_, let next): return (PartitionSet(FrameCodec.partition(ofOwn: buffer.view)), next)
         case .frame(let next):
-            var (partitions, rest) = (PartitionSet(), buffer.view)
+            var partitions = PartitionSet()
+            var rest = buffer.view
             while let (partition, byteCount) = try? FrameCodec.place(of: rest) {
                 partitions.insert(partition)
                 rest = rest.dropFirst(byteCount)

@@ -29,12 +29,16 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     /// This run has caught up with every other member of the region.
     private var hasHeardAll = false
 
-    init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
+    init(_ replicator: Replicator<Locking>) {
+        network = replicator.network
+        self.replicator = replicator
+    }
 
     /// `deliver` is called exactly once.
     func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
         guard network.linksWithPeers else { return deliver(QuorumOutcome(isReached: false)) }
-        let (own, scope) = (network.holdings.own, request.scope)
+        let own = network.holdings.own
+        let scope = request.scope
         let partitions = scope.partitions == .all ? own.takingClients.union(own.complete) : scope.partitions
         var command = WaitingCommand(
             partitions: partitions.array, writes: scope.writes, startMilliseconds: now.monotonicMilliseconds,
@@ -52,7 +56,11 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         case .linkEstablished: for round in rounds { round.nextQuestionMilliseconds = .min }
         case .mustStartOver:
             for command in unasked + rounds.flatMap(\.waiting) + writes.map(\.command) { command.refuse() }
-            (unasked, rounds, writes, region, hasHeardAll) = ([], [], [], QuorumRegion(), false)
+            unasked = []
+            rounds = []
+            writes = []
+            region = QuorumRegion()
+            hasHeardAll = false
         default: break
         }
     }
@@ -151,7 +159,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         func mayBeAdmitted(_ partition: Int) -> Bool {
             tally(of: partition, in: round, atBest: true).admits(writes: command.writes)
         }
-        let (isReady, present) = (command.partitions.allSatisfy(isAdmitted), now.monotonicMilliseconds)
+        let isReady = command.partitions.allSatisfy(isAdmitted)
+        let present = now.monotonicMilliseconds
         let isWorthWaiting =
             isReady
             ? present < command.startMilliseconds + upcomingMillisecondsMax
@@ -174,7 +183,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         func phase(of holder: QuorumRound.Holder) -> HoldingPhase? {
             atBest && !isOutOfReach(holder.node) ? .confirmed : holder.counted
         }
-        let (copies, holders) = (region.copies(of: partition, network), round.holders[partition] ?? [])
+        let copies = region.copies(of: partition, network)
+        let holders = round.holders[partition] ?? []
         func silentNodes() -> [UInt8] { holders.filter { phase(of: $0) == nil }.map(\.node) }
         let former = region.formerQuorum(of: partition, copies: copies, silent: silentNodes(), replicator.departures)
         var tally = QuorumTally(copies: copies, formerCopies: former?.copies)
@@ -222,9 +232,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     /// An unconfirmed holder does not count, because a reader may not know of it yet and would not ask it.
     private func hasMajority(in partition: Int, upTo position: UInt64) -> Bool {
         let isSynchronous = node.backlog.log?.isSynchronous.load(ordering: .relaxed) == true
-        let (kind, acknowledgements) = (
-            isSynchronous ? PeerAcknowledgements.Kind.durable : .applied, node.cluster.acknowledgements
-        )
+        let kind = isSynchronous ? PeerAcknowledgements.Kind.durable : .applied
+        let acknowledgements = node.cluster.acknowledgements
         func hasWrite(_ node: UInt8) -> Bool { acknowledgements.has(kind, node: node, upTo: position, in: partition) }
         var count = region.nodes.count(where: hasWrite)
         if network.holdings.own[partition] == .confirmed { count += 1 }

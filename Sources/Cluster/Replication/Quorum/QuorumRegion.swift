@@ -30,7 +30,8 @@ struct QuorumRegion {
     private var tableVersion: UInt64?
 
     mutating func update(_ network: PeerNetwork) {
-        let (table, own) = (network.members, network.replica.node)
+        let table = network.members
+        let own = network.replica.node
         guard tableVersion != table.version else { return }
         tableVersion = table.version
         let present = table.present.filter { $0.region == network.settings.region && $0.replica.node != own }

@@ -9,11 +9,15 @@ public struct QuorumScope: Equatable, Sendable {
     public let partitions: PartitionSet
     public let writes: Bool
 
-    public init(_ partitions: PartitionSet, writes: Bool) { (self.partitions, self.writes) = (partitions, writes) }
+    public init(_ partitions: PartitionSet, writes: Bool) {
+        self.partitions = partitions
+        self.writes = writes
+    }
 
     /// Nil for a command that needs no quorum, because it concerns no keys or inspects this node.
     public init?(_ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, isSpread: Bool) {
-        var (partitions, writes) = (PartitionSet(), false)
+        var partitions = PartitionSet()
+        var writes = false
         let walked = session.spread.scope ?? .all
         func add(_ command: Command.Reference, _ arguments: Arguments) {
             let flags = command.pointee.flags
@@ -52,7 +56,9 @@ public struct QuorumRequest: Sendable {
     public let timeoutMilliseconds: Int64
 
     public init(_ goal: Goal, _ scope: QuorumScope, timeoutMilliseconds: Int64) {
-        (self.goal, self.scope, self.timeoutMilliseconds) = (goal, scope, timeoutMilliseconds)
+        self.goal = goal
+        self.scope = scope
+        self.timeoutMilliseconds = timeoutMilliseconds
     }
 }
 

@@ -24,7 +24,10 @@ final class QuorumRound {
     var holders: [Int: [Holder]] = [:]
     var nextQuestionMilliseconds = Int64.min
 
-    init(number: UInt64, waiting: [WaitingCommand]) { (self.number, self.waiting) = (number, waiting) }
+    init(number: UInt64, waiting: [WaitingCommand]) {
+        self.number = number
+        self.waiting = waiting
+    }
 
     /// For each node, the partitions in which its next answer could count for more than its last.
     var questions: [(node: UInt8, partitions: [Int])] {
@@ -43,8 +46,10 @@ final class QuorumRound {
             var holder = holders[partition]?[index],
             holder.phase != copy.phase, holder.phase != .confirmed
         else { return }
-        (holder.phase, holder.lead) = (copy.phase, copy.contents.versions)
-        (holder.answeredMilliseconds, holder.hasAskedForState) = (now.monotonicMilliseconds, false)
+        holder.phase = copy.phase
+        holder.lead = copy.contents.versions
+        holder.answeredMilliseconds = now.monotonicMilliseconds
+        holder.hasAskedForState = false
         holders[partition]?[index] = holder
     }
 }

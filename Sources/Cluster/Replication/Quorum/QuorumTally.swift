@@ -14,7 +14,8 @@ public struct QuorumTally: Equatable, Sendable {
 
     /// `formerCopies`: the number on which a node that has missed a departure may still base its read quorums.
     public init(copies: Int, formerCopies: Int? = nil) {
-        (self.copies, self.formerCopies) = (copies, formerCopies ?? copies)
+        self.copies = copies
+        self.formerCopies = formerCopies ?? copies
     }
 
     public var majority: Int { copies / 2 + 1 }

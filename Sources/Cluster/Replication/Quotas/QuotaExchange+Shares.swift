@@ -36,9 +36,11 @@ struct Shares {
 extension QuotaExchange {
     func startShares(_ now: Moment) {
         if shares.roster.own.node != replica.node || network.formation.hasJoined {
-            let (faults, reports) = (shares.roster.faults, shares.reports)
+            let faults = shares.roster.faults
+            let reports = shares.reports
             shares = Shares(roster: QuotaRoster(alone: replica.node, isAdmitted: false), meters: .known)
-            (shares.roster.faults, shares.reports) = (faults, reports)
+            shares.roster.faults = faults
+            shares.reports = reports
         }
         shares.tableVersion = nil
         shares.roster.startMilliseconds = now.monotonicMilliseconds
@@ -92,9 +94,8 @@ extension QuotaExchange {
 
     private var holders: [Shareholder] {
         if shares.tableVersion != network.members.version {
-            (shares.holders, shares.tableVersion) = (
-                network.members.shareholders(own: network.identity), network.members.version
-            )
+            shares.holders = network.members.shareholders(own: network.identity)
+            shares.tableVersion = network.members.version
         }
         return shares.holders
     }
@@ -196,7 +197,8 @@ extension QuotaExchange {
     }
 
     private func extendLease(_ now: Moment) {
-        let (length, had) = (settings.timing.quotaIsolationMilliseconds, hasLease(now))
+        let length = settings.timing.quotaIsolationMilliseconds
+        let had = hasLease(now)
         let own = Moment(
             unixMilliseconds: now.unixMilliseconds + length, monotonicMilliseconds: now.monotonicMilliseconds + length)
         let promises =

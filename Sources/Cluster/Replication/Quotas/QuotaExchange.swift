@@ -33,7 +33,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     private var outboxes: [Int: [(position: UInt64, message: QuotaMessage)]] = [:]
 
     init(_ replicator: Replicator<Locking>, meters: RecoveredState.Meters) {
-        (network, self.replicator) = (replicator.network, replicator)
+        network = replicator.network
+        self.replicator = replicator
         shares = Shares(roster: QuotaRoster(alone: replicator.replica.node, isAdmitted: false), meters: meters)
     }
 
@@ -46,7 +47,9 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             if !heartbeat.shares.nodes.isEmpty { shares.reports[link.number] = heartbeat.shares }
             reviewSharesIfHindered(now)
         case .heartbeatAcknowledged(let peer, let sent): notePromise(of: peer, since: sent, now)
-        case .linkClosed(let link, _): (outboxes[link.number], shares.reports[link.number]) = (nil, nil)
+        case .linkClosed(let link, _):
+            outboxes[link.number] = nil
+            shares.reports[link.number] = nil
         default: break
         }
     }
@@ -59,7 +62,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         guard node.quotas.isUsed.load(ordering: .relaxed) else { return }
         for key in node.quotas.takeCalls() where serves(key) { pursue(key, now) { _ in } }
         if now.monotonicMilliseconds >= dueMilliseconds {
-            (dueMilliseconds, syncedPosition) = (now.monotonicMilliseconds + tickMilliseconds, 0)
+            dueMilliseconds = now.monotonicMilliseconds + tickMilliseconds
+            syncedPosition = 0
             tickListed(now)
             if mayWrite(now) { keepQuotasUp(now) }
             // A QUOTASET may wait for the upkeep, here or at a peer.
@@ -161,7 +165,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func withQuota<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
-        let (coordinator, context) = (node.quotas, replicator.executor.context)
+        let coordinator = node.quotas
+        let context = replicator.executor.context
         return replicator.executor.holdingQuotas(
             key.key.withView { Slots.partition(of: $0) }, withholds: withholdsTransfers
         ) {
@@ -176,7 +181,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         let patience = 400 + 2 * (network.peers.compactMap(\.roundTripMilliseconds).max().map { min($0, 2000) } ?? 0)
         return withQuota(key, now) { quota in
             if quota.list() { listed.append(key) }
-            let (result, wasAsking) = (body(quota), quota.isAsking)
+            let result = body(quota)
+            let wasAsking = quota.isAsking
             if let (nodes, wanted, needed) = quota.ask(patienceMilliseconds: patience) {
                 if quota.list() { listed.append(key) }
                 for node in nodes {
@@ -208,7 +214,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func keepQuotasUp(_ now: Moment) {
-        let (coordinator, context) = (node.quotas, replicator.executor.context)
+        let coordinator = node.quotas
+        let context = replicator.executor.context
         for _ in 0..<partitionsPerTick {
             nextPartition = (nextPartition + 1) % Slots.partitionCount
             guard serves(nextPartition) else { continue }

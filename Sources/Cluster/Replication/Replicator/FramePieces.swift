@@ -10,7 +10,10 @@ struct OutgoingFrame {
     /// The backlog's position after the frame.
     let next: UInt64
 
-    init(records: LargeBody, next: UInt64) { (self.records, self.next) = (records, next) }
+    init(records: LargeBody, next: UInt64) {
+        self.records = records
+        self.next = next
+    }
 
     var isSent: Bool { sentBytes == records.view.count }
 

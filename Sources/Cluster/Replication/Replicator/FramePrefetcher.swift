@@ -17,7 +17,8 @@ struct FramePrefetcher {
 
     private mutating func prefetch(_ frames: ByteView, _ partitions: PartitionArray, _ locking: some PartitionLocking) {
         var keys = InlineArray<16, (partition: Int, database: Int, hash: UInt64)>(repeating: (0, 0, 0))
-        var (rest, count) = (frames, 0)
+        var rest = frames
+        var count = 0
         while count < keys.count, let frame = FrameCodec.peek(rest) {
             rest = rest.dropFirst(frame.byteCount)
             // A single frame has no other to overlap with.

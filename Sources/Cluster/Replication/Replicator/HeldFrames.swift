@@ -74,7 +74,9 @@ struct HeldFrames {
 
     /// Returns false if there is no room.
     mutating func insert(_ bytes: ByteView, _ header: FrameHeader) -> Bool {
-        let (stamp, origin, partition) = (header.stamp, header.origin, header.partition)
+        let stamp = header.stamp
+        let origin = header.origin
+        let partition = header.partition
         let known = partitions[partition].firstIndex { $0.origin == origin }
         let place = known.map { partitions[partition][$0].place(of: stamp) } ?? 0
         // After a reconnect the peer resends frames that are already held.

@@ -26,7 +26,9 @@ final class LogCatchUp {
     private var total: (frames: UInt64, bytes: UInt64) = (0, 0)
 
     init(_ network: PeerNetwork, from logPosition: UInt64, _ now: Moment) {
-        (self.network, next, startedMilliseconds) = (network, logPosition, now.monotonicMilliseconds)
+        self.network = network
+        next = logPosition
+        startedMilliseconds = now.monotonicMilliseconds
     }
 
     private var backlog: Backlog { network.node.backlog }
@@ -53,7 +55,8 @@ final class LogCatchUp {
 
     /// The whole chunk has been sent, so the cursor advances to the chunk's end.
     private func finishChunk(_ link: PeerLink) {
-        (chunk, sentBytes) = (nil, 0)
+        chunk = nil
+        sentBytes = 0
         if let place = backlog.log?.place(atLog: next) { link.sending.cursor = max(link.sending.cursor, place.backlog) }
     }
 
@@ -99,7 +102,8 @@ final class LogCatchUp {
                 link.sending.filter.apply(to: &frames, from: 0)
                 read = LogChunk(frames: frames.array, next: read.next)
             }
-            (chunk, next) = (read, read.next)
+            chunk = read
+            next = read.next
             if read.frames.isEmpty {
                 finishChunk(link)
                 link.sending.owesPosition = true

@@ -123,8 +123,12 @@ extension Replicator {
         node.isLoading = true
         recoveryGate = .recovering
         network.startOver()
-        (stability, fences, departures) = (Stability(), VersionVector(), Departures())
-        (recovery, announcing, loading) = (WriteRecovery(RecoveredState()), Announcing(), Loading())
+        stability = Stability()
+        fences = VersionVector()
+        departures = Departures()
+        recovery = WriteRecovery(RecoveredState())
+        announcing = Announcing()
+        loading = Loading()
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
         network.notify(.startedOver)
         if !executor.isStandalone || !executor.isUnused, !faults.contains(.keepsPartialData) {

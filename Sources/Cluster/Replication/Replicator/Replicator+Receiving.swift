@@ -45,8 +45,10 @@ extension Replicator {
 
     /// Returns the number of bytes consumed; nil if the link must close.
     private func acceptWholeFrames(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
-        var (rest, prefetcher) = (bytes, FramePrefetcher())
-        let (partitions, locking) = (network.node.partitions, executor.locking)
+        var rest = bytes
+        var prefetcher = FramePrefetcher()
+        let partitions = network.node.partitions
+        let locking = executor.locking
         while !rest.isEmpty {
             prefetcher.prepare(rest, partitions, locking)
             do throws(FrameCodec.Failure) {

@@ -127,7 +127,8 @@ extension Replicator {
         while link.sending.cursor < limit, link.output.pointee.count - mark < framesMessageBytesMax {
             if case let next = link.sending.filter.nextCandidate(from: link.sending.cursor), next > link.sending.cursor
             {
-                (link.sending.cursor, link.sending.owesPosition) = (min(next, limit), true)
+                link.sending.cursor = min(next, limit)
+                link.sending.owesPosition = true
                 continue
             }
             let before = link.output.pointee.count
@@ -143,7 +144,8 @@ extension Replicator {
                 let partition = FrameCodec.partition(ofOwn: link.output.pointee.view.dropFirst(before))
                 guard link.sending.filter.wanted.contains(partition) else {
                     link.output.pointee.truncate(to: before)
-                    (link.sending.cursor, link.sending.owesPosition) = (next, true)
+                    link.sending.cursor = next
+                    link.sending.owesPosition = true
                     continue
                 }
                 link.sending.largeFrame = OutgoingFrame(records: records, next: next)
@@ -163,7 +165,8 @@ extension Replicator {
             link.output.pointee.endFrames(mark, position: link.sending.cursor)
             link.keepInOrder(from: mark)
             link.sending.owesPosition = false
-            (link.sending.filter.sentPosition, link.sending.filter.isPositionDue) = (link.sending.cursor, false)
+            link.sending.filter.sentPosition = link.sending.cursor
+            link.sending.filter.isPositionDue = false
         } else {
             link.output.pointee.truncate(to: mark)
         }

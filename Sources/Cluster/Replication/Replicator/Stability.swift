@@ -90,7 +90,8 @@ public struct Stability: Sendable {
 
     /// One pass over both lists, which ascend by replica.
     private func lowest(of applied: VersionVector) -> Stamp {
-        var (lowest, rest) = (Stamp.distantFuture, applied.stamps[...])
+        var lowest = Stamp.distantFuture
+        var rest = applied.stamps[...]
         for member in members {
             while let fence = rest.first, fence.replica < member.replica { rest.removeFirst() }
             guard let fence = rest.first, fence.replica == member.replica else { return Stamp.zero.asCut }

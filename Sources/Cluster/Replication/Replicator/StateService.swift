@@ -26,7 +26,8 @@ struct StateService {
     /// Sends one message of the oldest requested state. Returns whether there was one.
     func serve(_ link: PeerLink, _ executor: borrowing Executor<some PartitionLocking>) -> Bool {
         guard !link.sending.exports.isEmpty else { return false }
-        let (request, partition) = (link.sending.exports[0].request, link.sending.exports[0].partition)
+        let request = link.sending.exports[0].request
+        let partition = link.sending.exports[0].partition
         let output = link.bulk.waiting
         if network.holdings.isAnnouncing, !link.sending.exports[0].hasHead {
             let phase = network.holdings.own[partition]

@@ -16,7 +16,10 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     private var seniority = Seniority()
     private var dueMilliseconds: Int64 = 0
 
-    init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
+    init(_ replicator: Replicator<Locking>) {
+        network = replicator.network
+        self.replicator = replicator
+    }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
@@ -51,7 +54,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.framesHeldBytes = replicator.held.byteCount
         report.peersOnLog = network.links.count { $0.sending.fromLog != nil }
         report.name = Self.shown(name: settings.name, of: replica, at: settings.advertise)
-        (report.placement, report.isDraining) = (network.statedPlacement, network.membership.isDraining)
+        report.placement = network.statedPlacement
+        report.isDraining = network.membership.isDraining
         report.readableLevel = settings.readableLevel
         report.clusterID = network.formation.clusterID
         report.isMember = network.formation.isMember
@@ -101,7 +105,9 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     private func status(_ entry: MemberEntry, _ now: Moment) -> ClusterReport.Peer {
         var status = ClusterReport.Peer(replica: entry.replica)
         status.name = Self.shown(name: entry.name, of: entry.replica, at: entry.address)
-        (status.region, status.placement, status.formats) = (entry.region, entry.placement, entry.formats)
+        status.region = entry.region
+        status.placement = entry.placement
+        status.formats = entry.formats
         status.backlogStart = node.backlog.start
         status.address = "\(entry.address)"
         status.clientAddress = entry.clientAddress.map { "\($0)" } ?? ""

@@ -26,7 +26,9 @@ private final class RelayJob {
     var scan: (walk: Walk, call: Transaction)?
 
     init(_ request: RelayRequest, number: UInt64, link: PeerLink) {
-        (self.link, self.number, commands) = (link, number, request.commands[...])
+        self.link = link
+        self.number = number
+        commands = request.commands[...]
         client.session.pointee.database = Int(request.database)
         client.session.pointee.isNoTouch = true
         client.reply.pointee.protocolVersion = request.protocolVersion
@@ -50,7 +52,10 @@ final class CommandRelay<Locking: PartitionLocking>: PeerProtocol {
     private var awaited: [Awaited] = []
     private var jobs: [RelayJob] = []
 
-    init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
+    init(_ replicator: Replicator<Locking>) {
+        network = replicator.network
+        self.replicator = replicator
+    }
 
     // MARK: Asking
 
@@ -123,7 +128,8 @@ final class CommandRelay<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func step(_ job: RelayJob) {
-        let (reply, session) = (job.client.reply, job.client.session)
+        let reply = job.client.reply
+        let session = job.client.session
         if let (walk, call) = job.scan {
             guard replicator.executor.stepWalk(walk, bucketsMax: Executor<Locking>.walkBucketsMax) else { return }
             call.forEach { replicator.executor.finishWalk(walk, $0, $1, reply: reply, session: session) }

@@ -41,7 +41,8 @@ final class PubSubRelay: PeerProtocol {
     private var queues: [Int: MessageQueue] = [:]
 
     init(_ network: PeerNetwork, hasHoles: @escaping (PeerLink) -> Bool) {
-        (self.network, self.hasHoles) = (network, hasHoles)
+        self.network = network
+        self.hasHoles = hasHoles
     }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {

@@ -197,7 +197,8 @@ extension RecordCodec {
     private static func decodePacks(_ reader: inout ByteReader) -> Delta? {
         var delta = Delta()
         for _ in 0..<reader.count() {
-            let (first, last) = (reader.stamp(), reader.stamp())
+            let first = reader.stamp()
+            let last = reader.stamp()
             guard let operations = decodeOperations(&reader), operations.family != nil, first < last,
                 first > delta.packs.last?.last ?? .zero, first.replica == last.replica,
                 first.replica == (delta.packs.first?.first ?? first).replica

@@ -166,7 +166,8 @@ extension Lifetime {
     fileprivate static func decode(_ reader: inout ByteReader) -> Lifetime? {
         var marks: [LifetimeMark] = []
         for _ in 0..<reader.count() {
-            let (flags, dot) = (LifetimeMark.Flags(rawValue: reader.byte()), reader.stamp())
+            let flags = LifetimeMark.Flags(rawValue: reader.byte())
+            let dot = reader.stamp()
             var mark = LifetimeMark(dot: dot, flags: flags)
             if mark.hasDeadline {
                 mark = LifetimeMark(

@@ -72,7 +72,8 @@ public struct PendingClears: Sendable {
 
     /// The clear of a whole collection covers every element.
     public mutating func insert(_ clear: FrameContext, of key: DatabaseKey) {
-        let (key, countBefore) = (names.share(key), keys.count)
+        let key = names.share(key)
+        let countBefore = keys.count
         if Self.add(clear, to: &keys[key, default: []]) { queue.insert(key, awaiting: .zero) }
         if key.part == .whole { collectionCount += keys.count - countBefore }
     }

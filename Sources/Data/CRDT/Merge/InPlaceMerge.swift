@@ -22,7 +22,8 @@ extension KeyState {
     /// visible value. It is updated, or set to nil if it must be recomputed.
     public mutating func mergeInPlace(stamp: Stamp, shown: inout [UInt8]?, _ merge: (inout KeyState) -> Void) -> Patch?
     {
-        let (winner, count) = (cell.winnerIndex(), cell.patches.count)
+        let winner = cell.winnerIndex()
+        let count = cell.patches.count
         merge(&self)
         guard cell.patches.count > count else { return nil }
         let index = cell.patchIndex(from: stamp)

@@ -81,7 +81,10 @@ private struct PackRange {
     }
 
     mutating func add(_ patch: Patch) {
-        if first == nil { (first, family) = (patch, patch.operations.family) }
+        if first == nil {
+            first = patch
+            family = patch.operations.family
+        }
         last = patch.stamp
         guard family != nil else { return }
         for operation in passed { writes.remove(operation) }

@@ -69,15 +69,24 @@ private struct Sides {
             || !join.there.hasPast(of: mine, upTo: mineUpTo, join.here)
         {
             // Treat their settled parts as ordinary stamped parts: a node that has not seen them must not remove them.
-            (high, low, highContext, lowContext) = (mine, theirs.named(), join.here, join.there)
+            high = mine
+            low = theirs.named()
+            highContext = join.here
+            lowContext = join.there
             past = .zero
             return
         }
         past = max(mineUpTo, theirsUpTo)
         if theirsUpTo > mineUpTo {
-            (high, low, highContext, lowContext) = (theirs, mine, join.there, join.here)
+            high = theirs
+            low = mine
+            highContext = join.there
+            lowContext = join.here
         } else {
-            (high, low, highContext, lowContext) = (mine, theirs, join.here, join.there)
+            high = mine
+            low = theirs
+            highContext = join.here
+            lowContext = join.there
         }
         foldForPatches()
     }

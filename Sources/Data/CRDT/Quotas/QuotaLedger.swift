@@ -18,7 +18,10 @@ public struct QuotaOwner: Equatable, Sendable {
     /// Changes when the node loses its record of spent tokens. Always 0 for a rate.
     public let life: Int64
 
-    public init(_ node: UInt8, life: Int64 = 0) { (self.node, self.life) = (node, life) }
+    public init(_ node: UInt8, life: Int64 = 0) {
+        self.node = node
+        self.life = life
+    }
 }
 
 public enum LedgerCell: Equatable, Sendable {
@@ -74,7 +77,10 @@ public struct QuotaBooking: Sendable {
         public var lastUnixMilliseconds: Int64
         public var count: Int64
 
-        public init(last: Int64, count: Int64) { (lastUnixMilliseconds, self.count) = (last, count) }
+        public init(last: Int64, count: Int64) {
+            lastUnixMilliseconds = last
+            self.count = count
+        }
     }
 
     /// The key's rule may have changed or been deleted since.
@@ -161,7 +167,10 @@ public struct QuotaLedger: Sendable {
         /// Negative if a join or a lower limit left the owner less than it had already transferred or spent.
         public var parts: Int64
 
-        public init(owner: QuotaOwner, parts: Int64) { (self.owner, self.parts) = (owner, parts) }
+        public init(owner: QuotaOwner, parts: Int64) {
+            self.owner = owner
+            self.parts = parts
+        }
     }
 
     /// Shares of a rate. The nodes split the whole equally, along with transfers to former members.
@@ -203,7 +212,10 @@ public struct QuotaImage {
     public let rule: QuotaRule
     public let left: Int64
 
-    public init(_ rule: QuotaRule, left: Int64) { (self.rule, self.left) = (rule, left) }
+    public init(_ rule: QuotaRule, left: Int64) {
+        self.rule = rule
+        self.left = left
+    }
 
     public init?(parts: [[UInt8]]) {
         guard parts.count == 4, let rule = parts[1].withView({ QuotaRule(text: $0) }),

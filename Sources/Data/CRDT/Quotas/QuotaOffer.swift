@@ -15,14 +15,19 @@ public struct QuotaOffer: Equatable, Sendable {
     private static let steps = 4096.0
 
     public init(tokens: Double, demand: Double, spent: Int64, isShort: Bool) {
-        (self.tokens, self.demand, self.spent, self.isShort) = (tokens, demand, spent, isShort)
+        self.tokens = tokens
+        self.demand = demand
+        self.spent = spent
+        self.isShort = isShort
     }
 
     public init(_ reader: inout ByteReader) {
         func bounded(_ number: UInt64) -> Double { min(Double(number) / Self.steps, Double(QuotaRule.tokensMax)) }
-        (tokens, demand) = (bounded(reader.varint()), bounded(reader.varint()))
+        tokens = bounded(reader.varint())
+        demand = bounded(reader.varint())
         let last = reader.varint()
-        (spent, isShort) = (QuotaLedger.bounded(Int64(last >> 1)), last & 1 == 1)
+        spent = QuotaLedger.bounded(Int64(last >> 1))
+        isShort = last & 1 == 1
     }
 
     public func encode(to out: inout ByteBuffer) {

@@ -36,8 +36,11 @@ public struct QuotaRule: Equatable, Sendable {
             0...Self.periodMillisecondsMax ~= windowMilliseconds,
             (kind == .budget) == (windowMilliseconds == 0), kind == .bucket ? burst > 0 && limit > 0 : burst == 0
         else { return nil }
-        (self.kind, self.limit, self.windowMilliseconds) = (kind, limit, windowMilliseconds)
-        (self.burst, self.isApproximate) = (burst, isApproximate)
+        self.kind = kind
+        self.limit = limit
+        self.windowMilliseconds = windowMilliseconds
+        self.burst = burst
+        self.isApproximate = isApproximate
         if periodMilliseconds > Double(Self.periodMillisecondsMax) { return nil }
     }
 

@@ -25,16 +25,20 @@ public struct IdempotentAdd {
     }
 
     public init(producer: [UInt8], idempotentID: [UInt8], entry: StreamID) {
-        (self.producer, self.idempotentID, self.entry) = (producer, idempotentID, entry)
+        self.producer = producer
+        self.idempotentID = idempotentID
+        self.entry = entry
     }
 
     /// Nil if the name is malformed.
     public init?(orderName name: ByteView) {
         guard name.count >= 2 else { return nil }
-        var (start, count) = (2, Int(name[1]))
+        var start = 2
+        var count = Int(name[1])
         if count == 255 {
             guard name.count >= 6 else { return nil }
-            (start, count) = (6, (2..<6).reduce(0) { $0 << 8 | Int(name[$1]) })
+            start = 6
+            count = (2..<6).reduce(0) { $0 << 8 | Int(name[$1]) }
         }
         let end = start + count + StreamID.byteCount
         guard end <= name.count else { return nil }
@@ -82,9 +86,15 @@ public struct IdempotenceCounts: StreamCellValue {
         [StreamName.idempotenceCounts.rawValue] + StreamName.bytes(of: lane)
     }
 
-    public init(added: UInt64, duplicates: UInt64) { (self.added, self.duplicates) = (added, duplicates) }
+    public init(added: UInt64, duplicates: UInt64) {
+        self.added = added
+        self.duplicates = duplicates
+    }
 
-    public init(_ reader: inout ByteReader) { (added, duplicates) = (reader.varint(), reader.varint()) }
+    public init(_ reader: inout ByteReader) {
+        added = reader.varint()
+        duplicates = reader.varint()
+    }
 
     public func encode(to value: inout ByteBuffer) {
         value.append(varint: added)

@@ -80,7 +80,8 @@ public struct StreamEntry {
             ?? StreamEntryCopies(capacity: max(value.count, min(4 * (copies?.bytes.capacity ?? 0), 1 << 14)))
         owner.bytes.append(value)
         self.init(name: name, value: owner.bytes.view.dropFirst(owner.bytes.count - value.count))
-        (self.copies, copies) = (owner, owner)
+        self.copies = owner
+        copies = owner
     }
 
     public init(name: ByteView, value: ByteView) {
@@ -139,7 +140,9 @@ public struct StreamLedger: StreamCellValue {
     public init() {}
 
     public init(_ reader: inout ByteReader) {
-        (top, highestDeleted, extraAdded) = (reader.streamID(), reader.streamID(), reader.varint())
+        top = reader.streamID()
+        highestDeleted = reader.streamID()
+        extraAdded = reader.varint()
         nextEpoch = reader.varint()
         while reader.isValid, !reader.isAtEnd {
             raise(lane: UInt16(truncatingIfNeeded: reader.varint()), to: reader.varint())
@@ -191,11 +194,16 @@ public struct GroupStart: StreamCellValue {
     public var entriesRead: Int64
 
     public init(_ id: StreamID, top: StreamID, entriesRead: Int64) {
-        (self.id, floor, self.entriesRead) = (id, id > top ? id : .zero, entriesRead)
+        self.id = id
+        floor = id > top ? id : .zero
+        self.entriesRead = entriesRead
     }
 
     public init(_ reader: inout ByteReader) {
-        (epoch, id, floor, entriesRead) = (reader.varint(), reader.streamID(), reader.streamID(), reader.zigzag())
+        epoch = reader.varint()
+        id = reader.streamID()
+        floor = reader.streamID()
+        entriesRead = reader.zigzag()
     }
 
     public func encode(to value: inout ByteBuffer) {
@@ -215,7 +223,9 @@ public struct GroupProgress: StreamCellValue {
     public init(_ reader: inout ByteReader) {
         epoch = reader.varint()
         while reader.isValid, !reader.isAtEnd {
-            let (lane, low, high) = (UInt16(truncatingIfNeeded: reader.varint()), reader.streamID(), reader.streamID())
+            let lane = UInt16(truncatingIfNeeded: reader.varint())
+            let low = reader.streamID()
+            let high = reader.streamID()
             if low <= high { handedOut.insert(low...high, lane: lane) }
         }
     }
@@ -245,7 +255,10 @@ public struct ConsumerTimes: StreamCellValue {
     /// When it last got an entry; -1 for never.
     public var activeMilliseconds: Int64
 
-    public init(seen: Int64, active: Int64) { (seenMilliseconds, activeMilliseconds) = (max(seen, 0), max(active, -1)) }
+    public init(seen: Int64, active: Int64) {
+        seenMilliseconds = max(seen, 0)
+        activeMilliseconds = max(active, -1)
+    }
 
     public init(_ reader: inout ByteReader) { self.init(seen: reader.zigzag(), active: reader.zigzag()) }
 
@@ -272,9 +285,10 @@ public struct StreamClaim: StreamCellValue {
     }
 
     public init(_ consumer: [UInt8], node: UInt8, at milliseconds: Int64, deliveries: Int64) {
-        (self.consumer, self.node, deliveredMilliseconds, self.deliveries) = (
-            consumer, node, max(milliseconds, 0), deliveries
-        )
+        self.consumer = consumer
+        self.node = node
+        deliveredMilliseconds = max(milliseconds, 0)
+        self.deliveries = deliveries
     }
 
     public init(_ reader: inout ByteReader) {

@@ -62,7 +62,8 @@ public struct StreamSpans: Equatable, Sendable {
         let first =
             spans.firstIndex { $0.lane > lane || $0.lane == lane && $0.ids.upperBound.next ?? .max >= ids.lowerBound }
             ?? spans.count
-        var (end, joined) = (first, ids)
+        var end = first
+        var joined = ids
         while end < spans.count, spans[end].lane == lane, spans[end].ids.lowerBound <= ids.upperBound.next ?? .max {
             joined =
                 min(joined.lowerBound, spans[end].ids.lowerBound)...max(joined.upperBound, spans[end].ids.upperBound)

@@ -47,7 +47,8 @@ struct BitWrites {
     /// In offset order. Gaps smaller than a page are bridged, because another operation would take more space.
     var operations: [PatchOperation] {
         var operations: [PatchOperation] = []
-        var (first, span) = (0, [UInt8]())
+        var first = 0
+        var span = [UInt8]()
         func closeSpan() {
             // The copy has no spare capacity.
             if !span.isEmpty { operations.append(.overwriteBits(offset: first, pairs: span.withView { $0.array })) }

@@ -43,7 +43,8 @@ public enum HyperLogLog {
             for index in 0..<registerCount { body(index, 1, read(index, registers.start)) }
             return true
         }
-        var (position, register) = (headBytes, 0)
+        var position = headBytes
+        var register = 0
         while position < value.count {
             let byte = value[position]
             var count = Int(byte & 0x3F) + 1
@@ -69,13 +70,15 @@ public enum HyperLogLog {
 
     @inline(__always)
     private static func read(_ index: Int, _ registers: UnsafePointer<UInt8>) -> UInt8 {
-        let (byte, shift) = (index * 6 / 8, UInt8(index * 6 % 8))
+        let byte = index * 6 / 8
+        let shift = UInt8(index * 6 % 8)
         let low = registers[byte] >> shift
         return (shift > 2 ? low | registers[byte + 1] << (8 - shift) : low) & 0x3F
     }
 
     private static func write(_ index: Int, _ held: UInt8, _ registers: inout [UInt8]) {
-        let (byte, shift) = (headBytes + index * 6 / 8, UInt8(index * 6 % 8))
+        let byte = headBytes + index * 6 / 8
+        let shift = UInt8(index * 6 % 8)
         registers[byte] = registers[byte] & ~(0x3F << shift) | held << shift
         if shift > 2 { registers[byte + 1] = registers[byte + 1] & ~(0x3F >> (8 - shift)) | held >> (8 - shift) }
     }

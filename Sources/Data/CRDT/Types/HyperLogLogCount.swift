@@ -49,7 +49,9 @@ extension HyperLogLog {
 
         private static func sigma(_ start: Double) -> Double {
             if start == 1 { return .infinity }
-            var (power, factor, sum) = (start, 1.0, start)
+            var power = start
+            var factor = 1.0
+            var sum = start
             while true {
                 power *= power
                 let former = sum
@@ -61,7 +63,9 @@ extension HyperLogLog {
 
         private static func tau(_ start: Double) -> Double {
             if start == 0 || start == 1 { return 0 }
-            var (root, factor, sum) = (start, 1.0, 1 - start)
+            var root = start
+            var factor = 1.0
+            var sum = 1 - start
             while true {
                 root = root.squareRoot()
                 let former = sum

@@ -56,7 +56,8 @@ public struct KeyState: Equatable, Sendable {
 
     /// Like `living`, plus the expiry horizon (zero if nothing expired). An element starts from its collection's.
     public func expiring(at unixMilliseconds: Int64, horizon: Int64 = 0) -> (living: KeyState, horizon: Int64) {
-        var (state, horizon) = (hiding(before: horizon), horizon)
+        var state = hiding(before: horizon)
+        var horizon = horizon
         while let next = state.lifetime.nextHorizon(of: state.winningSet, at: unixMilliseconds) {
             state = state.hiding(before: next)
             horizon = max(horizon, next)

@@ -66,9 +66,14 @@ extension LifetimeRules {
 
     /// Rules 2 and 3 for the births before `limit`. Nil if no mark applies; `Lifetime.never` after a PERSIST.
     private func end(before limit: Stamp, _ set: WinningSet?) -> Int64? {
-        var (firstBirth, lastBirth, latestLife) = (Stamp.distantFuture, Stamp.zero, Stamp.zero)
+        var firstBirth = Stamp.distantFuture
+        var lastBirth = Stamp.zero
+        var latestLife = Stamp.zero
         var (expire, kept): (Int64?, Int64?)
-        func note(birth: Stamp) { (firstBirth, lastBirth) = (min(firstBirth, birth), max(lastBirth, birth)) }
+        func note(birth: Stamp) {
+            firstBirth = min(firstBirth, birth)
+            lastBirth = max(lastBirth, birth)
+        }
         for index in 0..<count {
             let mark = self[index]
             if mark.flags.contains(.birth), mark.dot < limit { note(birth: mark.dot) }
@@ -83,7 +88,8 @@ extension LifetimeRules {
         if let set, set.dot < limit {
             note(birth: set.dot)
             if let own = ownDeadline(of: set) {
-                (expire, latestLife) = (max(expire ?? .min, own), max(latestLife, set.dot))
+                expire = max(expire ?? .min, own)
+                latestLife = max(latestLife, set.dot)
             }
         }
         if lastBirth.isZero || faults.contains(.ignoresBirths) { return expire ?? kept }

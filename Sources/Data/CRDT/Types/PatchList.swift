@@ -5,7 +5,8 @@ extension Cell {
     /// The position of the first patch that is not earlier than `stamp`.
     func patchIndex(from stamp: Stamp) -> Int {
         if patches.last?.stamp ?? .zero < stamp { return patches.count }
-        var (low, high) = (0, patches.count)
+        var low = 0
+        var high = patches.count
         while low < high {
             countVisit()
             let middle = (low + high) / 2

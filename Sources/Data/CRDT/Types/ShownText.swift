@@ -109,7 +109,8 @@ extension Cell {
     mutating func settlePartly(_ cut: Stamp) {
         // All concurrent writes have arrived. Dropping the marks lets a busy counter return to its compact form.
         if bases.count == 1, bases[0].isMarked, bases[0].dot <= cut, patches.isEmpty {
-            (bases[0].yields, bases[0].scoreMark) = (false, nil)
+            bases[0].yields = false
+            bases[0].scoreMark = nil
         }
         if patches.isEmpty { return settleRuns(cut) }
         if hasIncrements { return settleInOrder(cut) }

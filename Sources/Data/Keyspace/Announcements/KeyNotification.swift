@@ -101,7 +101,8 @@ extension Delta {
     }
 
     private func eventOfValue(at cell: DatabaseKey) -> StaticString? {
-        let (sets, adds) = (base != nil, increment != nil)
+        let sets = base != nil
+        let adds = increment != nil
         guard sets || adds || clears || patches != nil else { return nil }
         let rules = cell.type.rules
         if rules.hasStreamCells, !cell.element.withView(StreamName.isOfEntry) { return nil }

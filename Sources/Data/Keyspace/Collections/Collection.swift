@@ -143,7 +143,8 @@ extension UnsafeMutablePointer<Collection> {
 extension Table {
     /// The average size of a sample of entries.
     var bytesPerEntry: Int {
-        var (seen, bytes) = (0, 0)
+        var seen = 0
+        var bytes = 0
         var position: UInt64? = 0
         while let at = position, seen < 64 {
             position = visit(at) { slot in

@@ -43,13 +43,15 @@ struct CollectionClear {
     ) -> (affected: [DatabaseKey], earliestKept: Stamp?) {
         var kept: [(entry: Entry, hash: UInt64)] = []
         var affected: [DatabaseKey] = []
-        var (index, names) = (ClearIndex(), SharedKeyNames())
+        var index = ClearIndex()
+        var names = SharedKeyNames()
         let formerCount = collection.pointee.storage.count
         let scans = collection.hasHistories(after: partition.settleCut) || !hasSeenAll(&partition)
         if scans {
             clearPacked(&partition)
             collection.forEachLooseCell { place, slot in
-                let (entry, hash) = (slot.entry, collection.pointee.storage.hash(of: slot))
+                let entry = slot.entry
+                let hash = collection.pointee.storage.hash(of: slot)
                 if entry.isPlain(coveredBy: frame) { return }
                 kept.append((entry, hash))
                 if !entry.isUnsettled, place.part == .element { return index.plain.insert(hash, awaiting: entry.stamp) }
@@ -141,7 +143,8 @@ extension UnsafeMutablePointer<Collection> {
 
     /// Whether there is data to remove, visible or expired, as opposed to only the history of earlier removes.
     var hasAnythingToRemove: Bool {
-        let (count, gone) = (pointee.storage.count, pointee.storage.goneCount)
+        let count = pointee.storage.count
+        let gone = pointee.storage.goneCount
         return count > gone || pointee.storage.volatileCount > 0 || pointee.flaggedHorizon != 0 && hasHiddenElement()
     }
 

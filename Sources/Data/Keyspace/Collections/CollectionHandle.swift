@@ -230,7 +230,8 @@ public struct CollectionHandle {
                     : collection.pointee.storage.packed.named.randomCell(&key.context.pointee.random, scratch))
         }
         var chosen: CollectionElement?
-        var (seen, buckets) = (0, 0)
+        var seen = 0
+        var buckets = 0
         var position: UInt64? = key.context.pointee.random.next()
         // Buckets are unevenly filled, so sample from several.
         while seen < Self.sampleMin && buckets < Self.sampleBucketsMax || chosen == nil {

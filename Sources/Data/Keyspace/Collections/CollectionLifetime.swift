@@ -210,7 +210,8 @@ struct CollectionLifetime {
     /// For the sweep. Waits until the collection has settled, because a frame in flight could still extend the
     /// deadline. Skips a partly expired element: removing the part writes a value, which could overwrite a client's.
     func removeExpiredPart() {
-        let (cut, now) = (partition.pointee.settleCut, context.pointee.nowMilliseconds)
+        let cut = partition.pointee.settleCut
+        let now = context.pointee.nowMilliseconds
         let horizon = collection.horizon(at: now)
         guard horizon != 0, collection.pointee.latest <= cut, collection.horizon(at: cut.unixMilliseconds) == horizon,
             !collection.isExpired(at: now), !collection.pointee.isContested
@@ -235,9 +236,12 @@ extension UnsafeMutablePointer<Collection> {
         _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>,
         _ body: (CollectionLifetime) -> Void
     ) {
-        let (yields, leavesAccessAlone) = (context.pointee.draftYields, context.pointee.leavesAccessAlone)
-        (context.pointee.draftYields, context.pointee.leavesAccessAlone) = (false, true)
+        let yields = context.pointee.draftYields
+        let leavesAccessAlone = context.pointee.leavesAccessAlone
+        context.pointee.draftYields = false
+        context.pointee.leavesAccessAlone = true
         body(CollectionLifetime(collection: self, partition: partition, context: context))
-        (context.pointee.draftYields, context.pointee.leavesAccessAlone) = (yields, leavesAccessAlone)
+        context.pointee.draftYields = yields
+        context.pointee.leavesAccessAlone = leavesAccessAlone
     }
 }

@@ -64,7 +64,8 @@ extension UnsafeMutablePointer<Collection> {
             guard entry.deadlineMilliseconds <= unixMilliseconds, count < Self.fieldsReclaimedMax,
                 partition.causal.mayReclaim(entry, unixMilliseconds)
             else { return (count, entry.deadlineMilliseconds) }
-            let (owner, database) = (pointee.owner, pointee.database)
+            let owner = pointee.owner
+            let database = pointee.database
             if partition.keepsExpired(of: owner, database) {
                 partition.collections.expiredContests.insert(DatabaseKey(database: database, key: owner.key.array))
                 return (count, entry.deadlineMilliseconds)

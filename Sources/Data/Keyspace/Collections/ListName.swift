@@ -24,16 +24,19 @@ public enum ListName {
         // Another region may push onto the same end of the empty list.
         if left == nil, right == nil, end == .left { return compose(&name, .empty, before, stamp, number) }
         let shared = sharedBytes(left, right)
-        var (leftDepth, rightDepth) = (shared, shared)
+        var leftDepth = shared
+        var rightDepth = shared
         while true {
             compose(&name, left?.slice(0, leftDepth) ?? .empty, behind, stamp, number)
             if isBetween(name.view, left, right) { return }
             compose(&name, right?.slice(0, rightDepth) ?? .empty, before, stamp, number)
             if isBetween(name.view, left, right) { return }
-            let (leftNext, rightNext) = (next(left, leftDepth), next(right, rightDepth))
+            let leftNext = next(left, leftDepth)
+            let rightNext = next(right, rightDepth)
             // Only names that a2 did not generate can leave no room between them.
             if leftNext == leftDepth, rightNext == rightDepth { return }
-            (leftDepth, rightDepth) = (leftNext, rightNext)
+            leftDepth = leftNext
+            rightDepth = rightNext
         }
     }
 
@@ -81,7 +84,9 @@ public enum ListName {
         let number: UInt64
 
         init(_ side: UInt8, _ stamp: UInt64, _ number: UInt64) {
-            (self.side, self.stamp, self.number) = (side, stamp, number)
+            self.side = side
+            self.stamp = stamp
+            self.number = number
         }
 
         /// Among inserts before an element, the later sorts first.

@@ -161,7 +161,8 @@ struct OrderedTree: ~Copyable {
     private mutating func uniteNeighbours(near index: Int, of node: TreeNode) {
         let left = index + 1 < node.count ? index : index - 1
         guard left >= 0 else { return }
-        let (one, other) = (node.branches[left], node.branches[left + 1])
+        let one = node.branches[left]
+        let other = node.branches[left + 1]
         guard one.node.count + other.node.count <= one.node.capacity * 3 / 4 else { return }
         if one.node.isLeaf {
             one.node.append(other.node, as: OrderedItem.self)
@@ -223,7 +224,8 @@ struct OrderedTree: ~Copyable {
             return true
         }
         // Counts from the end at which the visit begins.
-        var (skipped, left) = (reversed ? total - places.upperBound : places.lowerBound, places.count)
+        var skipped = reversed ? total - places.upperBound : places.lowerBound
+        var left = places.count
         var branch = reversed ? node.branches + (node.count - 1) : node.branches
         while left > 0 {
             let below = branch.pointee.total
@@ -284,7 +286,8 @@ private struct TreeNode {
     /// The index of the last branch whose first item satisfies `isBefore`, or 0.
     @inline(__always)
     func branchIndex(_ isBefore: (OrderedItem) -> Bool) -> Int {
-        var (low, high) = (0, count)
+        var low = 0
+        var high = count
         while low < high {
             let middle = (low + high) / 2
             if isBefore(branches[middle].first) { low = middle + 1 } else { high = middle }
@@ -330,7 +333,8 @@ extension UnsafeMutablePointer<Branch> {
 extension UnsafeMutablePointer<OrderedItem> {
     @inline(__always)
     fileprivate func countBefore(_ count: Int, _ isBefore: (OrderedItem) -> Bool) -> Int {
-        var (low, high) = (0, count)
+        var low = 0
+        var high = count
         while low < high {
             let middle = (low + high) / 2
             if isBefore(self[middle]) { low = middle + 1 } else { high = middle }

@@ -209,7 +209,8 @@ extension UnsafeMutablePointer<Collection> {
             pointee.owner.stamp = pointee.latest
         }
         if pointee.mayHaveMarks { moveDeadline(&partition) }
-        let (owner, database) = (pointee.owner, pointee.database)
+        let owner = pointee.owner
+        let database = pointee.database
         if pointee.isContested { return partition.showWinner(database, owner.key, pointee.storage.hash(of: owner.key)) }
         // Listeners may already have been notified of its expiry.
         let isGone = count == 0 || owner.isGone && isExpired(at: partition.sweep.lookedMilliseconds)

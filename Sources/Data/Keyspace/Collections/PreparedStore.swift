@@ -40,9 +40,10 @@ public final class PreparedStore {
     private(set) var taker: UnsafeMutablePointer<Collection>?
 
     public init(_ type: ValueType, for destination: KeyHandle, cellsExpected: Int) {
-        (self.type, database, name, partition) = (
-            type, destination.database, destination.name.array, destination.partition
-        )
+        self.type = type
+        database = destination.database
+        name = destination.name.array
+        partition = destination.partition
         if type == .sortedSet { entries.reserveCapacity(cellsExpected) }
         var clear = PlainRecord(CellPlace(database: database, key: destination.name, type: type, part: .whole))
         clear.clears = true
@@ -82,7 +83,9 @@ public final class PreparedStore {
         while !reader.isAtEnd {
             guard let record = PlainRecord(&reader) else { preconditionFailure("a part that cannot be read back") }
             var plain = PlainEntry()
-            (plain.place, plain.value, plain.deadline) = (record.place, record.value, record.deadline)
+            plain.place = record.place
+            plain.value = record.value
+            plain.deadline = record.deadline
             if staged.add(plain, context, loose: { entries.append($0) }) { cellCount += 1 }
         }
     }

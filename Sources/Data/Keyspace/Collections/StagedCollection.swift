@@ -50,7 +50,8 @@ final class StagedCollection {
         partition.pointee.touch(collection)
         // The lifetime marks stay.
         if let position = collection.marksCell {
-            let (marks, hash) = (position.entry, collection.pointee.storage.marksHash)
+            let marks = position.entry
+            let hash = collection.pointee.storage.marksHash
             collection.pointee.storage.detach(marks, hash, &partition.pointee.arena)
             cells.insert(marks, hash, &partition.pointee)
         }

@@ -28,7 +28,8 @@ extension PartitionDraft {
         if context.pointee.draft.isEmpty { return }
         let leavesAccessAlone = context.pointee.leavesAccessAlone
         // These writes are final, and do not count as an access of a key.
-        (context.pointee.drafts, context.pointee.leavesAccessAlone) = (false, true)
+        context.pointee.drafts = false
+        context.pointee.leavesAccessAlone = true
         commitFlushes()
         if !partition.pointee.collections.isEmpty { noteNeighboursOfDrafted() }
         commitKeys(partition.pointee.draftedKeys.first)
@@ -37,7 +38,8 @@ extension PartitionDraft {
             collection.pointee.draftedCells = Chain()
         }
         partition.pointee.draftedKeys = Chain()
-        (context.pointee.drafts, context.pointee.leavesAccessAlone) = (true, leavesAccessAlone)
+        context.pointee.drafts = true
+        context.pointee.leavesAccessAlone = leavesAccessAlone
     }
 
     /// A key that the frame has written may also hold a collection.
@@ -142,7 +144,8 @@ extension PartitionDraft {
 
     /// Restores the entry from before the frame. Returns nil if there was none.
     func putBack(_ key: UnsafeMutablePointer<DraftedKey>) -> SlotPosition? {
-        let (entry, table) = (key.pointee.entry, key.pointee.table)
+        let entry = key.pointee.entry
+        let table = key.pointee.table
         guard let position = table.pointee.find(key.pointee.hash, where: { $0.address == entry.address }) else {
             preconditionFailure("a drafted key without a slot")
         }

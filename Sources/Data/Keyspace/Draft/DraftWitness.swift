@@ -13,7 +13,9 @@
             let state: KeyState
 
             init(_ place: CellPlace, _ entry: Entry) {
-                (name, kind, stamp) = (DatabaseKey(place), entry.kind, entry.stamp)
+                name = DatabaseKey(place)
+                kind = entry.kind
+                stamp = entry.stamp
                 flags = [entry.isRaw, entry.waits, entry.isDrafted, entry.isGone]
                 state =
                     entry.unsettledState
@@ -75,7 +77,9 @@
         public init(of partition: inout Partition, _ context: inout ExecutionContext) {
             var counts: [Int] = []
             var found: [DraftWitness.Key] = []
-            var (entryBytes, ownedBytes, owningEntries) = (0, 0, 0)
+            var entryBytes = 0
+            var ownedBytes = 0
+            var owningEntries = 0
             for database in 0..<partition.databaseCount {
                 Self.reclaimByReading(database, &partition, &context)
                 var slotsWithDeadline = 0

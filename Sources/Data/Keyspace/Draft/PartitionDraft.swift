@@ -24,7 +24,8 @@ struct PartitionDraft {
     }
 
     fileprivate var kind: DraftKind {
-        var (writes, removes) = (false, false)
+        var writes = false
+        var removes = false
         func add(_ drafted: Chain) {
             var number = drafted.first
             while number != Chain.end, !writes || !removes {

@@ -30,7 +30,8 @@ struct DeadlineSample {
     }
 
     private func sample(_ table: inout Table, _ now: Int64) {
-        var (sum, count): (Int64, Int64) = (0, 0)
+        var sum: Int64 = 0
+        var count: Int64 = 0
         let known = table.meanDeadlineMilliseconds
         var position: UInt64? = table.samplePosition
         for _ in 0..<(known == 0 ? Self.bucketsAtFirst : Self.buckets) {

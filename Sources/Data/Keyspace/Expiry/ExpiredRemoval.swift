@@ -78,7 +78,10 @@ public final class ExpiredRemoval {
         context.expiredKeys &+= 1
         for value in values {
             var place = CellPlace(database: database, key: value.key)
-            if value.kind == .collection { (place.type, place.part) = (value.valueType, .whole) }
+            if value.kind == .collection {
+                place.type = value.valueType
+                place.part = .whole
+            }
             selected.append(DatabaseKey(place))
         }
     }
@@ -93,7 +96,8 @@ public final class ExpiredRemoval {
         let due = order.pointee.tree.countBefore(
             upTo: now - (selection == .overdue ? Self.graceMilliseconds : 0))
         if due == 0 { return }
-        let (owner, database) = (collection.pointee.owner, collection.pointee.database)
+        let owner = collection.pointee.owner
+        let database = collection.pointee.database
         // Without its latest field the hash could lose against another type.
         if partition.keepsExpired(of: owner, database) {
             guard collection.count == 0,
@@ -175,7 +179,8 @@ public final class ExpiredRemoval {
 
     /// Drafts the removal of some of the selected cells; the caller commits the frame. Returns how many, 0 when none is left.
     public func removeSelected(from partition: inout Partition, _ context: inout ExecutionContext) -> Int {
-        var (count, bytes) = (0, 0)
+        var count = 0
+        var bytes = 0
         while let cell = selected.popLast() {
             context.drafts = true
             remove(cell, &partition, &context)

@@ -68,7 +68,9 @@ final class ExpirySweep {
                 finish(&partition, now)
                 return false
             }
-            let (sweptDatabase, start, selected) = (database, position, partition.removal.selected.count)
+            let sweptDatabase = database
+            let start = position
+            let selected = partition.removal.selected.count
             sweepBucket(&partition, now, &context)
             if selects {
                 _ = partition.removal.selectExpired(&partition, .overdue, sweptDatabase, from: start, &context)

@@ -152,9 +152,9 @@ extension KeyState {
     /// Stores this as the key's state, in the most compact lossless form.
     func store(for handle: KeyHandle) {
         var state = self
-        let (partition, isStandalone, settleCut) = (
-            handle.partition, handle.isStandalone, handle.partition.pointee.settleCut
-        )
+        let partition = handle.partition
+        let isStandalone = handle.isStandalone
+        let settleCut = handle.partition.pointee.settleCut
         let position = handle.slot
         let isMarks = handle.collection != nil && handle.place.part == .deadline
         let isHeld =

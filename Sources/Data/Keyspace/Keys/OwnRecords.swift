@@ -34,17 +34,20 @@ extension PlainRecord {
     mutating func addLifetime(setting deadline: Int64?, _ entry: Entry?, _ partition: UnsafeMutablePointer<Partition>)
         -> Bool
     {
-        var (set, marks): (WinningSet?, CompactLifetime) = (nil, CompactLifetime())
+        var set: WinningSet? = nil
+        var marks: CompactLifetime = CompactLifetime()
         if let entry {
             switch entry.kind {
             case .bytes, .integer:
                 set = WinningSet(dot: entry.stamp, deadline: entry.effectiveDeadline)
             case .counter:
                 let counter = CompactCounter(entry)
-                (set, marks) = (counter.winner, counter.marks)
+                set = counter.winner
+                marks = counter.marks
             case .marked:
                 let value = MarkedValue(entry)
-                (set, marks) = (value.winner, value.marks)
+                set = value.winner
+                marks = value.marks
             case .shared, .general, .collection: return false
             }
         }

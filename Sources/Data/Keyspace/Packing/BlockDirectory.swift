@@ -83,7 +83,8 @@ struct BlockDirectory {
 
     /// The number of cells in the blocks before this one.
     func cellCount(before slot: Int) -> Int {
-        var (sum, end) = (0, slot)
+        var sum = 0
+        var end = slot
         while end > 0 {
             sum &+= items[end &- 1].sum
             end &= end &- 1
@@ -97,7 +98,9 @@ struct BlockDirectory {
         if place < items[low].count { return (low, place) }
         let beforeLast = cellCount &- items[high &- 1].count
         if place >= beforeLast { return (high &- 1, place &- beforeLast) }
-        var (slot, index, step) = (0, place, items.count / 2)
+        var slot = 0
+        var index = place
+        var step = items.count / 2
         while step > 0 {
             if items[slot + step - 1].sum <= index {
                 index -= items[slot + step - 1].sum
@@ -118,12 +121,14 @@ struct BlockDirectory {
         }
         let isInMiddle = slot != low && slot != high
         if slot == low, low > 0 {
-            (low, slot) = (low - 1, slot - 1)
+            low -= 1
+            slot -= 1
         } else {
             move(slot..<high, by: 1)
             high += 1
         }
-        (items[slot].block, items[slot].count) = (block, 0)
+        items[slot].block = block
+        items[slot].count = 0
         blockBytes += block.footprintBytes
         add(block.count, at: slot)
         if isInMiddle { sumUp() }
@@ -159,7 +164,8 @@ struct BlockDirectory {
 
     /// Centres the blocks in an array with room for another at each end; an empty directory gets room for one.
     private mutating func reallocate() {
-        let (former, used) = (items, high - low)
+        let former = items
+        let used = high - low
         var capacity = 1
         while used > 0, capacity < used + used / 4 + 2 { capacity *= 2 }
         items = .allocate(capacity: capacity)
@@ -170,7 +176,8 @@ struct BlockDirectory {
             bookmark = .allocate(capacity: 1)
             bookmark?.initialize(to: nil)
         }
-        (low, high) = (start, start + used)
+        low = start
+        high = start + used
         sumUp()
     }
 

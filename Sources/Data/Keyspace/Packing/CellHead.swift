@@ -71,7 +71,8 @@ struct CellHead {
         let milliseconds = Int64(next.stamp >> 22) &- Int64(stamp >> 22)
         let counter = Int64(next.stamp >> 10 & 4095) &- Int64(stamp >> 10 & 4095)
         let replica = Int64(next.stamp & 1023) &- Int64(stamp & 1023)
-        let (step, length) = (next.minor &- minor, Int64(next.bodyBytes) &- Int64(bodyBytes))
+        let step = next.minor &- minor
+        let length = Int64(next.bodyBytes) &- Int64(bodyBytes)
         let skipped = next.serial &- serial &- (isOfStream ? 1 : 0)
         if replica == 0, skipped == 0, next.shape == shape, next.drift == drift, step <= 1 || step == 1024,
             Self.zigzag(length) < 256,
@@ -106,7 +107,8 @@ struct CellHead {
         var byte = UInt64(at[backwards ? -1 : 0])
         at += stride
         if byte < 128 { return byte }
-        var (number, shift) = (byte & 127, 7 as UInt64)
+        var number = byte & 127
+        var shift = 7 as UInt64
         repeat {
             byte = UInt64(at[backwards ? -1 : 0])
             at += stride
@@ -119,7 +121,8 @@ struct CellHead {
     /// Becomes the neighbour's head. `at` moves over the link, which begins there, or ends there if `backwards`.
     @inline(always)
     mutating func follow(_ at: inout UnsafeMutablePointer<UInt8>, backwards: Bool) {
-        let (link, sign) = (Self.read(&at, backwards: backwards), backwards ? -1 as Int64 : 1)
+        let link = Self.read(&at, backwards: backwards)
+        let sign = backwards ? -1 as Int64 : 1
         if isOfStream { serial &+= UInt64(bitPattern: sign) }
         if link & 3 == 3 { return (self, at) = followLongLink(link >> 2, at, backwards: backwards) }
         minor &+= UInt64(bitPattern: (link & 2 == 0 ? Int64(link & 1) : 1024) &* sign)
@@ -137,7 +140,9 @@ struct CellHead {
     private func followLongLink(_ fields: UInt64, _ start: UnsafeMutablePointer<UInt8>, backwards: Bool)
         -> (CellHead, UnsafeMutablePointer<UInt8>)
     {
-        var (head, at, left) = (self, start, fields)
+        var head = self
+        var at = start
+        var left = fields
         while left != 0 {
             let field = backwards ? 63 - left.leadingZeroBitCount : left.trailingZeroBitCount
             left ^= 1 &<< UInt64(field)
@@ -210,9 +215,13 @@ struct SequenceName {
         if isOfStream {
             guard bytes.count == 2 + StreamID.byteCount, StreamName.isOfEntry(bytes) else { return }
             let id = StreamID(endOf: bytes)
-            (prefix, major, minor) = (UInt32(bytes[0]) << 8 | UInt32(bytes[1]), id.milliseconds, id.sequence)
+            prefix = UInt32(bytes[0]) << 8 | UInt32(bytes[1])
+            major = id.milliseconds
+            minor = id.sequence
         } else if let step = ListName.onlyStep(of: bytes) {
-            (prefix, major, minor) = (UInt32(step.side) << 8, step.stamp, step.number)
+            prefix = UInt32(step.side) << 8
+            major = step.stamp
+            minor = step.number
         }
     }
 

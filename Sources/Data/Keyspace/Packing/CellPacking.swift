@@ -86,7 +86,8 @@ extension UnsafeMutablePointer<Collection> {
         guard let slot = pointee.storage.find(hash, where: { pointee.storage.hash(of: $0.key) == hash }),
             let cell = PackedCell(slot.entry)
         else { return }
-        let (entry, spot) = (slot.entry, pointee.storage.packed.locate(cell.name, hash))
+        let entry = slot.entry
+        let spot = pointee.storage.packed.locate(cell.name, hash)
         assert(spot.stamp == nil, "a cell that is both packed and loose")
         guard changePacked(&partition.ownedBytes, { $0.put(cell, at: spot) }) else { return }
         if entry.isOrdered { leaveOrder(entry, hash, &partition.ownedBytes) }

@@ -11,7 +11,10 @@ struct CellSequence {
     private let isStream: Bool
     private let packing: Packing
 
-    init(isStream: Bool, _ packing: Packing) { (self.isStream, self.packing) = (isStream, packing) }
+    init(isStream: Bool, _ packing: Packing) {
+        self.isStream = isStream
+        self.packing = packing
+    }
 
     @inline(__always) var count: Int { blocks.cellCount }
     @inline(__always) var footprintBytes: Int { blocks.footprintBytes &+ templates.footprintBytes }
@@ -45,7 +48,8 @@ struct CellSequence {
     func locate(_ bytes: ByteView) -> Spot {
         countVisit()
         let name = SequenceName(bytes, isOfStream: isStream)
-        var (low, high) = (blocks.low, blocks.high - 1)
+        var low = blocks.low
+        var high = blocks.high - 1
         let order = blocks.isEmpty ? -1 : blocks[high].last.compare(to: name)
         if order < 0 { return Spot(name: name, slot: blocks.high, cursor: nil, stamp: nil) }
         if order == 0 {
@@ -115,7 +119,8 @@ struct CellSequence {
         precondition(places.lowerBound >= 0 && places.upperBound <= count, "places \(places) of \(count)")
         if places.isEmpty { return }
         var (slot, index) = blocks.find(reversed ? places.upperBound - 1 : places.lowerBound)
-        var (cursor, left) = (self.cursor(at: index, in: slot), places.count)
+        var cursor = self.cursor(at: index, in: slot)
+        var left = places.count
         index = reversed ? 0 : blocks[slot].count - 1
         while body(cursor), left > 1 {
             left &-= 1
@@ -125,7 +130,8 @@ struct CellSequence {
             }
             countVisit()
             slot += reversed ? -1 : 1
-            (cursor, index) = reversed ? (blocks[slot].last, 0) : (blocks[slot].first, blocks[slot].count - 1)
+            cursor = reversed ? blocks[slot].last : blocks[slot].first
+            index = reversed ? 0 : blocks[slot].count - 1
         }
     }
 
@@ -153,7 +159,8 @@ struct CellSequence {
         guard cell.kind == .text, !isStream || spot.name.prefix != 0 else { return false }
         var head = spot.name.head(stamp: cell.stamp)
         PackedCell.withScratch { scratch in
-            var (body, spot) = (cell.text, spot)
+            var body = cell.text
+            var spot = spot
             if spot.stamp != nil {
                 remove(at: spot)
                 spot = locate(cell.name)
@@ -187,7 +194,8 @@ struct CellSequence {
     /// beyond that end.
     @inline(__always)
     mutating func push(_ cell: PackedCell, _ end: ListEnd) -> Bool {
-        let (name, outermost) = (SequenceName(cell.name, isOfStream: false), cursor(at: end))
+        let name = SequenceName(cell.name, isOfStream: false)
+        let outermost = cursor(at: end)
         guard name.prefix != 0, outermost.compare(to: name) == (end == .left ? 1 : -1) else { return false }
         var head = name.head(stamp: cell.stamp)
         head.bodyBytes = UInt32(truncatingIfNeeded: cell.text.count)
@@ -243,7 +251,8 @@ struct CellSequence {
     /// Removes the cell, if there is one.
     mutating func remove(at spot: Spot) {
         guard spot.stamp != nil, let cursor = spot.cursor else { return }
-        let (firstBody, blockCount) = (blocks[spot.slot].first.body, blocks.high - blocks.low)
+        let firstBody = blocks[spot.slot].first.body
+        let blockCount = blocks.high - blocks.low
         var previous = cursor
         if cursor.index > 0 { previous.move(backwards: true) }
         remove(cursor, in: spot.slot)
@@ -266,7 +275,8 @@ struct CellSequence {
     @inline(__always)
     private mutating func joinIfSparse(_ slot: Int) -> Bool {
         guard slot >= blocks.low, slot + 1 < blocks.high else { return false }
-        let (block, next) = (blocks[slot], blocks[slot + 1])
+        let block = blocks[slot]
+        let next = blocks[slot + 1]
         guard (block.count + next.count) * 4 <= packing.blockCellsMax * 3,
             (block.content.count + next.content.count) * 4 <= packing.blockBytesMax * 3,
             !isStream || block.first.head.prefix == next.first.head.prefix

@@ -28,7 +28,8 @@ struct ClosedCollection {
     var parts: (marks: (stamp: Stamp, value: ByteView)?, cells: ByteView) {
         let rest = owner.inlineBytes.dropFirst(1)
         guard flags & Self.flagMarks != 0 else { return (nil, rest) }
-        let (start, length) = (rest[0] < 128 ? 1 : 9, Int(rest[0] & 127))
+        let start = rest[0] < 128 ? 1 : 9
+        let length = Int(rest[0] & 127)
         let stamp = start == 1 ? owner.stamp : Stamp(rawValue: rest.word64(at: 1))
         return ((stamp, rest.slice(start, length)), rest.dropFirst(start + length))
     }
@@ -59,7 +60,9 @@ struct ClosedCollection {
     /// The caller arranges for the collection to be closed or freed.
     @inline(never)
     func open(database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
-        let (flags, type, (marks, cells)) = (flags, type, parts)
+        let flags = flags
+        let type = type
+        let (marks, cells) = parts
         let collection = UnsafeMutablePointer<Collection>.allocate(type, database, owner, &partition)
         collection.pointee.latest = owner.stamp
         collection.pointee.isWrittenHere = flags & Self.flagWrittenHere != 0

@@ -20,7 +20,8 @@ public struct ClosedHash {
             !owner.hasDeadline || owner.deadlineMilliseconds > key.nowMilliseconds,
             case let closed = ClosedCollection(owner: owner), closed.type == .hash
         else { return nil }
-        (self.key, self.slot) = (key, slot)
+        self.key = key
+        self.slot = slot
         cells = NamedBytes(closed: closed.parts.cells, entryStamp: owner.stamp, hasValues: true)
     }
 
@@ -55,13 +56,16 @@ public struct ClosedHash {
 
     @inline(always)
     private func set(_ name: ByteView, to text: ByteView) -> Bool? {
-        let (partition, context, owner) = (key.partition, key.context, slot.entry)
+        let partition = key.partition
+        let context = key.context
+        let owner = slot.entry
         let packing = partition.pointee.collections.packing
         // With peers, a write under lifetime marks may have to record the deadline that it has seen.
         guard partition.writesPlainRecords, key.isStandalone || ClosedCollection(owner: owner).parts.marks == nil,
             name.count <= NamedBlock.nameBytesMax, name.count &+ text.count <= packing.cellBytesMax
         else { return nil }
-        let (offset, stamp) = (cells.find(name), partition.pointee.stampForWrite(&context.pointee))
+        let offset = cells.find(name)
+        let stamp = partition.pointee.stampForWrite(&context.pointee)
         var record = PlainRecord(
             CellPlace(database: key.database, key: key.name, type: .hash, part: .element, element: name))
         record.set(text, deadline: nil)
@@ -82,7 +86,8 @@ public struct ClosedHash {
     /// Returns false, and changes nothing, if the cells would take more than `bytesMax`.
     @inline(always)
     private func put(_ cell: PackedCell, over former: Int?, bytesMax: Int) -> Bool {
-        let (start, end) = (former ?? cells.length, former.map { cells.end(ofCellAt: $0) } ?? cells.length)
+        let start = former ?? cells.length
+        let end = former.map { cells.end(ofCellAt: $0) } ?? cells.length
         let stamp = max(slot.entry.stamp, cell.stamp)
         return PackedCell.withScratch { encoded in
             let new = ByteView(start: encoded, count: cells.encode(cell, to: encoded))
@@ -116,7 +121,8 @@ public struct ClosedHash {
         let owner = Entry.allocateOwner(
             key: key.name, valueLength: length, deadline: old.effectiveDeadline, stamp: old.stamp, access: old.access,
             &key.partition.pointee)
-        (owner.isClosed, owner.waits) = (true, old.waits)
+        owner.isClosed = true
+        owner.waits = old.waits
         out = owner.valueAddress.assumingMemoryBound(to: UInt8.self)
         out.write(head)
         out.write(before)

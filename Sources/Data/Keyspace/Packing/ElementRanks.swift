@@ -16,9 +16,8 @@ struct ElementRanks {
     init(_ collection: UnsafeMutablePointer<Collection>, _ ownedBytes: inout Int) {
         if collection.pointee.order != nil { collection.updateOrder(&ownedBytes) }
         self.collection = collection
-        (looseCount, packedCount) = (
-            collection.pointee.order?.pointee.tree.count ?? 0, collection.pointee.storage.packed.count
-        )
+        looseCount = collection.pointee.order?.pointee.tree.count ?? 0
+        packedCount = collection.pointee.storage.packed.count
     }
 
     @inline(__always) var count: Int { looseCount &+ packedCount }
@@ -63,7 +62,8 @@ struct ElementRanks {
     /// How many of the cells before this position are loose.
     @inline(never)
     private func looseCount(before place: Int) -> Int {
-        var (low, high) = (max(place - packedCount, 0), min(looseCount, place))
+        var low = max(place - packedCount, 0)
+        var high = min(looseCount, place)
         // The loose cells of a stream usually precede all its entries.
         var probe = high - 1
         while low < high {

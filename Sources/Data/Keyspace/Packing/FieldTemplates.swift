@@ -36,8 +36,10 @@ struct FieldTemplates {
         guard reader.isValid, !reader.isAtEnd, reader.offset <= 8, reader.offset == 1 || value[reader.offset - 1] != 0,
             value[reader.offset] < 128, value[reader.offset] & 1 == 0
         else { return value }
-        let (partCount, end) = (Int(value[reader.offset]), value.start + value.count)
-        var (part, bodyBytes) = (value.start + reader.offset + 1, 0)
+        let partCount = Int(value[reader.offset])
+        let end = value.start + value.count
+        var part = value.start + reader.offset + 1
+        var bodyBytes = 0
         let number: UInt32? = PackedCell.withScratch { names in
             names[0] = UInt8(partCount)
             var nameBytes = 1
@@ -57,7 +59,8 @@ struct FieldTemplates {
 
     /// Adds the template if it is new and there is room.
     private mutating func number(of template: ByteView) -> UInt32? {
-        var (offset, number) = (0, 1 as UInt32)
+        var offset = 0
+        var number = 1 as UInt32
         while offset < bytes.count {
             if self.template(at: offset) == template { return number }
             offset += 1 + Int(bytes[offset])
@@ -83,12 +86,15 @@ struct FieldTemplates {
         var offset = 0
         for _ in 1..<head.shape >> 16 { offset += 1 + Int(bytes[offset]) }
         let template = template(at: offset)
-        var (out, serial) = (scratch, head.serial)
+        var out = scratch
+        var serial = head.serial
         while serial >= 128 {
             out[0] = UInt8(truncatingIfNeeded: serial | 128)
-            (out, serial) = (out + 1, serial >> 7)
+            out += 1
+            serial = serial >> 7
         }
-        (out[0], out[1]) = (UInt8(truncatingIfNeeded: serial), template[0])
+        out[0] = UInt8(truncatingIfNeeded: serial)
+        out[1] = template[0]
         out += 2
         func copyPart(_ part: inout UnsafePointer<UInt8>, of whole: ByteView) {
             let length = Self.length(ofPart: part, whole.start + whole.count) ?? 0
@@ -96,7 +102,8 @@ struct FieldTemplates {
             out += length
             part += length
         }
-        var (name, value) = (template.start + 1, body.start)
+        var name = template.start + 1
+        var value = body.start
         for _ in 0..<template[0] / 2 {
             copyPart(&name, of: template)
             copyPart(&value, of: body)

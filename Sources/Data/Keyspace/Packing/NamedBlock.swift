@@ -92,7 +92,8 @@ struct NamedBlock {
 
     /// Replaces the bytes from `offset` to `end`, which hold `cellsAdded` fewer cells than the new ones. May move the block.
     mutating func replace(_ offset: Int, _ end: Int, with new: ByteView, cellsAdded: Int) {
-        let (former, rest) = (self, length &- end)
+        let former = self
+        let rest = length &- end
         let needed = offset &+ new.count &+ rest
         let smallest = BlockMemory.footprint(Self.headerBytes &+ needed)
         var spare = footprintBytes &- smallest
@@ -107,7 +108,8 @@ struct NamedBlock {
             a2_memory_move(bytes + offset + new.count, bytes + end, rest)
         }
         a2_memory_copy(bytes + offset, new.start, new.count)
-        (length, spareBytes) = (needed, spare)
+        length = needed
+        spareBytes = spare
         count &+= cellsAdded
     }
 
@@ -121,7 +123,9 @@ struct NamedBlock {
     mutating func extract(where isTaken: (Int) -> Bool) -> NamedBlock? {
         var taken = NamedBlock(length: length, count: 0, stampCount: stampCount, hasValues: hasValues)
         a2_memory_copy(taken.bytes, bytes, firstOffset)
-        var (offset, keptEnd, takenEnd) = (firstOffset, firstOffset, firstOffset)
+        var offset = firstOffset
+        var keptEnd = firstOffset
+        var takenEnd = firstOffset
         while offset < length {
             let cellBytes = cells.end(ofCellAt: offset) - offset
             if isTaken(offset) {

@@ -111,7 +111,8 @@ struct NamedBytes {
         if selector < NamedBlock.stampsMax { return sharedStamp(selector) }
         let stored = integer(at: endOfName(at: offset), width: stampBytes(at: offset))
         if selector == 6 { return Stamp(rawValue: UInt64(bitPattern: stored)) }
-        let (base, counterBits) = (firstStamp.rawValue, selector == 4 ? 6 as Int64 : 8)
+        let base = firstStamp.rawValue
+        let counterBits = selector == 4 ? 6 as Int64 : 8
         let milliseconds = base >> 22 &+ UInt64(bitPattern: stored &>> counterBits)
         let counter = UInt64(bitPattern: stored & (1 &<< counterBits &- 1))
         return Stamp(rawValue: milliseconds << 22 | counter << 10 | base & 1023)
@@ -195,7 +196,8 @@ struct NamedBytes {
         for index in 0..<stampCount where sharedStamp(index) == stamp { return (index, 0, 0) }
         let base = firstStamp
         if (stamp.rawValue ^ base.rawValue) & 1023 == 0 {
-            let (distance, counter) = (stamp.unixMilliseconds &- base.unixMilliseconds, Int64(stamp.counter))
+            let distance = stamp.unixMilliseconds &- base.unixMilliseconds
+            let counter = Int64(stamp.counter)
             if counter < 1 << 6, distance.magnitude < 1 << 17 { return (4, distance << 6 | counter, 3) }
             if counter < 1 << 8, distance.magnitude < 1 << 31 { return (5, distance << 8 | counter, 5) }
         }

@@ -20,7 +20,9 @@ struct NamedCells {
     private let packing: Packing
 
     init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64) {
-        (self.type, self.packing, self.hashSeed) = (type, packing, hashSeed)
+        self.type = type
+        self.packing = packing
+        self.hashSeed = hashSeed
     }
 
     @inline(__always) var isSmall: Bool { buckets.isEmpty }
@@ -28,7 +30,9 @@ struct NamedCells {
 
     /// Takes over the block of a small collection without placeholders.
     mutating func adopt(_ block: NamedBlock) {
-        (small, count, footprintBytes) = (block, block.count, block.footprintBytes)
+        small = block
+        count = block.count
+        footprintBytes = block.footprintBytes
     }
 
     /// Returns whether nothing is left. Nothing else may be called afterwards.
@@ -122,7 +126,8 @@ struct NamedCells {
             becomeLarge()
             return put(cell, at: locate(cell.name, keyHash(cell.name, seed: hashSeed)))
         }
-        let (type, isFirst) = (type, count == 0)
+        let type = type
+        let isFirst = count == 0
         change(spot.bucket) { stored in
             var block = stored ?? NamedBlock(stamps: cell.stamp, hasValues: type != .set)
             // A block of placeholders has no stamp yet.
@@ -222,7 +227,8 @@ struct NamedCells {
 
     private mutating func split() {
         if bucketCount == buckets.count { resizeBuckets(to: bucketCount + bucketCount / 2) }
-        let (added, seed) = (bucketCount, hashSeed)
+        let added = bucketCount
+        let seed = hashSeed
         buckets[added] = nil
         bucketCount += 1
         buckets[Self.parent(of: bucketCount)]?.prefetch()
@@ -323,7 +329,8 @@ struct NamedCells {
     /// Gives the members of a small set that are at or below `cut` the latest such stamp of their replica.
     mutating func shareStamps(upTo cut: Stamp) {
         guard type == .set, let block = small else { return }
-        var (latest, spentBytes) = (VersionVector(), 0)
+        var latest = VersionVector()
+        var spentBytes = 0
         block.cells.forEachOffset { offset in
             guard block.cells.stamp(at: offset) <= cut else { return }
             latest.advance(to: block.cells.stamp(at: offset))
@@ -371,7 +378,8 @@ extension NamedBlock {
     /// the search is binary.
     func search(_ isBefore: (PackedCell) -> Bool) -> (count: Int, offset: Int) {
         withOffsets { offsets in
-            var (low, high) = (0, count)
+            var low = 0
+            var high = count
             while low < high {
                 let middle = (low + high) / 2
                 // Only the names of a set need scratch memory.

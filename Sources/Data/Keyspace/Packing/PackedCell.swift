@@ -102,14 +102,22 @@ extension PackedCell {
             return nil
         }
         self.init(name: entry.key, stamp: entry.stamp)
-        if entry.kind == .bytes { text = entry.inlineBytes } else { (kind, number) = (.integer, entry.integer) }
+        if entry.kind == .bytes {
+            text = entry.inlineBytes
+        } else {
+            kind = .integer
+            number = entry.integer
+        }
     }
 
     /// The same for a cell of a state.
     init?(_ plain: PlainEntry) {
         guard plain.deadline == nil, !plain.isRaw else { return nil }
         self.init(name: plain.place.element, stamp: plain.stamp, text: plain.value)
-        if let integer = plain.integer { (kind, number) = (.integer, integer) }
+        if let integer = plain.integer {
+            kind = .integer
+            number = integer
+        }
     }
 }
 

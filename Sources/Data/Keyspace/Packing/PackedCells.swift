@@ -207,7 +207,8 @@ struct PackedCells: ~Copyable {
     @inline(never)
     private mutating func noteStamps(added: Stamp?, removed: Stamp?) {
         func indexAfter(_ stamp: Stamp, in stamps: [Stamp]) -> Int {
-            var (low, high) = (0, stamps.count)
+            var low = 0
+            var high = stamps.count
             while low < high {
                 let middle = (low + high) / 2
                 if stamps[middle] <= stamp { low = middle + 1 } else { high = middle }

@@ -23,7 +23,9 @@ struct PackedElement {
         else { return nil }
         spot = collection.pointee.storage.packed.locate(name, collection.pointee.storage.hash(of: name))
         if case .named(let spot) = spot, spot.isPlaceholder { return nil }
-        (self.collection, self.partition, self.name) = (collection, partition, name)
+        self.collection = collection
+        self.partition = partition
+        self.name = name
     }
 
     /// Nil if there is no such cell.

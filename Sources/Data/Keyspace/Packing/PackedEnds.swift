@@ -11,7 +11,9 @@ struct PackedEnds {
     /// The list must have been touched.
     @inline(__always)
     init?(_ list: CollectionHandle) {
-        (collection, partition, context) = (list.collection, list.key.partition, list.key.context)
+        collection = list.collection
+        partition = list.key.partition
+        context = list.key.context
         let looseCount = collection.pointee.storage.looseCount
         guard collection.pointee.type == .list, collection.pointee.storage.packed.count > 0, !list.key.drafts,
             collection.pointee.flaggedHorizon == 0, partition.writesPlainRecords,
@@ -22,7 +24,8 @@ struct PackedEnds {
     /// Returns false, and changes nothing, if the element must be loose, or its name needs more than one step.
     @inline(__always)
     func push(_ value: ByteView, _ end: ListEnd) -> Bool {
-        let (stamp, scratch) = (partition.pointee.stampForWrite(&context.pointee), context.pointee.placedScratch)
+        let stamp = partition.pointee.stampForWrite(&context.pointee)
+        let scratch = context.pointee.placedScratch
         let step = ListName.Step(toward: end, stamp, number: collection.pointee.elementsNamed)
         let cell = PackedCell(
             name: ByteView(start: scratch, count: ListName.write(step, to: scratch)), stamp: stamp, text: value)
@@ -40,7 +43,8 @@ struct PackedEnds {
     func pop(_ end: ListEnd) -> Bool {
         let head = collection.pointee.storage.packed.sequence.cursor(at: end).head
         guard head.prefix != 0 else { return false }
-        let (old, scratch) = (Stamp(rawValue: head.stamp), context.pointee.placedScratch)
+        let old = Stamp(rawValue: head.stamp)
+        let scratch = context.pointee.placedScratch
         var record = PlainRecord(collection.place(ofElement: head.name(body: scratch, scratch)))
         record.clears = true
         guard record.replaces(old, partition.pointee.stampForWrite(&context.pointee), SeenAll(), partition) else {
@@ -74,7 +78,8 @@ extension CollectionHandle {
             guard let list = key.makeCollection(.list) else { return nil }
             self = list
         case .missing:
-            let (partition, context) = (key.partition, key.context)
+            let partition = key.partition
+            let context = key.context
             let place = CellPlace(database: key.database, key: key.name, type: .list, part: .whole)
             self = CollectionHandle(key: key, collection: partition.collectionToChange(of: place, context))
             collection.pointee.isRefilled = true

@@ -82,7 +82,8 @@ struct SequenceBlock {
         if let known, abs(known.index &- index) < abs(cursor.index &- index) { cursor = known }
         if cursor.index == index { return cursor }
         // The links form a chain of dependent loads, so the cache misses would not overlap.
-        let (step, lines) = (cursor.index < index ? 64 : -64, abs(cursor.index &- index) &* content.count / count / 64)
+        let step = cursor.index < index ? 64 : -64
+        let lines = abs(cursor.index &- index) &* content.count / count / 64
         for line in 0..<lines { a2_prefetch_read(cursor.body + step &* (line &+ 1)) }
         while cursor.index < index { cursor.move(backwards: false) }
         while cursor.index > index { cursor.move(backwards: true) }
@@ -93,7 +94,8 @@ struct SequenceBlock {
     func search(_ name: SequenceName) -> Cursor {
         let cursor = first
         if cursor.compare(to: name) >= 0 { return cursor }
-        let (low, high) = (cursor.head, header.pointee.last)
+        let low = cursor.head
+        let high = header.pointee.last
         let isNearEnd =
             name.prefix == high.prefix
             && (name.prefix != low.prefix
@@ -135,13 +137,17 @@ struct SequenceBlock {
     private mutating func moveWithGap(
         _ low: UnsafeMutablePointer<UInt8>, _ high: UnsafeMutablePointer<UInt8>, _ gap: Int, atFront: Bool
     ) -> UnsafeMutablePointer<UInt8> {
-        let (former, before, after) = (self, low - start, end - high)
+        let former = self
+        let before = low - start
+        let after = end - high
         let growth = gap - (high - low)
-        var (roomBefore, roomAfter) = (start - bytes, bytes + capacity - end)
+        var roomBefore = start - bytes
+        var roomAfter = bytes + capacity - end
         if growth > (atFront ? roomBefore : roomAfter) {
             // More pushes follow one at an end. An insert in the middle may stay the only one.
             let room = growth + (atFront || after == 0 ? min(content.count + 32, 1024) : content.count / 16)
-            (roomBefore, roomAfter) = atFront ? (room, 0) : (0, room)
+            roomBefore = atFront ? room : 0
+            roomAfter = atFront ? 0 : room
         }
         if atFront { roomBefore -= growth } else { roomAfter -= growth }
         self = SequenceBlock(
@@ -176,7 +182,8 @@ struct SequenceBlock {
 
     /// The block must have another cell.
     mutating func remove(_ cell: Cursor) {
-        var (previous, next) = (cell, cell)
+        var previous = cell
+        var next = cell
         if cell.index == 0 {
             next.move(backwards: false)
             _ = makeGap(start, next.body, bytes: 0, atFront: true)
@@ -215,7 +222,8 @@ struct SequenceBlock {
             first: cell.head, last: last.head, count: count - cell.index,
             content: ByteView(start: cell.body, count: end - cell.body), roomBefore: 0, roomAfter: 0)
         cell.move(backwards: true)
-        (header.pointee.last, header.pointee.count) = (cell.head, UInt16(cell.index + 1))
+        header.pointee.last = cell.head
+        header.pointee.count = UInt16(cell.index + 1)
         header.pointee.end = UInt16(cell.endOfBody - bytes)
         trim()
         return second

@@ -40,7 +40,12 @@ struct StampSharing {
     private mutating func next(upTo cut: Stamp) -> Item? {
         guard head < line.count, line[head].stamp <= cut else { return nil }
         head += 1
-        defer { if head * 2 >= line.count { (line, head) = (Array(line[head...]), 0) } }
+        defer {
+            if head * 2 >= line.count {
+                line = Array(line[head...])
+                head = 0
+            }
+        }
         return line[head - 1]
     }
 

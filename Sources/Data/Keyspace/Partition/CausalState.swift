@@ -363,9 +363,15 @@ public struct CausalState: ~Copyable {
         receiver.versions = VersionVector()
         receiver.deferred = Deferred()
         receiver.pendingClears = PendingClears()
-        (ahead, fences, joinedOwnDependencies) = (VersionVector(), VersionVector(), VersionVector())
-        (cut, announcedByAll, settlesAfter) = (.zero, .zero, .zero)
-        (latestOwnStamp, joinedOwnStamp, recoveredOwnStamp) = (.zero, .zero, .zero)
+        ahead = VersionVector()
+        fences = VersionVector()
+        joinedOwnDependencies = VersionVector()
+        cut = .zero
+        announcedByAll = .zero
+        settlesAfter = .zero
+        latestOwnStamp = .zero
+        joinedOwnStamp = .zero
+        recoveredOwnStamp = .zero
         dependencyChain = Dependencies()
     }
 }

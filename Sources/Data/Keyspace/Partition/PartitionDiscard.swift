@@ -33,8 +33,10 @@ public struct PartitionDiscard {
         guard database == partition.pointee.databaseCount else { return false }
         partition.pointee.causal.discardAll()
         // No cut will come that empties these queues.
-        (partition.pointee.unsettled, partition.pointee.waitingCounters) = (WaitingKeys(), WaitingCounters())
-        (partition.pointee.spentResets, partition.pointee.packer) = (SpentResets(), PatchPacker())
+        partition.pointee.unsettled = WaitingKeys()
+        partition.pointee.waitingCounters = WaitingCounters()
+        partition.pointee.spentResets = SpentResets()
+        partition.pointee.packer = PatchPacker()
         partition.pointee.watches.markAllWritten()
         return true
     }

@@ -15,10 +15,12 @@ extension Partition {
             return
         }
         // A queue reads the partition while it is pruned, so it is moved out for that time.
-        var (counters, keys) = (exchange(&waitingCounters, with: .init()), exchange(&unsettled, with: .init()))
+        var counters = exchange(&waitingCounters, with: .init())
+        var keys = exchange(&unsettled, with: .init())
         counters.prune(in: self)
         keys.prune(in: self)
-        (waitingCounters, unsettled) = (counters, keys)
+        waitingCounters = counters
+        unsettled = keys
     }
 
     private mutating func settleHistories(_ context: inout ExecutionContext) {

@@ -53,7 +53,8 @@ public struct PatchPacker {
     /// Patches up to this stamp are not packed. It is never below a cut that this replica may have announced: a peer
     /// that has settled part of a range would apply that part twice.
     private static func floor(in partition: UnsafeMutablePointer<Partition>) -> Stamp {
-        let (announced, faults) = (partition.pointee.causal.foldedUpTo, partition.pointee.faults)
+        let announced = partition.pointee.causal.foldedUpTo
+        let faults = partition.pointee.faults
         guard faults.isDisjoint(with: [.packsEagerly, .packsOldPatches]) else { return announced }
         let tick = partition.pointee.announcedCut.tick + UInt64(youngMilliseconds) << Stamp.counterBits
         return max(announced, Stamp(tick: min(tick, Stamp.tickMax), replica: partition.pointee.replica).asCut)
@@ -96,7 +97,8 @@ public struct PatchPacker {
     }
 
     private static func recount(_ key: KeyHandle, _ general: GeneralState, isKept: (Patch) -> Bool) {
-        let (replica, floor) = (key.partition.pointee.replica, floor(in: key.partition))
+        let replica = key.partition.pointee.replica
+        let floor = floor(in: key.partition)
         var progress = PackingProgress()
         var latest = Stamp.zero
         for patch in general.state.cell.patches where patch.stamp.replica == replica && patch.first > floor {

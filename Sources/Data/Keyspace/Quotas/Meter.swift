@@ -54,7 +54,8 @@ struct Meter {
         case (_, .bucket): kind = .bucket(missing: 0, refilledUpTo: now.steady, lastUse: now.steady)
         default: kind = .sliding
         }
-        (runs, count) = ([], 0)
+        runs = []
+        count = 0
         spend(before, rule, now)
     }
 
@@ -90,7 +91,8 @@ struct Meter {
             }
         case .fixed(let end):
             if time.stamp < end { return count += tokens }
-            (kind, count) = (.fixed(endUnixMilliseconds: rule.windowEnd(at: time.stamp)), tokens)
+            kind = .fixed(endUnixMilliseconds: rule.windowEnd(at: time.stamp))
+            count = tokens
         case .bucket(let missing, let upTo, let lastUse):
             kind = .bucket(
                 missing: missing + Double(tokens), refilledUpTo: missing > 0 ? upTo : time.steady,

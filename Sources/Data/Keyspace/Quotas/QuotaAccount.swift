@@ -57,7 +57,11 @@ public final class QuotaAccount {
         var faults: QuotaFaults = []
     }
 
-    init(_ key: DatabaseKey, hash: UInt64, _ rule: QuotaRule) { (self.key, self.hash, self.rule) = (key, hash, rule) }
+    init(_ key: DatabaseKey, hash: UInt64, _ rule: QuotaRule) {
+        self.key = key
+        self.hash = hash
+        self.rule = rule
+    }
 
     func forgetShare() { share.untilMilliseconds = .min }
 
@@ -87,9 +91,13 @@ public struct QuotaCounts: Sendable {
     public init() {}
 
     public mutating func add(_ other: QuotaCounts) {
-        (keys, admitted, denied) = (keys + other.keys, admitted + other.admitted, denied + other.denied)
-        (deniedUnsure, waited) = (deniedUnsure + other.deniedUnsure, waited + other.waited)
-        (questions, transfers) = (questions + other.questions, transfers + other.transfers)
+        keys += other.keys
+        admitted += other.admitted
+        denied += other.denied
+        deniedUnsure += other.deniedUnsure
+        waited += other.waited
+        questions += other.questions
+        transfers += other.transfers
         writtenOff &+= other.writtenOff
     }
 }
@@ -129,7 +137,10 @@ public struct QuotaBook {
         footprintBytes -= gone.footprintBytes
         if byHash[gone.hash] === gone { byHash[gone.hash] = gone.nextOfHash }
         forEach(hash: gone.hash) { if $0.nextOfHash === gone { $0.nextOfHash = gone.nextOfHash } }
-        if accounts.isEmpty, accounts.capacity > 16 { (byHash, accounts) = ([:], []) }
+        if accounts.isEmpty, accounts.capacity > 16 {
+            byHash = [:]
+            accounts = []
+        }
     }
 
     /// A frame or a state has changed a rule or a ledger of this name.

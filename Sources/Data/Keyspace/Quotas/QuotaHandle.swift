@@ -44,7 +44,9 @@ public struct QuotaHandle {
         let wall = key.context.pointee.nowMilliseconds
         let now = QuotaTime(
             steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.momentMilliseconds))
-        (self.key, self.coordinator, self.now) = (key, coordinator, now)
+        self.key = key
+        self.coordinator = coordinator
+        self.now = now
         account = key.partition.pointee.quotas.find(key) ?? Self.open(key, coordinator, now)
         if abs(now.wall - now.steady - account.clockOffsetMilliseconds) > QuotaTime.stepMillisecondsMin {
             followClock()
@@ -79,8 +81,13 @@ public struct QuotaHandle {
         let roster = coordinator.roster
         account.clockOffsetMilliseconds = now.wall - now.steady
         account.forgetShare()
-        guard account.spending.isRestored else { return (account.spending.hasNews, account.spending.ahead) = (true, 0) }
-        let (former, spent) = (account.spending, account.spending.meter.spent(now))
+        guard account.spending.isRestored else {
+            account.spending.hasNews = true
+            account.spending.ahead = 0
+            return
+        }
+        let former = account.spending
+        let spent = account.spending.meter.spent(now)
         Self.restore(account, key.quotaLedger.booking(of: roster.own.node), roster, now)
         if account.spending.meter.spent(now) < spent { account.spending = former }
     }
@@ -90,7 +97,8 @@ public struct QuotaHandle {
         _ account: QuotaAccount, _ booking: QuotaBooking?, _ roster: QuotaRoster, _ now: QuotaTime
     ) {
         let rule = booking?.rule ?? account.rule
-        (account.spending, account.clockOffsetMilliseconds) = (QuotaAccount.Spending(), now.wall - now.steady)
+        account.spending = QuotaAccount.Spending()
+        account.clockOffsetMilliseconds = now.wall - now.steady
         account.spending.meter.follow(rule, stretch: QuotaRule.driftFactor, now)
         for run in booking?.runs ?? [] {
             let use = QuotaRest(since: run.lastUnixMilliseconds, wall: now.wall, steady: now.steady)
@@ -137,9 +145,12 @@ public struct QuotaHandle {
     @inline(never)
     func workOutShare() {
         var share = QuotaAccount.Share(rosterVersion: coordinator.rosterVersion)
-        let (roster, ledger, present) = (coordinator.roster, key.quotaLedger, key.quotaRule)
+        let roster = coordinator.roster
+        let ledger = key.quotaLedger
+        let present = key.quotaRule
         follow(present ?? rule, roster)
-        (share.hasRule, share.faults) = (present != nil, roster.faults)
+        share.hasRule = present != nil
+        share.faults = roster.faults
         share.isAlone = roster.isAlone
         share.left = rule.kind == .budget ? 0 : rule.size
         let holdings = holdings(ledger, roster)
@@ -178,7 +189,9 @@ public struct QuotaHandle {
     private func follow(_ present: QuotaRule, _ roster: QuotaRoster) {
         if present != rule {
             noteDraft()
-            (account.rule, account.spending.ahead, account.spending.rested) = (present, 0, nil)
+            account.rule = present
+            account.spending.ahead = 0
+            account.spending.rested = nil
             account.spending.hasNews = !present.isApproximate
         }
         account.spending.meter.follow(
@@ -256,7 +269,8 @@ extension KeyHandle {
         -> Bool
     {
         if rule.kind == .budget {
-            let (ledger, roster) = (quotaLedger, coordinator.roster)
+            let ledger = quotaLedger
+            let roster = coordinator.roster
             // On a standalone node a DEL is stable at once.
             let isNew = ledger.deals.isEmpty || partition.pointee.isStandalone && quotaRule?.kind != .budget
             guard mayMakeBudget(coordinator, steadyMilliseconds: steadyMilliseconds) else { return false }

@@ -117,7 +117,8 @@ extension QuotaHandle {
         guard !account.share.isAlone, !rule.isApproximate, amount <= (rule.kind == .budget ? remaining : rule.size)
         else { return false }
         let isNews = !isHungry || amount < account.demand.hunger.amount
-        (account.demand.hunger, account.demand.shortMilliseconds) = ((amount, now.steady), now.steady)
+        account.demand.hunger = (amount, now.steady)
+        account.demand.shortMilliseconds = now.steady
         if isNews || now.steady >= account.demand.nextLookMilliseconds { lookForGivers() }
         if isNews, !account.demand.isListed, !account.demand.isAsking { coordinator.call(for: account.key) }
         return account.demand.isAsking
@@ -142,7 +143,8 @@ extension QuotaHandle {
     /// Picks one sufficient offer at random, weighted by size; for a blocked request, several that suffice together.
     private func chooseGivers() -> [UInt8] {
         guard hindrance == nil, account.share.hasRule, isHungry || runsDry else { return [] }
-        let (ledger, roster) = (key.quotaLedger, coordinator.roster)
+        let ledger = key.quotaLedger
+        let roster = coordinator.roster
         let holdings = holdings(ledger, roster)
         let offers = roster.members.filter(\.isReachable).map { member -> (node: UInt8, tokens: Double) in
             let node = member.owner.node

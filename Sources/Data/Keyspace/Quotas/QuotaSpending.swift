@@ -125,7 +125,9 @@ extension QuotaHandle {
         if rule.kind == .budget { return }
         let node = key.partition.pointee.replica.node
         let booking = account.spending.meter.booking(rule, ahead: ahead, now)
-        (account.spending.ahead, account.spending.hasNews, account.spending.isRestored) = (ahead, false, false)
+        account.spending.ahead = ahead
+        account.spending.hasNews = false
+        account.spending.isRestored = false
         account.spending.aheadUntilMilliseconds =
             rule.kind == .fixed ? rule.windowEnd(at: now.stamp) : now.steady + account.spending.meter.slotMilliseconds
         if rule.isBooked { account.spending.disk = .lacksBooking }

@@ -9,7 +9,8 @@ extension QuotaHandle {
     /// Returns whether the account is still needed.
     fileprivate func keepUp() -> Bool {
         workOutShare()
-        let (ledger, roster) = (key.quotaLedger, coordinator.roster)
+        let ledger = key.quotaLedger
+        let roster = coordinator.roster
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
         // Bookings expire by the wall clock, which peers have not confirmed yet.
         guard coordinator.mayDivide(steady: now.steady, wall: now.wall) || rule.isApproximate else { return true }
@@ -56,7 +57,8 @@ extension QuotaHandle {
         var paidByOthers = ledger.parts.reduce(Int64(0)) { $1.node < roster.own.node ? $0 + max($1.change, 0) : $0 }
         for (node, change) in ledger.parts.sorted(by: { $0.node < $1.node }) where change < 0 && surplus > 0 {
             let parts = min(max(-change - paidByOthers, 0), surplus)
-            (paidByOthers, surplus) = (max(paidByOthers + change, 0), surplus - parts)
+            paidByOthers = max(paidByOthers + change, 0)
+            surplus -= parts
             if roster.reaches(node) { give(parts: parts, to: QuotaOwner(node)) }
         }
     }
@@ -73,7 +75,8 @@ extension QuotaHandle {
             ledger.budgetCells.map { $0.name(database: key.database).withView { cells.element($0).describe()?.stamp } }
             + [isThere ? key.describe()?.stamp : nil]
         let since = stamps.reduce(account.orphanedMilliseconds ?? now.stamp) { max($0, $1?.unixMilliseconds ?? 0) }
-        (account.orphanedMilliseconds, account.nextUpkeepMilliseconds) = (since, now.steady)
+        account.orphanedMilliseconds = since
+        account.nextUpkeepMilliseconds = now.steady
         guard key.partition.pointee.isStandalone || key.partition.pointee.settleCut.unixMilliseconds > since else {
             return true
         }

@@ -51,7 +51,8 @@ public struct GroupHandle {
         // delivered entries ahead of their frames, those ids may still be in flight.
         let isGapless = !stream.cells.key.partition.pointee.holdsAhead
         stream.forEachLane { last, places in
-            var (taken, passed) = (0, 0)
+            var taken = 0
+            var passed = 0
             for gap in offer.progress.handedOut.gaps(lane: last.lane, above: start.floor)
             where taken < limit && passed < Turns.reach {
                 let open = stream.narrow(places, to: gap, last)
@@ -117,7 +118,8 @@ public struct GroupHandle {
         let end = stream.places(under: StreamName.pending.prefix(name)).upperBound
         let hasReclaimed = !stream.places(under: StreamName.reclaimed.prefix(name)).isEmpty
         stream.cells.visit(stream.place(of: StreamName.pending.prefix(name, then: id.bytes))..<end) { cell in
-            let (id, first) = (StreamID(endOf: cell.name), StreamClaim(stream.bytes(cell.value)))
+            let id = StreamID(endOf: cell.name)
+            let first = StreamClaim(stream.bytes(cell.value))
             return body(id, hasReclaimed ? latest(of: id, first) : first)
         }
     }
@@ -186,7 +188,8 @@ public struct GroupHandle {
 
     /// Creates the consumer where there is none.
     public func see(_ consumer: [UInt8], isActive: Bool) {
-        let (known, now) = (times(of: consumer), nowMilliseconds)
+        let known = times(of: consumer)
+        let now = nowMilliseconds
         if let known, abs(now - (isActive ? known.activeMilliseconds : known.seenMilliseconds)) < Self.timesMilliseconds
         {
             return

@@ -15,7 +15,9 @@ public struct IdempotenceHandle {
     /// `standard` applies unless XCFGSET has set the stream's limits.
     public init(_ stream: StreamHandle, standard: IdempotenceLimits) {
         let own: IdempotenceLimits? = stream.read(IdempotenceLimits.name)
-        (self.stream, limits, hasOwnLimits) = (stream, own ?? standard, own != nil)
+        self.stream = stream
+        limits = own ?? standard
+        hasOwnLimits = own != nil
     }
 
     /// Whether the stream has ever had a record, or has limits of its own.
@@ -78,7 +80,8 @@ public struct IdempotenceHandle {
         var sum = IdempotenceCounts(added: 0, duplicates: 0)
         stream.forEachCell(under: [StreamName.idempotenceCounts.rawValue]) { _, value in
             let share = IdempotenceCounts(value)
-            (sum.added, sum.duplicates) = (sum.added &+ share.added, sum.duplicates &+ share.duplicates)
+            sum.added &+= share.added
+            sum.duplicates &+= share.duplicates
         }
         return sum
     }

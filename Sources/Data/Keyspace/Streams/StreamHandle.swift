@@ -123,7 +123,8 @@ public struct StreamHandle {
     public func entries(
         _ ids: ClosedRange<StreamID> = StreamID.zero...StreamID.max, limit: Int = .max, reversed: Bool = false
     ) -> [StreamEntry] {
-        var (found, lanes) = ([StreamEntry](), 0)
+        var found = [StreamEntry]()
+        var lanes = 0
         var copies: StreamEntryCopies?
         forEachLane { last, places in
             let all = narrow(places, to: ids, last)
@@ -193,7 +194,10 @@ public struct StreamHandle {
         var isLedgerNews = false
         for entry in entries {
             if entry.number >= ledger.number(of: entry.lane) { isLedgerNews = true }
-            if areDeleted, entry.id > ledger.highestDeleted { (ledger.highestDeleted, isLedgerNews) = (entry.id, true) }
+            if areDeleted, entry.id > ledger.highestDeleted {
+                ledger.highestDeleted = entry.id
+                isLedgerNews = true
+            }
         }
         if isLedgerNews { keep(ledger) }
         for entry in entries { StreamName.withEntry(entry.id, lane: entry.lane) { _ = removeCell($0) } }

@@ -22,7 +22,8 @@ extension StreamHandle {
     public func orderedCount(
         of entries: [StreamEntry], patienceMilliseconds: Int64, isMember: (_ node: UInt8) -> Bool
     ) -> Int {
-        let (partition, now) = (cells.key.partition, cells.key.nowMilliseconds)
+        let partition = cells.key.partition
+        let now = cells.key.nowMilliseconds
         let heard = partition.pointee.causal.fences.stamps.filter {
             $0.replica.node != partition.pointee.replica.node && now - $0.unixMilliseconds < patienceMilliseconds
         }

@@ -85,7 +85,9 @@ struct InPlaceString {
         guard key.collection == nil, !key.isStandalone, let entry = key.slot?.entry, entry.kind == .general,
             !entry.isGone, entry.stamp > key.partition.pointee.settleCut, !key.hasRival
         else { return nil }
-        (self.key, self.entry, general) = (key, entry, entry.general.takeUnretainedValue())
+        self.key = key
+        self.entry = entry
+        general = entry.general.takeUnretainedValue()
         guard general.state.isWhole(at: key.nowMilliseconds) else { return nil }
     }
 

@@ -53,7 +53,8 @@ struct MarkedValue {
     static func with(_ state: KeyState, _ body: (MarkedValue) -> Void) -> Bool {
         guard let marks = CompactLifetime(state.lifetime), !marks.isBlank else { return false }
         var value = MarkedValue()
-        (value.modified, value.marks) = (state.modified, marks)
+        value.modified = state.modified
+        value.marks = marks
         if state.cell.isBlank {
             body(value)
             return true
@@ -61,7 +62,8 @@ struct MarkedValue {
         guard let base = state.cell.bases.first, base.value.count < Limits.sharedValueBytesMin,
             KeyState(modified: base.dot, cell: state.cell, lifetime: Lifetime()).compact != nil
         else { return false }
-        (value.winner, value.isSetSettled) = (WinningSet(dot: base.dot, deadline: base.deadline), base.isSettled)
+        value.winner = WinningSet(dot: base.dot, deadline: base.deadline)
+        value.isSetSettled = base.isSettled
         guard value.winner != nil, value.isWhole else { return false }
         base.value.withView {
             value.text = $0

@@ -24,7 +24,8 @@ public final class OrderedNames {
         self.database = database
         var sorted: [Name] = []
         for name in names.sorted(by: Self.precedes) where name != sorted.last { sorted.append(name) }
-        (count, nameBytes) = (sorted.count, sorted.reduce(0) { $0 + $1.count })
+        count = sorted.count
+        nameBytes = sorted.reduce(0) { $0 + $1.count }
         let step = Self.leafNamesMax / 2
         leaves = stride(from: 0, to: count, by: step).map { Array(sorted[$0..<min($0 + step, sorted.count)]) }
     }
@@ -34,7 +35,8 @@ public final class OrderedNames {
     }
 
     private static func countBefore(_ count: Int, _ isBefore: (Int) -> Bool) -> Int {
-        var (low, high) = (0, count)
+        var low = 0
+        var high = count
         while low < high {
             let middle = (low + high) / 2
             if isBefore(middle) { low = middle + 1 } else { high = middle }
@@ -50,7 +52,9 @@ public final class OrderedNames {
 
     func insert(_ name: ByteView) {
         if leaves.isEmpty {
-            (leaves, count, nameBytes) = ([[name.array]], 1, name.count)
+            leaves = [[name.array]]
+            count = 1
+            nameBytes = name.count
             return
         }
         let (leaf, index) = place(of: name)
@@ -86,13 +90,16 @@ public final class OrderedNames {
     fileprivate func prune(keeping isPresent: (ByteView) -> Bool) {
         if leaves.isEmpty { return }
         let leaf = nextLeafToPrune % leaves.count
-        var (removedCount, removedBytes) = (0, 0)
+        var removedCount = 0
+        var removedBytes = 0
         leaves[leaf].removeAll { name in
             if name.withView(isPresent) { return false }
-            (removedCount, removedBytes) = (removedCount + 1, removedBytes + name.count)
+            removedCount += 1
+            removedBytes += name.count
             return true
         }
-        (count, nameBytes) = (count - removedCount, nameBytes - removedBytes)
+        count -= removedCount
+        nameBytes -= removedBytes
         nextLeafToPrune = leaf + 1
         guard leaves[leaf].isEmpty || leaf > 0 && leaves[leaf - 1].count + leaves[leaf].count < Self.leafNamesMax / 2
         else { return }

@@ -90,7 +90,8 @@ struct WaitingCounters {
     /// Prefetches the entries of the next eight items, and the buckets of the eight after them.
     func prefetch(upTo cut: Stamp, isFirst: Bool, _ tables: UnsafeMutablePointer<Table>) {
         func isDue(_ index: Int) -> Bool { line[index].tick <= cut.tick && line[index].type == .string }
-        let (middle, end) = (min(head + 8, line.count), min(head + 16, line.count))
+        let middle = min(head + 8, line.count)
+        let end = min(head + 16, line.count)
         for index in (isFirst ? head : middle)..<end where isDue(index) {
             tables[Int(line[index].database)].prefetchBucket(line[index].hash)
         }

@@ -30,7 +30,9 @@ struct WaitingKeys {
     mutating func prune(in partition: borrowing Partition) {
         guard pruning.isDue(count: count, liveMax: partition.owningEntries) else { return }
         let kept = order.filter { key in key.withPlace { partition.looseEntry(at: $0)?.kind == .general } }
-        (order, members, names) = ([], [], SharedKeyNames())
+        order = []
+        members = []
+        names = SharedKeyNames()
         for key in kept { insert(key) }
         pruning.note(kept: count)
     }

@@ -67,8 +67,12 @@ public final class JoinWalk {
         }
         endRun()
         guard let document else { return nil }
-        (self.state, self.document, self.names, self.sizes) = (state, document, names, sizes)
-        (self.partition, self.largeCellsMin) = (partition, largeCellsMin)
+        self.state = state
+        self.document = document
+        self.names = names
+        self.sizes = sizes
+        self.partition = partition
+        self.largeCellsMin = largeCellsMin
     }
 
     public var latestStamp: Stamp { document.latestStamp }
@@ -118,11 +122,13 @@ public final class JoinWalk {
             case .name: break
             case .general: differences.entries.append(place)
             case .plain(let plain):
-                var (isSame, isReplaced, isThere) = (false, false, false)
+                var isSame = false
+                var isReplaced = false
+                var isThere = false
                 partition.pointee.withEntry(at: plain.place) { own in
-                    (isSame, isReplaced, isThere) = (
-                        own?.isSame(as: plain) == true, replaces(plain, own, slice), own != nil
-                    )
+                    isSame = own?.isSame(as: plain) == true
+                    isReplaced = replaces(plain, own, slice)
+                    isThere = own != nil
                 }
                 if isSame { break }
                 let isStaged =
@@ -130,7 +136,8 @@ public final class JoinWalk {
                     && collection(of: plain.place)?.stage(plain, at: place, replaces: isThere, context) == true
                 if !isStaged { differences.entries.append(place) }
             }
-            (place.offset, place.bookmark) = (reader.offset, reader.bookmark)
+            place.offset = reader.offset
+            place.bookmark = reader.bookmark
         }
         return place
     }

@@ -29,9 +29,8 @@ final class JoinedCollection {
 
         init(_ key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>) {
             let found = key.withPlace { partition.pointee.findCollection(of: $0) }
-            (latest, cellCount) = (
-                found?.pointee.latest ?? .zero, (found?.pointee.storage.count ?? 0) - (found?.marksCell == nil ? 0 : 1)
-            )
+            latest = found?.pointee.latest ?? .zero
+            cellCount = (found?.pointee.storage.count ?? 0) - (found?.marksCell == nil ? 0 : 1)
         }
     }
 
@@ -46,7 +45,8 @@ final class JoinedCollection {
     private var earliestStaged = Stamp.distantFuture
 
     init(_ key: DatabaseKey, cellsExpected: Int, in partition: UnsafeMutablePointer<Partition>) {
-        (self.key, self.partition) = (key, partition)
+        self.key = key
+        self.partition = partition
         version = Version(key, partition)
         staged = StagedCollection(key.type, database: key.database, in: partition)
         // Reserve now, so that no slice has to copy a growing array.
@@ -56,7 +56,8 @@ final class JoinedCollection {
 
     func noteAbsent(_ entry: Entry, _ place: CellPlace, _ sender: StateContext) {
         var cell = key
-        (cell.part, cell.element) = (place.part, place.element.array)
+        cell.part = place.part
+        cell.element = place.element.array
         differences.absent.append(cell)
         if entry.isSeen(by: sender) { droppedCount += 1 }
     }

@@ -62,7 +62,9 @@ public struct KeyStates {
         precondition(partition.pointee.draftStamp.isZero, "states arrived while a frame is being drafted")
         guard version == StateExport.version else { return bytes.isEmpty ? .malformed : .unknownVersion(version) }
         let databases = partition.pointee.databaseCount
-        var (check, cells, adopted) = (self, self, 0)
+        var check = self
+        var cells = self
+        var adopted = 0
         while check.next(databases: databases) != nil {}
         guard check.reader.isValid else { return .malformed }
         if check.reader.latestStamp > limit { return .ahead(check.reader.latestStamp) }

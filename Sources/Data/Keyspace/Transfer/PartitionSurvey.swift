@@ -59,7 +59,8 @@ public struct PartitionSurvey {
         }
         versions = present
         invalidations = partition.pointee.digestCache.invalidations
-        var (cursor, steps) = (cursor, 0)
+        var cursor = cursor
+        var steps = 0
         let subject = subject
         var exported = ByteBuffer(capacity: 16)
         while steps < stepsMax, !cursor.isAtEnd(partition) {

@@ -31,7 +31,8 @@ public final class StagedBase {
 
     /// Needs no lock.
     public func load(_ piece: ByteView, _ joining: borrowing ExecutionContext) {
-        (context.pointee.nowMilliseconds, context.pointee.access) = (joining.nowMilliseconds, joining.access)
+        context.pointee.nowMilliseconds = joining.nowMilliseconds
+        context.pointee.access = joining.access
         do { try loader?.load(piece, context) } catch { loader.take()?.abandon() }
     }
 
@@ -47,7 +48,8 @@ public final class StagedBase {
         partition.pointee.exchangeCells(with: &staged.pointee)
         partition.pointee.causal.clock.observe(loaded.latestWrite)
         joining.pointee.announcements += context.pointee.announcements
-        (joiner.partition, joiner.context) = (partition, joining)
+        joiner.partition = partition
+        joiner.context = joining
         joiner.finish(latestWrite: loaded.latestWrite)
         return .joined(keysChanged: joiner.keysChanged)
     }

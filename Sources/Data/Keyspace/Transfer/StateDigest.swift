@@ -129,7 +129,11 @@ struct KeySum: Equatable, Sendable {
     mutating func begin(_ place: CellPlace) {
         name.removeAll(keepingCapacity: true)
         name.append(contentsOf: UnsafeBufferPointer(start: place.key.start, count: place.key.count))
-        (database, type, sum, cellCount, deadline) = (place.database, place.type, 0, 0, nil)
+        database = place.database
+        type = place.type
+        sum = 0
+        cellCount = 0
+        deadline = nil
     }
 
     /// `deadline`: that of a string, or the value of the cell of a collection's deadline.

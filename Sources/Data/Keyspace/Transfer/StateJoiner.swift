@@ -63,7 +63,9 @@ struct StateJoiner {
         _ head: StateHead, _ known: StateContext, keepsNames: Bool, _ partition: UnsafeMutablePointer<Partition>,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
-        (self.partition, self.context, faults) = (partition, context, partition.pointee.faults)
+        self.partition = partition
+        self.context = context
+        faults = partition.pointee.faults
         var head = head
         if faults.contains(.joinForgetsPending) {
             head.context.deferred = Deferred()
@@ -107,7 +109,8 @@ struct StateJoiner {
     }
 
     private func rule(_ context: StateContext) -> StateJoin {
-        var (here, there) = (known, context)
+        var here = known
+        var there = context
         there.deferred = head.context.deferred
         there.pendingClears = head.context.pendingClears
         if faults.contains(.joinIgnoresPast) {
@@ -205,7 +208,10 @@ struct StateJoiner {
     private mutating func join(_ theirs: KeyState, _ handle: KeyHandle, _ rule: StateJoin) {
         var mine = handle.state
         var theirs = theirs
-        if faults.contains(.joinIgnoresPast) { (mine, theirs) = (mine.named(), theirs.named()) }
+        if faults.contains(.joinIgnoresPast) {
+            mine = mine.named()
+            theirs = theirs.named()
+        }
         var joined = mine
         rule.join(&joined, theirs, of: DatabaseKey(handle.place))
         guard joined != mine else {

@@ -27,7 +27,8 @@ public struct StateLoader {
         var slices = piece
         if head.isEmpty {
             let reader = try StateReader(piece, databases: partition.pointee.databaseCount)
-            (head, slices) = (piece.slice(0, reader.offset).array, piece.dropFirst(reader.offset))
+            head = piece.slice(0, reader.offset).array
+            slices = piece.dropFirst(reader.offset)
             let known = partition.pointee.causal.stateContext
             if !known.hasApplied(reader.head.context) {
                 joiner = StateJoiner(reader.head, known, keepsNames: false, partition, context)

@@ -141,7 +141,8 @@ public struct IdentityFile<D: Disk>: ~Copyable {
             try IdentityFormat.replace(path, in: directory, new, sequence: sequence + 1, capacity: capacity, on: disk)
             let replaced = try disk.open(path, for: .writing, permissions: FileNames.filePermissions)
             disk.close(file)
-            (file, isSpaceReserved) = (replaced, false)
+            file = replaced
+            isSpaceReserved = false
         } else {
             for copy in 0..<2 {
                 let offset = IdentityFormat.headerBytes + copy * capacity

@@ -80,7 +80,8 @@ public struct LogArchive {
 
     public func forEachBatch(inSegmentAt index: Int, _ body: (LogBatch) throws -> Void) throws {
         let segment = segments[index]
-        var (offset, position) = (LogSegmentHeader.byteCount, segment.header.position)
+        var offset = LogSegmentHeader.byteCount
+        var position = segment.header.position
         while case .batch(let header) = segment.readBatch(at: offset, position: position, []) {
             let content = segment.contents.view.slice(offset + LogBatchHeader.byteCount, header.length)
             try body(LogBatch(header: header, segment: segment.number, fileOffset: offset, content: content))

@@ -53,7 +53,8 @@ public struct LogTail<D: Disk>: ~Copyable {
         guard let file else { return nil }
         let bound = exchange(&contentBytesMax, with: .max)
         defer { contentBytesMax = bound }
-        (offset, position) = (batch.fileOffset, batch.position)
+        offset = batch.fileOffset
+        position = batch.position
         return try readBatch(file)
     }
 
@@ -125,8 +126,12 @@ public struct LogTail<D: Disk>: ~Copyable {
     }
 
     private mutating func hasBatch(_ file: DiskFile) throws(StorageError) -> Bool {
-        let (offset, position) = (offset, position)
-        defer { (self.offset, self.position) = (offset, position) }
+        let offset = offset
+        let position = position
+        defer {
+            self.offset = offset
+            self.position = position
+        }
         return try readBatch(file) != nil
     }
 

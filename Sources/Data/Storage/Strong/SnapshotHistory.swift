@@ -8,7 +8,8 @@ public struct SnapshotRetention: Sendable {
     public var reachUnixMilliseconds: Int64
 
     public init(count: Int, reachUnixMilliseconds: Int64) {
-        (self.count, self.reachUnixMilliseconds) = (count, reachUnixMilliseconds)
+        self.count = count
+        self.reachUnixMilliseconds = reachUnixMilliseconds
     }
 }
 
@@ -38,7 +39,8 @@ struct SnapshotHistory<D: Disk> {
     private(set) var kept: [EarlierCheckpoint]
 
     init(_ paths: StrongPaths, on disk: D) throws(StorageError) {
-        (self.paths, self.disk) = (paths, disk)
+        self.paths = paths
+        self.disk = disk
         kept = try EarlierCheckpoint.list(paths, on: disk)
     }
 

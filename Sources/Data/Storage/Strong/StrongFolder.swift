@@ -42,7 +42,8 @@ public struct StrongFolder<D: Disk> {
         StrongSnapshotFile.appendPreamble(to: &out)
         for chunk in chunks { StrongSnapshotFile.append(chunk, to: &out) }
         var checkpoint = StrongCheckpoint()
-        (checkpoint.label, checkpoint.restoredBytes) = (label, out.count)
+        checkpoint.label = label
+        checkpoint.restoredBytes = out.count
         let store = StrongStore(in: directory, on: disk)
         try store.create(StrongPaths(keyspace, in: directory), VoterID(rawValue: 0)) { (target) throws(StorageError) in
             try disk.replace(target.restored, in: target.folder, with: out.view)
@@ -98,7 +99,8 @@ public struct StrongFolder<D: Disk> {
         self.disk = disk
         (voter, isCopy) = try VoterFile.read(paths, on: disk)
         checkpoint = try StrongCheckpoint(earlier.map(paths.earlier) ?? paths.checkpoint, on: disk)
-        (promised, commit) = (checkpoint.promised, checkpoint.commit)
+        promised = checkpoint.promised
+        commit = checkpoint.commit
         outline = LogOutline(after: checkpoint.snapshot?.mark)
         let directory = DataDirectory(folder: paths.folder, on: disk)
         let files: LogFiles
@@ -132,7 +134,8 @@ public struct StrongFolder<D: Disk> {
                 commit = max(commit, index)
                 outline.evict(through: index, keepingBytes: 0)
             case .entry:
-                let (index, item) = (reader.boundedNumber(), reader.logItem())
+                let index = reader.boundedNumber()
+                let item = reader.logItem()
                 guard outline.admits(index) else { throw malformed(batch) }
                 outline.put(item, at: index)
                 places.removeLast(places.count - (index - outline.snapshotIndex - 1))

@@ -120,9 +120,13 @@ struct StrongCheckpoint {
     init(_ path: String, on disk: some Disk) throws(StorageError) {
         let isValid = try disk.readChecked(path, Self.magic, what: "a checkpoint").withView { bytes in
             var reader = ByteReader(bytes)
-            (promised, commit) = (reader.ballot(), reader.boundedNumber())
-            (logStart, durable, lastSegment) = (reader.varint(), reader.varint(), reader.varint())
-            (label, restoredBytes) = (reader.lengthPrefixed().array, reader.boundedNumber())
+            promised = reader.ballot()
+            commit = reader.boundedNumber()
+            logStart = reader.varint()
+            durable = reader.varint()
+            lastSegment = reader.varint()
+            label = reader.lengthPrefixed().array
+            restoredBytes = reader.boundedNumber()
             let number = UInt64(reader.boundedNumber())
             if number > 0 { snapshot = (number, reader.snapshotMark(), reader.boundedNumber()) }
             return reader.isValid && reader.isAtEnd

@@ -43,7 +43,10 @@ public final class StrongStore<D: Disk> {
             let slot = slots.first { $0.keyspace == request.keyspace } ?? Slot(request.keyspace)
             if !slots.contains(where: { $0 === slot }) { slots.append(slot) }
             // Removal must not wait behind writes that need the space which it frees.
-            if case .remove = request.operation, slot.isFull { (slot.operations, slot.changeCount) = ([], 0) }
+            if case .remove = request.operation, slot.isFull {
+                slot.operations = []
+                slot.changeCount = 0
+            }
             slot.operations.append(request.operation)
         }
         for slot in slots where !slot.operations.isEmpty || slot.isFull {
@@ -122,7 +125,8 @@ public final class StrongStore<D: Disk> {
         case .removeDraft: slot.writer?.removeDraft()
         case .open(let newVoter, let label): try open(slot, newVoter: newVoter, label: label)
         case .remove:
-            (slot.writer, slot.unsyncedWriteCount) = (nil, 0)
+            slot.writer = nil
+            slot.unsyncedWriteCount = 0
             try remove(StrongPaths(slot.keyspace, in: directory))
         case .setAside: try setAside(slot)
         case .copy(let keyspace, let newVoter, let changes):

@@ -43,8 +43,11 @@ final class StrongWriter<D: Disk> {
         self.disk = disk
         history = try SnapshotHistory(folder.paths, on: disk)
         self.segmentBytes = segmentBytes
-        (paths, checkpoint, places) = (folder.paths, folder.checkpoint, folder.places)
-        (promised, commit) = (folder.promised, folder.commit)
+        paths = folder.paths
+        checkpoint = folder.checkpoint
+        places = folder.places
+        promised = folder.promised
+        commit = folder.commit
         unopenedLog = folder.log
         // A killed process may have renamed the checkpoint without syncing the directory.
         try disk.syncDirectory(paths.folder)
@@ -107,19 +110,22 @@ final class StrongWriter<D: Disk> {
     private func appendBatch() throws(StorageError) {
         guard !batch.isEmpty else { return }
         try openLog()
-        let (view, position) = (batch.view, writer?.endPosition ?? 0)
+        let view = batch.view
+        let position = writer?.endPosition ?? 0
         do {
             try writer?.append(view, entryCount: batchRecordCount, unixMilliseconds: unixMilliseconds)
         } catch {
             throw writer?.isStopped == true ? stopping(error) : error
         }
-        let (segment, end) = (writer?.segmentNumber ?? 0, writer?.current?.offset ?? 0)
+        let segment = writer?.segmentNumber ?? 0
+        let end = writer?.current?.offset ?? 0
         for index in places.indices.suffix(unplacedCount) {
             places[index] = EntryPlace(
                 segment: segment, batch: end - view.count - LogBatchHeader.byteCount..<end,
                 position: position + places[index].position)
         }
-        (unplacedCount, batchRecordCount) = (0, 0)
+        unplacedCount = 0
+        batchRecordCount = 0
         batch.removeAll()
         batch.shrink(to: 4 * Self.batchBytesMax)
     }
@@ -144,8 +150,10 @@ final class StrongWriter<D: Disk> {
     /// Call only when the log is synced.
     private func writeCheckpoint(_ change: (inout StrongCheckpoint) -> Void) throws(StorageError) {
         var next = checkpoint
-        (next.promised, next.commit) = (promised, commit)
-        (next.durable, next.lastSegment) = (writer?.endPosition ?? 0, writer?.segmentNumber ?? 0)
+        next.promised = promised
+        next.commit = commit
+        next.durable = writer?.endPosition ?? 0
+        next.lastSegment = writer?.segmentNumber ?? 0
         change(&next)
         try next.write(paths, on: disk)
         checkpoint = next
@@ -239,9 +247,13 @@ final class StrongWriter<D: Disk> {
         while !keepsLog, !history.kept.isEmpty { try history.removeOldest() }
         if keepsLog, retention != nil { try history.add(checkpoint, unixMilliseconds: unixMilliseconds) }
         try writeCheckpoint {
-            ($0.snapshot, $0.logStart, $0.commit) = ((number, mark, draft.byteCount), start, committed)
+            $0.snapshot = (number, mark, draft.byteCount)
+            $0.logStart = start
+            $0.commit = committed
         }
-        (places, commit, self.draft) = (kept, committed, nil)
+        places = kept
+        commit = committed
+        self.draft = nil
         disk.close(draft.file)
         do {
             if try !shortenHistory() { try removeUnneededFiles() }

@@ -145,7 +145,8 @@ private func describe(_ selector: Selector, _ reply: inout ReplyWriter) {
 
 @Sendable
 private func aclSetUser(_ call: inout Invocation) throws(CommandError) {
-    let (name, words) = (call.arguments[2].array, Array(call.arguments.words[3...]))
+    let name = call.arguments[2].array
+    let words = Array(call.arguments.words[3...])
     guard name.isOneWord, !name.isEmpty else { throw .fixed("ERR Usernames can't contain spaces or null characters") }
     let rules = try call.node.users.edited(name, by: words)
     // Bounded because every fact repeats the name and every node reads all facts on each edit.
@@ -204,7 +205,8 @@ private func aclLog(_ call: inout Invocation) throws(CommandError) {
         return call.reply.ok()
     }
     let count = call.arguments.count == 3 ? max(Int(try call.arguments.integer(2)), 0) : 10
-    let (log, now) = (call.node.users.log.withLock { $0 }, call.nowMilliseconds)
+    let log = call.node.users.log.withLock { $0 }
+    let now = call.nowMilliseconds
     log.write(latest: count, to: &call.reply, nowMilliseconds: now)
 }
 

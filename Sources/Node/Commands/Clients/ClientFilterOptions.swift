@@ -6,12 +6,14 @@ import A2RESP
 extension ClientFilter {
     init(_ call: borrowing Invocation, isForKill: Bool) throws(CommandError) {
         self.init()
-        (protocolVersion, skipsCaller) = (call.reply.protocolVersion, isForKill)
+        protocolVersion = call.reply.protocolVersion
+        skipsCaller = isForKill
         let arguments = call.arguments
         var index = 2
         while index < arguments.count {
             guard index + 1 < arguments.count else { throw .syntax }
-            let (word, value) = (arguments[index].string.lowercased(), arguments[index + 1])
+            let word = arguments[index].string.lowercased()
+            let value = arguments[index + 1]
             let isInverted = word.hasPrefix("not-") && !["not-maxage", "not-idle", "not-skipme"].contains(word)
             let name = isInverted ? String(word.dropFirst(4)) : word
             index += 2

@@ -157,7 +157,8 @@ private func hello(_ call: inout Invocation) throws(CommandError) {
     let request = try HelloRequest(call.arguments)
     if let credentials = request.credentials { try call.logIn(credentials.user, password: credentials.password) }
     guard call.session.isAuthenticated else { throw HelloRequest.notAuthenticated }
-    let (session, reply) = (call.sessionPointer, call.replyPointer)
+    let session = call.sessionPointer
+    let reply = call.replyPointer
     request.apply(to: &session.pointee, &reply.pointee, mode: "standalone", role: "master")
 }
 
@@ -170,7 +171,8 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.session.isNoEvict = false
     call.session.isNoTouch = false
     call.session.strong.readMode = .consistent
-    (call.session.spread.readsAtAnyHolder, call.session.spread.seesWholeKeyspace) = (false, false)
+    call.session.spread.readsAtAnyHolder = false
+    call.session.spread.seesWholeKeyspace = false
     call.session.consistency = nil
     call.sessionPointer.pointee.begin(on: call.node)
     call.reply.protocolVersion = 2

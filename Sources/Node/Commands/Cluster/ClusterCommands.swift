@@ -98,7 +98,8 @@ private func ownID(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func information(_ call: inout Invocation) throws(CommandError) {
     let map = SlotMap(call.node, for: call.session)
-    let (count, failed) = (map.homes.count, Slots.count - map.slotCount)
+    let count = map.homes.count
+    let failed = Slots.count - map.slotCount
     let fields = [
         "state:\(failed == 0 ? "ok" : "fail")", "slots_assigned:\(Slots.count)", "slots_ok:\(Slots.count - failed)",
         "slots_pfail:0", "slots_fail:\(failed)",
@@ -109,7 +110,8 @@ private func information(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func nodes(_ call: inout Invocation) throws(CommandError) {
-    let (own, now) = (call.node.replica.node, call.nowMilliseconds)
+    let own = call.node.replica.node
+    let now = call.nowMilliseconds
     let lines = SlotMap(call.node, for: call.session).homes.map { home in
         "\(home.id) \(home.host):\(home.port)@0 \(home.number == own ? "myself," : "")master - 0 \(now) \(home.number) connected"
             + home.slots.map { " \($0.lowerBound)-\($0.upperBound)" }.joined() + "\n"
@@ -189,7 +191,10 @@ private final class SlotWalk: Walk {
     private let found = BulkList()
 
     init(_ slot: Int, database: Int, limit: Int?, listable: ListableKeys?) {
-        (self.slot, self.database, self.limit, self.listable) = (slot, database, limit, listable)
+        self.slot = slot
+        self.database = database
+        self.limit = limit
+        self.listable = listable
         super.init()
         partition = slot / Slots.perPartition
     }

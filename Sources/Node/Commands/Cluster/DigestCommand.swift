@@ -148,7 +148,9 @@ private final class DigestWalk: Walk {
     override func visit(_ visit: inout PartitionVisit) {
         if let partition, !visit.hasData {
             absent.insert(partition)
-            (database, position, large) = (0, 0, [])
+            database = 0
+            position = 0
+            large = []
             return scope.partition == nil ? advance() : (self.partition = nil)
         }
         var bucketsLeft = visit.bucketsMax
@@ -174,7 +176,8 @@ private final class DigestWalk: Walk {
 
     private func addBucketOfLarge(_ visit: PartitionVisit) {
         var (line, part, position) = large.removeLast()
-        let (database, name) = (line.database, line.key)
+        let database = line.database
+        let name = line.key
         let next = name.withView {
             visit.key($0, database: database).peekCollection()?.addFingerprints(
                 from: position, key: clusterKey, to: &line.fingerprint)

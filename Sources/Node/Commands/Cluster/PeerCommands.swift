@@ -183,10 +183,10 @@ private func sync(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func expel(_ call: inout Invocation) throws(CommandError) {
-    let (arguments, options) = (call.arguments, 2..<call.arguments.count)
-    let (isForced, isDead) = (
-        options.contains { arguments.isWord($0, "force") }, options.contains { arguments.isWord($0, "dead") }
-    )
+    let arguments = call.arguments
+    let options = 2..<call.arguments.count
+    let isForced = options.contains { arguments.isWord($0, "force") }
+    let isDead = options.contains { arguments.isWord($0, "dead") }
     guard options.count == (isForced ? 1 : 0) + (isDead ? 1 : 0) else { throw .syntax }
     let number = try call.nodeNumber(1)
     if number == Int64(call.node.replica.node) {

@@ -45,7 +45,8 @@ private func placement(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count <= 2 else { throw .syntax }
     let single = try call.arguments.number(1, below: Slots.partitionCount, "ERR partition must be between 0 and 255")
     if call.arguments.count == 2, single == nil { throw .notInteger }
-    let (report, isEncrypted) = (PlacementReport(call.node), call.session.isEncrypted)
+    let report = PlacementReport(call.node)
+    let isEncrypted = call.session.isEncrypted
     if let single { return call.reply.partition(single, report) }
     call.reply.map(6)
     call.reply.field("spread", report.isSpread ? 1 : 0)

@@ -32,8 +32,10 @@ struct PlacementReport {
     private let homes: [UInt8]
 
     init(_ node: Node) {
-        let (view, isSpread) = (node.cluster.holdings.view, node.cluster.holdings.isSpread)
-        let (cluster, regionName) = (node.cluster.withLock { $0 }, node.settings.text(.region))
+        let view = node.cluster.holdings.view
+        let isSpread = node.cluster.holdings.isSpread
+        let cluster = node.cluster.withLock { $0 }
+        let regionName = node.settings.text(.region)
         own = Member(
             id: node.replica.node, name: node.name, region: regionName, options: cluster.placement, isUp: true,
             peer: nil,
@@ -48,7 +50,9 @@ struct PlacementReport {
         byID[own.id] = own
         members = byID.values.sorted { $0.id < $1.id }
         region = members.filter { $0.region == regionName }
-        (self.isSpread, self.cluster, waits) = (isSpread, cluster, view.waits)
+        self.isSpread = isSpread
+        self.cluster = cluster
+        waits = view.waits
         homes = node.cluster.routing.homes
         plan = isSpread ? node.cluster.plans.current : nil
     }
@@ -71,7 +75,8 @@ struct PlacementReport {
     }
 
     var fields: InfoReport.Fields {
-        let (partitions, holding) = (0..<Slots.partitionCount, own.holding ?? .everything)
+        let partitions = 0..<Slots.partitionCount
+        let holding = own.holding ?? .everything
         let phases = [HoldingPhase.filling, .serving, .confirmed, .leaving].map {
             ("a2_partitions_\($0.name)", "\(holding.partitions(in: $0).count)")
         }

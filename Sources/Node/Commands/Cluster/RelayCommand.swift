@@ -42,7 +42,9 @@ public struct RelayedCommand {
 @Sendable
 private func relay(_ call: inout Invocation) throws(CommandError) {
     let commands = try relayedWords(call.arguments)
-    let (node, session, now) = (call.node, call.sessionPointer, call.nowMilliseconds)
+    let node = call.node
+    let session = call.sessionPointer
+    let now = call.nowMilliseconds
     for words in commands {
         var refusal: CommandError?
         try RelayedCommand(words).call.forEach {
@@ -56,7 +58,8 @@ private func relay(_ call: inout Invocation) throws(CommandError) {
 }
 
 private func relayedWords(_ arguments: Arguments) throws(CommandError) -> [[[UInt8]]] {
-    var (commands, index) = ([[[UInt8]]](), 2)
+    var commands = [[[UInt8]]]()
+    var index = 2
     guard (2..<arguments.count).reduce(0, { $0 + arguments[$1].count }) <= RelayRequest.bytesMax else {
         throw .fixed("ERR the relayed commands are larger than 1 MB")
     }

@@ -41,7 +41,8 @@ private func followRow(_ name: StaticString, since: StaticString, _ summary: Sta
 
 @Sendable
 private func follow(_ call: inout Invocation) throws(CommandError) {
-    let (arguments, node) = (call.arguments, call.node)
+    let arguments = call.arguments
+    let node = call.node
     let isForced = arguments.count == 4 && arguments.isWord(3, "force")
     guard arguments.count == 3 || isForced else { throw .syntax }
     if let gate = node.systemGate { throw .built(gate.text) }
@@ -74,7 +75,9 @@ private final class OrderWalk: Walk {
     private var isUnchanged = false
 
     init(_ order: SourceOrder?, isForced: Bool, _ node: Node) {
-        (self.order, self.isForced, self.node) = (order, isForced, node)
+        self.order = order
+        self.isForced = isForced
+        self.node = node
     }
 
     override func visit(_ visit: inout PartitionVisit) {
@@ -84,7 +87,10 @@ private final class OrderWalk: Walk {
         }
         for database in 0..<node.clientDatabaseCount { keyCount += visit.keyCount(database: database) }
         advance()
-        if partition == nil { (partition, hasCounted) = (StoredSource.partition, true) }
+        if partition == nil {
+            partition = StoredSource.partition
+            hasCounted = true
+        }
     }
 
     private func store(in stored: StoredSource) {
@@ -160,7 +166,8 @@ extension SourceReport {
 extension ReplicaReport {
     /// Monitors subtract this from master_repl_offset. The replica's own offset counts other bytes, those of its link.
     func offset(in node: Node) -> UInt64 {
-        let (end, missing) = (node.backlog.end, max(sentOffset - acknowledgedOffset, 0) + Int64(pendingKeys))
+        let end = node.backlog.end
+        let missing = max(sentOffset - acknowledgedOffset, 0) + Int64(pendingKeys)
         return isOnline ? end - min(UInt64(missing), end) : 0
     }
 }

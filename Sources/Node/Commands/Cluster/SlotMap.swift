@@ -18,8 +18,11 @@ struct SlotMap {
     private(set) var homes: [Home]
 
     init(_ node: Node, for session: borrowing Session) {
-        let (report, settings, isEncrypted) = (node.cluster.withLock { $0 }, node.settings, session.isEncrypted)
-        let (routed, region) = (node.cluster.routing.homes, settings.text(.region))
+        let report = node.cluster.withLock { $0 }
+        let settings = node.settings
+        let isEncrypted = session.isEncrypted
+        let routed = node.cluster.routing.homes
+        let region = settings.text(.region)
         // If all holders of a partition in this region are unreachable, one in another region serves it.
         let peers = report.peers.filter { $0.isPresent && ($0.region == region || routed.contains($0.replica.node)) }
         var entrances = [node.replica.node: node.entrance(for: session.localAddress, report, hasPeers: !peers.isEmpty)]

@@ -15,10 +15,12 @@ extension Arguments {
 
 @Sendable
 func slotStatistics(_ call: inout Invocation) throws(CommandError) {
-    let (arguments, number) = (call.arguments, call.node.replica.node)
+    let arguments = call.arguments
+    let number = call.node.replica.node
     let own = SlotMap(call.node, for: call.session).homes.filter { $0.number == number }.flatMap(\.slots).joined()
     if arguments.isWord(2, "slotsrange"), arguments.count == 5 {
-        let (first, last) = (try arguments.slot(3), try arguments.slot(4))
+        let first = try arguments.slot(3)
+        let last = try arguments.slot(4)
         guard first <= last else {
             throw .built("ERR Start slot number \(first) is greater than end slot number \(last)")
         }
@@ -26,7 +28,9 @@ func slotStatistics(_ call: inout Invocation) throws(CommandError) {
     }
     guard arguments.isWord(2, "orderby") else { throw .badSubcommand(call) }
     guard arguments.isWord(3, "key-count") else { throw .fixed("ERR Unrecognized sort metric for ORDERBY.") }
-    var (limit, isDescending, index) = (Int?.none, Bool?.none, 4)
+    var limit = Int?.none
+    var isDescending = Bool?.none
+    var index = 4
     while index < arguments.count {
         let isLimit = arguments.isWord(index, "limit") && index + 1 < arguments.count
         guard isLimit || arguments.isWord(index, "asc") || arguments.isWord(index, "desc") else { throw .syntax }
@@ -58,7 +62,8 @@ private final class SlotCountWalk: Walk {
     private var position: UInt64 = 0
 
     init(_ slots: [Int], database: Int) {
-        (self.slots, self.database) = (slots, database)
+        self.slots = slots
+        self.database = database
         remaining = Set(slots.map { $0 / Slots.perPartition }).sorted()
         super.init()
         partition = remaining.popLast()

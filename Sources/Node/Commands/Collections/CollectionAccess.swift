@@ -84,7 +84,8 @@ extension CollectionHandle {
         if wanted >= count { return forEach(body) }
         // If many are wanted, select them in one pass. If few are, draw at random, since duplicates are rare.
         if wanted * 3 > count {
-            var (left, needed) = (count, wanted)
+            var left = count
+            var needed = wanted
             forEach { element in
                 if randomNumber(below: max(left, 1)) < needed {
                     needed -= 1

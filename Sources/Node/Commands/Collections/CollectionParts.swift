@@ -23,7 +23,8 @@ extension CollectionHandle {
 
     /// Fills the collection from parts in `NameList` format. Fields with deadlines have three parts.
     func fill(with parts: ByteView, partsPerElement: Int) {
-        var (name, value) = (ByteView.empty, ByteView.empty)
+        var name = ByteView.empty
+        var value = ByteView.empty
         var place = 0
         NameList.forEach(in: parts) { part in
             let isSecond = place == 1

@@ -49,7 +49,8 @@ private let bucketsPerElementMax = 10
 
 private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandError) {
     guard let cursor = call.arguments[2].scanCursor else { throw .fixed("ERR invalid cursor") }
-    let (author, start) = (CursorAuthor(call), cursor << (64 - UInt64(Partition.positionBits)))
+    let author = CursorAuthor(call)
+    let start = cursor << (64 - UInt64(Partition.positionBits))
     // Redis parses the options only if the key exists.
     guard let collection = try call.collection(1, type) else {
         call.reply.array(2)

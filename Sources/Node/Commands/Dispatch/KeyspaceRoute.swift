@@ -75,7 +75,10 @@ public struct KeyspaceRoute {
     private var needsThisNode = false
     public private(set) var touchesCRDTKeys = false
 
-    public init(_ map: KeyspaceMap, database: Int) { (self.map, self.database) = (map, database) }
+    public init(_ map: KeyspaceMap, database: Int) {
+        self.map = map
+        self.database = database
+    }
 
     /// For a client's command, which has a valid arity.
     public static func of(
@@ -126,12 +129,16 @@ public struct KeyspaceRoute {
         case .thisNode: needsThisNode = true
         case .select:
             guard let selected = Self.database(arguments[1]), selected != database else { return }
-            (database, needsThisNode) = (selected, true)
+            database = selected
+            needsThisNode = true
         case .keys, .watch, .crdtKeys, .script, .move, .copy, .sort: addKeys(command, arguments, reach)
         case .migrate:
             // The owner reads and deletes the keys, and this node talks to the target.
             addKeys(command, arguments, reach)
-            if let whole = keyspace, whole.isOpen, !touchesCRDTKeys { (spanned, keyspace) = ([whole], nil) }
+            if let whole = keyspace, whole.isOpen, !touchesCRDTKeys {
+                spanned = [whole]
+                keyspace = nil
+            }
         case .range: note(scannedKeyspace(arguments))
         case .database: note(map.keyspace(of: .empty, database: database))
         case .keysMatching: addAll(under: arguments[1].literalPrefix)

@@ -49,11 +49,15 @@ public struct StorePlan {
 
     /// Estimates how many elements the command reads. The caller holds the partition locks.
     public static func elements(of call: borrowing Invocation) -> Int {
-        var (first, fewest, all) = (-1, Int.max, 0)
+        var first = -1
+        var fewest = Int.max
+        var all = 0
         call.command.pointee.forEachKey(call.arguments) { index, spec in
             guard spec.readsValue else { return }
             let count = call.key(index).peekCollection()?.count ?? 0
-            (first, fewest, all) = (first < 0 ? count : first, min(fewest, count), all + count)
+            first = first < 0 ? count : first
+            fewest = min(fewest, count)
+            all += count
         }
         let operation = ByteView(call.command.pointee.name).dropFirst(1)
         if operation.equalsIgnoringCase("interstore") { return min(fewest, all) }

@@ -77,7 +77,8 @@ extension ReplyWriter {
 @Sendable
 private func add(_ call: inout Invocation) throws(CommandError) {
     var options = ScoreOptions()
-    var (isNew, isThere) = (false, false)
+    var isNew = false
+    var isThere = false
     var first = 2
     while first < call.arguments.count {
         if call.arguments.isWord(first, "nx") {

@@ -6,7 +6,8 @@ struct GeoPolygon {
 
     /// Counts the edges that a ray to the east crosses.
     func contains(_ point: GeoPoint) -> Bool {
-        var (isInside, from) = (false, vertices[vertices.count - 1])
+        var isInside = false
+        var from = vertices[vertices.count - 1]
         for to in vertices {
             if (to.latitude > point.latitude) != (from.latitude > point.latitude) {
                 let share = (point.latitude - to.latitude) / (from.latitude - to.latitude)
@@ -19,7 +20,9 @@ struct GeoPolygon {
 
     /// The mean of the vertices on the sphere. Distances are measured from it.
     var center: GeoPoint {
-        var (x, y, z) = (0.0, 0.0, 0.0)
+        var x = 0.0
+        var y = 0.0
+        var z = 0.0
         for vertex in vertices {
             let radius = a2_cosine(vertex.latitude.radians)
             x += radius * a2_cosine(vertex.longitude.radians)
@@ -40,9 +43,12 @@ struct GeoPolygon {
 
     /// The cells of the corners of the bounding box, in the finest grid whose cells are at least as large as the box.
     var cells: [GeoCell] {
-        let (longitudes, latitudes) = (vertices.map(\.longitude).sorted(), vertices.map(\.latitude).sorted())
-        let (west, east) = (longitudes[0], longitudes[vertices.count - 1])
-        let (south, north) = (latitudes[0], latitudes[vertices.count - 1])
+        let longitudes = vertices.map(\.longitude).sorted()
+        let latitudes = vertices.map(\.latitude).sorted()
+        let west = longitudes[0]
+        let east = longitudes[vertices.count - 1]
+        let south = latitudes[0]
+        let north = latitudes[vertices.count - 1]
         let share = max((east - west) / 360, (north - south) / (2 * GeoPoint.latitudeMax))
         let step = (0...GeoCell.stepMax).last { share * Double(1 << $0) < 1 } ?? 0
         var cells: [GeoCell] = []

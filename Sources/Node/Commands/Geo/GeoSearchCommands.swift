@@ -97,7 +97,8 @@ private struct GeoRequest {
     private(set) var destination: Int?
     private(set) var storesDistance = false
 
-    private var (center, outline) = (Center.none, Outline.none)
+    private var center = Center.none
+    private var outline = Outline.none
 
     private enum Center {
         case none, member, point, polygon
@@ -244,7 +245,10 @@ private struct GeoRequest {
         }
         let vertices = try (0..<Int(count)).map { (at) throws(CommandError) in try arguments.point(index + 1 + 2 * at) }
         let polygon = GeoPolygon(vertices: vertices)
-        (shape.center, shape.outline, center, outline) = (polygon.center, .polygon(polygon), .polygon, .polygon)
+        shape.center = polygon.center
+        shape.outline = .polygon(polygon)
+        center = .polygon
+        outline = .polygon
         return vertices.count
     }
 

@@ -36,7 +36,8 @@ struct GeoShape {
             let metres = radius * unitMetres
             return (metres, metres, metres)
         case .box(let width, let height):
-            let (half, up) = (width / 2, height / 2)
+            let half = width / 2
+            let up = height / 2
             return (half * unitMetres, up * unitMetres, (half * half + up * up).squareRoot() * unitMetres)
         case .polygon(let polygon):
             let reach = polygon.vertices.reduce(0) { max($0, center.distance(to: $1)) }

@@ -118,7 +118,8 @@ private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandE
     defer { if let event { hash?.notify(event) } }
     let deadline = try time.deadline(call, at: 2)
     let options = try FieldOptions(call, of: .expire)
-    let (conditions, fields) = (options.deadlineConditions, options.fields)
+    let conditions = options.deadlineConditions
+    let fields = options.fields
     call.reply.array(fields.count)
     for index in fields {
         let name = call.arguments[index]
@@ -209,7 +210,8 @@ private func getAndExpire(_ call: inout Invocation) throws(CommandError) {
     var event: StaticString?
     defer { if let event { hash?.notify(event) } }
     let options = try FieldOptions(call, of: .get)
-    let (expiry, fields) = (options.expiry, options.fields)
+    let expiry = options.expiry
+    let fields = options.fields
     call.reply.array(fields.count)
     for index in fields {
         guard let hash, let field = hash.fieldToChange(call.arguments[index]) else {

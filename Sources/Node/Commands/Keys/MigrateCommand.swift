@@ -63,7 +63,8 @@ private func migrate(_ call: inout Invocation) throws(CommandError) {
         options.request.keys.append(key)
     }
     if let outcome {
-        (options.request.round, options.request.failure) = (outcome.round + 1, outcome.failure)
+        options.request.round = outcome.round + 1
+        options.request.failure = outcome.failure
         for sent in outcome.keys where !options.copies {
             let present = call.transfer(of: sent.name, replacing: true)
             if present.version != sent.version {
@@ -99,7 +100,9 @@ private func follow(_ reply: [UInt8], _ options: MigrationRequest, _ call: inout
         throw .fixed("ERR the keyspace's owner does not support this command")
     }
     var request = options
-    (request.round, request.failure, request.keys) = (round.round, round.failure, round.keys)
+    request.round = round.round
+    request.failure = round.failure
+    request.keys = round.keys
     call.effect = .host(.migrate(request))
 }
 

@@ -110,8 +110,10 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
     let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
-    let (inKeyspace, listed) = (KeyspaceCursor(number), call.listedPartitions)
-    (walk.author, walk.stopsAtScopeEnd) = (CursorAuthor(call), call.scopedPartitions != nil)
+    let inKeyspace = KeyspaceCursor(number)
+    let listed = call.listedPartitions
+    walk.author = CursorAuthor(call)
+    walk.stopsAtScopeEnd = call.scopedPartitions != nil
     let reachesStrongKeys = walk.stopsAtScopeEnd || listed?.contains(0) ?? true
     if !call.partitions.isSingle, reachesStrongKeys, call.node.cluster.keyspaces.generation != 0 {
         let map = call.node.cluster.keyspaces.map
@@ -180,11 +182,15 @@ private func scanCluster(_ call: inout Invocation) throws(CommandError) {
 
 /// A hash tag for each partition.
 private let partitionTags: [String] = {
-    var (tags, missing) = ([String](repeating: "", count: Slots.partitionCount), Slots.partitionCount)
+    var tags = [String](repeating: "", count: Slots.partitionCount)
+    var missing = Slots.partitionCount
     for number in 0... {
         let tag = String(number, radix: 36)
         let partition = tag.withBytes { Slots.partition(of: $0) }
-        if tags[partition].isEmpty { (tags[partition], missing) = (tag, missing - 1) }
+        if tags[partition].isEmpty {
+            tags[partition] = tag
+            missing -= 1
+        }
         if missing == 0 { break }
     }
     return tags
@@ -280,7 +286,9 @@ private final class ScanWalk: Walk {
     }
 
     private func leave(_ left: Int) {
-        (position, finishesPartition, end) = (0, false, nil)
+        position = 0
+        finishesPartition = false
+        end = nil
         if options.slot != nil {
             partition = nil
         } else if left + 1 < partitionCount, isSatisfied || stopsAtScopeEnd && covered?.contains(left + 1) == false {

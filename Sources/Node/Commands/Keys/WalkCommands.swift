@@ -110,7 +110,8 @@ private final class KeysWalk: Walk {
 
 @Sendable
 private func randomKey(_ call: inout Invocation) throws(CommandError) {
-    let (database, node) = (call.session.database, call.node)
+    let database = call.session.database
+    let node = call.node
     let walk = RandomKeyWalk(database: database, listable: call.listableKeys)
     for reply in call.session.strong.gathered ?? [] {
         // A null has one line.
@@ -151,7 +152,10 @@ private final class RandomKeyWalk: Walk {
     private static let roundsMax = 4
     private static let placesMax = 16
 
-    init(database: Int, listable: ListableKeys?) { (self.database, self.listable) = (database, listable) }
+    init(database: Int, listable: ListableKeys?) {
+        self.database = database
+        self.listable = listable
+    }
 
     override func visit(_ visit: inout PartitionVisit) {
         switch phase {
@@ -168,7 +172,9 @@ private final class RandomKeyWalk: Walk {
         if here > 0, visit.randomNumber(below: total) < here { chosen = at }
         advance()
         if partition == nil, total > 0 {
-            (phase, partition, weight) = (.sampling, chosen, total)
+            phase = .sampling
+            partition = chosen
+            weight = total
         }
     }
 

@@ -82,7 +82,8 @@ private func popSeveral(_ name: StaticString, _ type: ValueType, _ arguments: St
         let keys = options.keys.lowerBound + 1..<options.keys.upperBound + 1
         let isLeft = call.arguments.isWord(keys.upperBound, type == .list ? "left" : "min")
         guard isLeft || call.arguments.isWord(keys.upperBound, type == .list ? "right" : "max") else { throw .syntax }
-        let (wanted, end) = (try options.count(call.arguments.dropFirst(1)), isLeft ? ListEnd.left : .right)
+        let wanted = try options.count(call.arguments.dropFirst(1))
+        let end = isLeft ? ListEnd.left : .right
         let timeout = try call.timeoutMilliseconds(inSecondsAt: 1)
         guard let (source, places) = try call.claimElements(wanted, of: keys, type, end) else {
             return call.block(on: keys, type, timeoutMilliseconds: timeout)
@@ -123,8 +124,10 @@ extension Invocation {
             if case .wrongType = access, serving == nil { throw .wrongType }
             let turns = turns(of: key)
             guard case .found(let source) = access else { continue }
-            var (places, passed) = ([Int](), 0)
-            let (count, now) = (source.count, nowMilliseconds)
+            var places = [Int]()
+            var passed = 0
+            let count = source.count
+            let now = nowMilliseconds
             source.visit(0..<count, reversed: end == .right) { element in
                 if turns?.isOurs(lot: keyHash(element.name, seed: 0), written: source.stamp(of: element), at: now)
                     ?? true

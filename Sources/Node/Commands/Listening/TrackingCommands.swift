@@ -11,7 +11,8 @@ func clientTracking(_ call: inout Invocation) throws(CommandError) {
         return call.reply.ok()
     }
     guard call.arguments.isWord(2, "on") else { throw .syntax }
-    let (present, broadcasts) = (call.session.tracking, modes.contains(.broadcast))
+    let present = call.session.tracking
+    let broadcasts = modes.contains(.broadcast)
     if !broadcasts, !wanted.prefixes.isEmpty { throw .fixed("ERR PREFIX option requires BCAST mode to be enabled") }
     if let present, (present.mode == .broadcast) != broadcasts {
         throw .fixed(
@@ -40,7 +41,9 @@ func clientTracking(_ call: inout Invocation) throws(CommandError) {
 }
 
 private func readOptions(_ call: borrowing Invocation) throws(CommandError) -> (Tracking, Set<Tracking.Mode>) {
-    var (wanted, modes, index) = (Tracking(), Set<Tracking.Mode>(), 3)
+    var wanted = Tracking()
+    var modes = Set<Tracking.Mode>()
+    var index = 3
     while index < call.arguments.count {
         index += 1
         switch call.arguments[index - 1].string.lowercased() {

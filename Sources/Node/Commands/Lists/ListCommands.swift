@@ -171,7 +171,8 @@ private func element(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func range(_ call: inout Invocation) throws(CommandError) {
-    let (start, stop) = (try call.arguments.integer(2), try call.arguments.integer(3))
+    let start = try call.arguments.integer(2)
+    let stop = try call.arguments.integer(3)
     guard let list = try call.collection(1, .list) else { return call.reply.array(0) }
     let places = Range(from: start, through: stop, of: list.count)
     call.reply.array(places.count)
@@ -218,7 +219,8 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func trim(_ call: inout Invocation) throws(CommandError) {
-    let (start, stop) = (try call.arguments.integer(2), try call.arguments.integer(3))
+    let start = try call.arguments.integer(2)
+    let stop = try call.arguments.integer(3)
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.ok() }
     list.trim(to: Range(from: start, through: stop, of: list.count))
     call.key(1).failWatches()

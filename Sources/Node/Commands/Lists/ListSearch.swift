@@ -23,7 +23,8 @@ extension CollectionHandle {
         of value: ByteView, limit: Int, reversed: Bool = false, skipping: Int = 0, looksAt: Int = .max
     ) -> [Int] {
         var places: [Int] = []
-        var (seen, skipped) = (0, 0)
+        var seen = 0
+        var skipped = 0
         let count = count
         visitValues(0..<count, reversed: reversed) { element in
             if seen == looksAt { return false }

@@ -109,7 +109,9 @@ private final class PopulateWalk: Walk {
     private var failure: CommandError?
 
     init(_ call: borrowing Invocation) throws(CommandError) {
-        (node, database, count) = (call.node, call.session.database, try call.arguments.positiveInteger(2))
+        node = call.node
+        database = call.session.database
+        count = try call.arguments.positiveInteger(2)
         prefix = (call.arguments.count > 3 ? call.arguments[3].array : Array("key".utf8)) + [UInt8(ascii: ":")]
         valueBytes = call.arguments.count > 4 ? try call.arguments.positiveInteger(4) : 0
         guard Limits.admitsValue(bytes: valueBytes), prefix.count <= 1 << 16 else { throw .stringTooLong }

@@ -165,7 +165,8 @@ struct InfoReport {
         let ratio = used == 0 ? 0 : Double(resident) / Double(used)
         let share = peak == 0 ? 0 : Double(used) * 100 / Double(peak)
         let data = node.memory.dataBytes
-        let (lua, evaluated) = (node.scripts.memoryBytes.load(ordering: .relaxed), node.scripts.evaluated)
+        let lua = node.scripts.memoryBytes.load(ordering: .relaxed)
+        let evaluated = node.scripts.evaluated
         let code = node.scripts.libraries.census
         let dataShare = used == 0 ? 0 : Double(data) * 100 / Double(used)
         return [

@@ -171,7 +171,8 @@ private struct Metrics {
     }
 
     private mutating func addTroubles(_ report: InfoReport) {
-        let (node, denials) = (report.node, report.node.users.log.withLock { $0.counts })
+        let node = report.node
+        let denials = report.node.users.log.withLock { $0.counts }
         let refused = [(Self.labels([("reason", "memory")]), node.memory.writesRefused.load(ordering: .relaxed))]
         add("a2_writes_refused_total", "Rejected client writes.", each: refused)
         add(
@@ -196,7 +197,8 @@ private struct Metrics {
         add("a2_disk_size_bytes", "Size of the file system of the data directory.", disk.diskSpace?.totalBytes)
         add("a2_disk_low", "1 while the node warns that its disk is filling.", disk.diskSpace.map { $0.isLow ? 1 : 0 })
         add("a2_disk_slow", "1 while the node warns that writes wait for its disk.", disk.diskIsSlow ? 1 : 0)
-        let (name, syncs) = ("a2_fsync_duration_seconds", disk.syncDurations)
+        let name = "a2_fsync_duration_seconds"
+        let syncs = disk.syncDurations
         text += "# HELP \(name) Syncs of the log.\n# TYPE \(name) histogram\n"
         for (bound, count) in zip(DurationHistogram.boundsMicroseconds, syncs.counts) {
             text += "\(name)_bucket{le=\"\(bound == .max ? "+Inf" : "\(Double(bound) / 1e6)")\"} \(count)\n"

@@ -91,7 +91,8 @@ extension Invocation {
 
     /// Ends the session if its duration has passed, and records the CPU time of one that has ended.
     fileprivate var profile: KeyProfile? {
-        let (now, readings) = (nowMilliseconds, node.process.readings())
+        let now = nowMilliseconds
+        let readings = node.process.readings()
         return node.statistics.commandLog.withProfile { profile in
             profile?.stopIfDue(at: now)
             if profile?.isActive == false, profile?.after == nil { profile?.after = readings }
@@ -200,7 +201,8 @@ private func figures(of profile: KeyProfile, _ current: ProcessReadings, nowMill
     figures.append(
         ("collection-duration-ms", min(profile.endMilliseconds, nowMilliseconds) - profile.startMilliseconds))
     if profile.byTime != nil {
-        let (before, after) = (profile.before, profile.after ?? current)
+        let before = profile.before
+        let after = profile.after ?? current
         figures.append(("total-cpu-time-user-ms", (after.userCPUMicroseconds - before.userCPUMicroseconds) / 1000))
         figures.append(("total-cpu-time-sys-ms", (after.systemCPUMicroseconds - before.systemCPUMicroseconds) / 1000))
     }

@@ -184,7 +184,8 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
     var mode = ShutdownMode()
     var saves = false
     var savesNot = false
-    var (isSafe, failsOver) = (false, false)
+    var isSafe = false
+    var failsOver = false
     for index in 1..<max(call.arguments.count, 1) {
         if call.arguments.isWord(index, "nosave") {
             savesNot = true

@@ -72,8 +72,11 @@ extension CommandError {
 
 @Sendable
 private func set(_ call: inout Invocation) throws(CommandError) {
-    let (limit, window) = (try call.quotaAmount(2), try call.windowMilliseconds(3))
-    var (kind, burst, isApproximate) = (window == 0 ? QuotaRule.Kind.budget : .sliding, Int64(0), false)
+    let limit = try call.quotaAmount(2)
+    let window = try call.windowMilliseconds(3)
+    var kind = window == 0 ? QuotaRule.Kind.budget : .sliding
+    var burst = Int64(0)
+    var isApproximate = false
     var index = 4
     while index < call.arguments.count {
         if call.arguments.isWord(index, "approx") {
@@ -82,7 +85,8 @@ private func set(_ call: inout Invocation) throws(CommandError) {
             kind = .fixed
         } else if kind == .sliding, call.arguments.isWord(index, "bucket"), index + 1 < call.arguments.count {
             index += 1
-            (kind, burst) = (.bucket, try call.quotaAmount(index))
+            kind = .bucket
+            burst = try call.quotaAmount(index)
         } else {
             throw .syntax
         }
@@ -130,7 +134,8 @@ extension ReplyWriter {
     }
 
     fileprivate mutating func details(of quota: QuotaHandle, _ roster: QuotaRoster) {
-        let (rule, ledger) = (quota.rule, quota.key.quotaLedger)
+        let rule = quota.rule
+        let ledger = quota.key.quotaLedger
         map(14)
         field("kind", rule.kind.rawValue)
         field("mode", rule.mode)
@@ -169,7 +174,8 @@ extension ReplyWriter {
 
 extension InfoReport {
     var quotas: Fields {
-        let (counts, roster) = (survey.quotas, node.quotas.roster)
+        let counts = survey.quotas
+        let roster = node.quotas.roster
         let owners = roster.members.filter { $0.retirement == nil }
         let hasLease =
             owners.count == 1 || node.quotas.hasLease(steady: node.process.steadyMilliseconds(), wall: nowMilliseconds)

@@ -51,9 +51,8 @@ extension Invocation {
 
     /// Returns whether the client can wait.
     mutating func awaitTokens(since changeCount: UInt64, milliseconds: Int64?) -> Bool {
-        let (attempt, time) = (
-            quotaContext.attempt, milliseconds ?? node.quotas.waitMilliseconds.load(ordering: .relaxed)
-        )
+        let attempt = quotaContext.attempt
+        let time = milliseconds ?? node.quotas.waitMilliseconds.load(ordering: .relaxed)
         guard attempt == .first || attempt == .again, !isInTransaction, time > 0 else { return false }
         effect = .awaitTokens(TokenWait(changeCount: changeCount, milliseconds: time))
         return true
@@ -156,7 +155,8 @@ extension Invocation {
 @Sendable
 private func increment(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count <= 5 else { throw .syntax }
-    let (limit, window) = (try call.quotaAmount(2), try call.windowMilliseconds(3))
+    let limit = try call.quotaAmount(2)
+    let window = try call.windowMilliseconds(3)
     let amount = call.arguments.count == 5 ? try call.quotaAmount(4) : 1
     if let quota = call.quota(call.key(1)) { return call.takeAndTellRest(amount, of: quota) }
     guard let rule = QuotaRule(window == 0 ? .budget : .sliding, limit: limit, windowMilliseconds: window) else {
@@ -168,7 +168,9 @@ private func increment(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func throttle(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count <= 6 else { throw .syntax }
-    let (burst, count, window) = (try call.quotaAmount(2), try call.quotaAmount(3), try call.windowMilliseconds(4))
+    let burst = try call.quotaAmount(2)
+    let count = try call.quotaAmount(3)
+    let window = try call.windowMilliseconds(4)
     let amount = call.arguments.count == 6 ? try call.quotaAmount(5) : 1
     guard let rule = QuotaRule(.bucket, limit: count, windowMilliseconds: window, burst: burst + 1) else {
         throw .quotaBucket
@@ -204,16 +206,21 @@ private func takeAll(_ call: inout Invocation) throws(CommandError) {
     guard count <= call.arguments.count - 2 else {
         throw .fixed("ERR Number of keys can't be greater than number of args")
     }
-    var (amount, isDry, wait) = (Int64(1), false, Int64?.none)
+    var amount = Int64(1)
+    var isDry = false
+    var wait = Int64?.none
     var index = 2 + Int(count)
     while index < call.arguments.count {
         let hasValue = index + 1 < call.arguments.count
         if call.arguments.isWord(index, "dryrun") {
-            (isDry, index) = (true, index + 1)
+            isDry = true
+            index += 1
         } else if call.arguments.isWord(index, "amount"), hasValue {
-            (amount, index) = (try call.quotaAmount(index + 1), index + 2)
+            amount = try call.quotaAmount(index + 1)
+            index += 2
         } else if call.arguments.isWord(index, "wait"), hasValue {
-            (wait, index) = (try call.arguments.integer(index + 1), index + 2)
+            wait = try call.arguments.integer(index + 1)
+            index += 2
             guard 0...3_600_000 ~= wait ?? 0 else {
                 throw .fixed("ERR WAIT must be between 0 and 3600000 milliseconds")
             }

@@ -128,7 +128,8 @@ extension Invocation {
     fileprivate func examine(_ texts: [LibraryText], replacing fields: Set<String>) throws(CommandError) -> [Library] {
         let loader = try lua.libraries
         try loader.examineStored()
-        var (libraries, names) = ([Library](), Set<String>())
+        var libraries = [Library]()
+        var names = Set<String>()
         var bytes = catalog.registeredBytes(except: fields)
         for text in texts {
             var library = catalog.makeLibrary(text)
@@ -175,7 +176,8 @@ private func dump(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func list(_ call: inout Invocation) throws(CommandError) {
-    var (index, withCode) = (2, false)
+    var index = 2
+    var withCode = false
     var pattern: GlobPattern?
     while index < call.arguments.count {
         if !withCode, call.arguments.isWord(index, "withcode") {

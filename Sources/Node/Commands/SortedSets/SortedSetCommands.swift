@@ -94,7 +94,10 @@ struct ScoreOptions {
     /// Parses the options starting at `first`. Also returns the index of the first score.
     static func read(_ arguments: Arguments, from first: Int) throws(CommandError) -> (ScoreOptions, Int) {
         var options = ScoreOptions()
-        var (isNew, isThere, isGreater, isLess) = (false, false, false, false)
+        var isNew = false
+        var isThere = false
+        var isGreater = false
+        var isLess = false
         var index = first
         while index < arguments.count {
             if arguments.isWord(index, "nx") {
@@ -149,7 +152,8 @@ extension Invocation {
         }
         try requireShortName(at: 1, writes: pairs.count)
         let members = try collectionToFill(1, .sortedSet)
-        var (added, changed) = (0, 0)
+        var added = 0
+        var changed = 0
         for index in members.batch(pairs.indices) {
             let (score, name) = pairs[index]
             let present = members.score(of: name)

@@ -126,7 +126,8 @@ private struct RangeRequest {
         stores: Bool = false
     ) throws(CommandError) {
         var kind = given
-        var (reversed, hasLimit) = (direction, false)
+        var reversed = direction
+        var hasLimit = false
         var index = source + 3
         while index < arguments.count {
             if !stores, arguments.isWord(index, "withscores") {
@@ -161,7 +162,8 @@ private struct RangeRequest {
         self.reversed = reversed ?? false
         // In reverse order the upper bound comes first.
         let isSwapped = self.reversed && kind ?? .places != .places
-        let (low, high) = (arguments[source + (isSwapped ? 2 : 1)], arguments[source + (isSwapped ? 1 : 2)])
+        let low = arguments[source + (isSwapped ? 2 : 1)]
+        let high = arguments[source + (isSwapped ? 1 : 2)]
         range = try MemberRange(kind ?? .places, low, high)
     }
 

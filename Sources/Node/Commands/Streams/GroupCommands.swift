@@ -25,7 +25,8 @@ let groupCommands: [Command] = [
                 complexity: "O(log N) for a stream of N entries.", since: "6.2.0",
                 conflict: "consumers with the same name merge"
             ) { (call) throws(CommandError) in
-                let (group, name) = (try call.namedGroup(), call.arguments[4].array)
+                let group = try call.namedGroup()
+                let name = call.arguments[4].array
                 try call.checkNames(4..<5)
                 if group.has(consumer: name) { return call.reply.integer(0) }
                 group.see(name, isActive: false)
@@ -78,7 +79,9 @@ extension Invocation {
 }
 
 private func start(_ call: inout Invocation, creates: Bool) throws(CommandError) {
-    var (makesStream, entriesRead, index) = (false, Int64(-1), 5)
+    var makesStream = false
+    var entriesRead = Int64(-1)
+    var index = 5
     while index < call.arguments.count {
         if creates, call.arguments.isWord(index, "mkstream") {
             makesStream = true

@@ -29,7 +29,8 @@ struct IdempotenceOption {
 
     /// Nil if the argument is another option, or lacks its values.
     init?(_ arguments: Arguments, _ index: Int) throws(CommandError) {
-        (producerIndex, isAutomatic) = (index + 1, arguments.isWord(index, "idmpauto"))
+        producerIndex = index + 1
+        isAutomatic = arguments.isWord(index, "idmpauto")
         guard isAutomatic || arguments.isWord(index, "idmp"), index + valueCount < arguments.count else { return nil }
         if arguments[producerIndex].isEmpty {
             throw .built("ERR syntax error, \(isAutomatic ? "IDMPAUTO" : "IDMP") requires a non-empty producer ID")
@@ -48,7 +49,8 @@ struct IdempotenceOption {
         guard isAutomatic else { return (producer, call.arguments[producerIndex + 1].array) }
         var sum: UInt128 = 0
         for index in stride(from: parts.lowerBound, to: parts.upperBound, by: 2) {
-            let (field, value) = (call.arguments[index], call.arguments[index + 1])
+            let field = call.arguments[index]
+            let value = call.arguments[index + 1]
             let hash = a2_xxh3_wide(value.start, value.count, a2_xxh3(field.start, field.count))
             sum &+= UInt128(hash.high) << 64 | UInt128(hash.low)
         }
@@ -68,7 +70,8 @@ extension Invocation {
 @Sendable
 private func configure(_ call: inout Invocation) throws(CommandError) {
     guard let stream = try call.streamToChange(1) else { throw .noSuchKey }
-    var (duration, size) = (Int?.none, Int?.none)
+    var duration = Int?.none
+    var size = Int?.none
     func read(
         _ index: Int, into value: inout Int?, _ name: StaticString, _ range: ClosedRange<Int>, _ unit: StaticString
     ) throws(CommandError) {

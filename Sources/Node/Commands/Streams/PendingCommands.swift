@@ -113,10 +113,10 @@ private func pending(_ call: inout Invocation) throws(CommandError) {
     let idle = first == 5 ? try arguments.integer(4) : 0
     guard first + 2 < arguments.count else { throw .syntax }
     let limit = try arguments.integer(first + 2)
-    let (low, high) = (
-        try arguments.streamBound(first, isStart: true), try arguments.streamBound(first + 1, isStart: false)
-    )
-    let (consumer, now) = (first + 3 < arguments.count ? arguments[first + 3].array : nil, call.nowMilliseconds)
+    let low = try arguments.streamBound(first, isStart: true)
+    let high = try arguments.streamBound(first + 1, isStart: false)
+    let consumer = first + 3 < arguments.count ? arguments[first + 3].array : nil
+    let now = call.nowMilliseconds
     var found: [(StreamID, StreamClaim)] = []
     try call.group(of: call.stream(1)).forEachPending(from: low) { id, claim in
         guard id <= high, found.count < limit else { return false }
@@ -156,16 +156,23 @@ private func summarize(_ group: GroupHandle, _ reply: inout ReplyWriter) {
 
 @Sendable
 private func claim(_ call: inout Invocation) throws(CommandError) {
-    let (group, now) = (try call.group(of: call.streamToChange(1)), call.nowMilliseconds)
+    let group = try call.group(of: call.streamToChange(1))
+    let now = call.nowMilliseconds
     let idle = try call.number(4, "min-idle-time")
-    var (ids, index) = ([StreamID](), 5)
+    var ids = [StreamID]()
+    var index = 5
     while index < call.arguments.count, let id = try? call.arguments.streamID(index) {
         ids.append(id)
         index += 1
     }
-    var (isForced, onlyIDs, deliveries, time, last) = (false, false, Int64(-1), now, StreamID.zero)
+    var isForced = false
+    var onlyIDs = false
+    var deliveries = Int64(-1)
+    var time = now
+    var last = StreamID.zero
     while index < call.arguments.count {
-        let (word, hasValue) = (call.arguments[index].string.lowercased(), index + 1 < call.arguments.count)
+        let word = call.arguments[index].string.lowercased()
+        let hasValue = index + 1 < call.arguments.count
         switch word {
         case "force": isForced = true
         case "justid": onlyIDs = true
@@ -200,8 +207,11 @@ private func claim(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func claimIdle(_ call: inout Invocation) throws(CommandError) {
-    let (idle, start) = (try call.number(4, "min-idle-time"), try call.arguments.streamBound(5, isStart: true))
-    var (limit, onlyIDs, index) = (100, false, 6)
+    let idle = try call.number(4, "min-idle-time")
+    let start = try call.arguments.streamBound(5, isStart: true)
+    var limit = 100
+    var onlyIDs = false
+    var index = 6
     while index < call.arguments.count {
         if call.arguments.isWord(index, "count"), index + 1 < call.arguments.count {
             index += 1
@@ -218,7 +228,10 @@ private func claimIdle(_ call: inout Invocation) throws(CommandError) {
     let group = try call.group(of: call.streamToChange(1))
     limit = min(limit, call.pendingEntriesMax(nameBytes: call.claimNameBytes))
     let rule = call.reclaiming(in: group, idleMilliseconds: idle)
-    var (claimed, deleted, cursor, looks) = ([(id: StreamID, former: StreamClaim)](), [StreamID](), StreamID.zero, 0)
+    var claimed = [(id: StreamID, former: StreamClaim)]()
+    var deleted = [StreamID]()
+    var cursor = StreamID.zero
+    var looks = 0
     group.forEachPending(from: start) { id, claim in
         guard claimed.count + deleted.count < limit, looks < 10 * limit else {
             cursor = id
@@ -273,12 +286,14 @@ private struct ReleaseRequest {
             } else if arguments.isWord(index, "retrycount"), following > 0 {
                 let count = try arguments.integer(index + 1)
                 guard count >= 0 else { throw .fixed("ERR Invalid RETRYCOUNT value, must be >= 0") }
-                (deliveries, index) = (count, index + 2)
+                deliveries = count
+                index += 2
             } else {
                 guard arguments.isWord(index, "force") else {
                     throw .quoting("ERR Unrecognized XNACK option '", arguments[index])
                 }
-                (isForced, index) = (true, index + 1)
+                isForced = true
+                index += 1
             }
         }
         guard !ids.isEmpty else { throw .fixed("ERR syntax error, expected IDS keyword") }

@@ -130,7 +130,8 @@ private func add(_ call: inout Invocation) throws(CommandError) {
             return call.reply.id(first)
         }
     }
-    let (tip, arguments) = (stream.tip, call.arguments)
+    let tip = stream.tip
+    let arguments = call.arguments
     let id = try options.wanted.id(above: tip.id, in: stream)
     let mayTrim = options.mayTrim(afterAddingTo: stream)
     stream.add(id, writesMore: mayTrim || names != nil) { value in
@@ -172,10 +173,13 @@ private func delete(_ call: inout Invocation) throws(CommandError) {
 
 private func deleteByPolicy(_ call: inout Invocation, acknowledges: Bool) throws(CommandError) {
     let stream = try call.streamToChange(1)
-    var (index, policy, places) = (acknowledges ? 3 : 2, ReferencePolicy?.none, Range<Int>?.none)
+    var index = acknowledges ? 3 : 2
+    var policy = ReferencePolicy?.none
+    var places = Range<Int>?.none
     while index < call.arguments.count {
         if policy == nil, let given = ReferencePolicy(call.arguments, index) {
-            (policy, index) = (given, index + 1)
+            policy = given
+            index += 1
             continue
         }
         guard call.arguments.isWord(index, "ids"), index + 1 < call.arguments.count else { throw .syntax }
@@ -190,7 +194,8 @@ private func deleteByPolicy(_ call: inout Invocation, acknowledges: Bool) throws
     }
     guard let places else { throw .fixed("ERR IDS option is required") }
     let ids = try call.arguments.streamIDs(places)
-    let (groups, length) = (stream?.groups ?? [], stream?.length)
+    let groups = stream?.groups ?? []
+    let length = stream?.length
     call.reply.array(ids.count)
     for id in ids {
         guard let stream, !acknowledges || stream.group(call.arguments[2])?.acknowledge(id) == true else {
@@ -208,7 +213,8 @@ private func deleteByPolicy(_ call: inout Invocation, acknowledges: Bool) throws
 @Sendable
 private func setID(_ call: inout Invocation) throws(CommandError) {
     let id = try call.arguments.streamID(2)
-    var (added, deleted) = (UInt64?.none, StreamID.zero)
+    var added = UInt64?.none
+    var deleted = StreamID.zero
     for index in stride(from: 3, to: call.arguments.count, by: 2) {
         guard index + 1 < call.arguments.count else { throw .syntax }
         if call.arguments.isWord(index, "entriesadded") {

@@ -68,7 +68,9 @@ private func describe(_ call: inout Invocation) throws(CommandError) {
     else { throw .badSubcommand(call) }
     let wanted = count == 6 ? try call.arguments.integer(5) : 10
     let limit = wanted < 0 ? 10 : wanted == 0 ? Int.max : Int(wanted)
-    let (ledger, first, groups) = (stream.ledger, stream.entries(limit: 1).first, stream.groups)
+    let ledger = stream.ledger
+    let first = stream.entries(limit: 1).first
+    let groups = stream.groups
     let size = call.node.configuration.streams.nodeEntriesMax
     let nodes = (stream.length + size - 1) / size
     let records = call.idempotence(of: stream)
@@ -115,7 +117,8 @@ extension ReplyWriter {
     }
 
     fileprivate mutating func progress(of group: GroupHandle) {
-        let (last, lag) = (group.progress.lastDelivered(group.start), group.lag)
+        let last = group.progress.lastDelivered(group.start)
+        let lag = group.lag
         let read =
             last == group.start.id ? group.start.entriesRead : Int64(clamping: group.stream.ledger.added) - Int64(lag)
         field("last-delivered-id", last)
@@ -125,7 +128,8 @@ extension ReplyWriter {
     }
 
     fileprivate mutating func describe(_ idempotence: IdempotenceHandle) {
-        let (records, counts) = (idempotence.records, idempotence.counts)
+        let records = idempotence.records
+        let counts = idempotence.counts
         field("idmp-duration", idempotence.limits.durationSeconds)
         field("idmp-maxsize", idempotence.limits.recordsMax)
         field("pids-tracked", Set(records.map(\.producer)).count)
@@ -136,7 +140,8 @@ extension ReplyWriter {
 
     fileprivate mutating func describe(_ group: GroupHandle, limit: Int) {
         let consumers = group.consumers
-        var (ids, releasedCount) = ([StreamID](), 0)
+        var ids = [StreamID]()
+        var releasedCount = 0
         group.forEachPending { id, claim in
             ids.append(id)
             if claim.isReleased { releasedCount += 1 }

@@ -59,7 +59,8 @@ private struct ReadRequest {
     private mutating func readOption(_ call: borrowing Invocation, _ index: Int, _ isOfGroup: Bool) throws(CommandError)
         -> Int
     {
-        let (arguments, left) = (call.arguments, call.arguments.count - index - 1)
+        let arguments = call.arguments
+        let left = call.arguments.count - index - 1
         func needGroup(_ word: StaticString) throws(CommandError) {
             if !isOfGroup {
                 throw .built("ERR The \(word) option is only supported by XREADGROUP. You called XREAD instead.")
@@ -125,12 +126,12 @@ private struct StreamsReply {
 
 @Sendable
 private func read(_ call: inout Invocation) throws(CommandError) {
-    let (request, arguments) = (try ReadRequest(call, isOfGroup: false), call.arguments)
+    let request = try ReadRequest(call, isOfGroup: false)
+    let arguments = call.arguments
     var sources: [(stream: StreamHandle?, after: StreamID, wantsLast: Bool)] = []
     for index in request.keys where call.mayLook(at: index) {
-        let (stream, place) = (
-            call.serving == nil ? try call.stream(index) : try? call.stream(index), index + request.keys.count
-        )
+        let stream = call.serving == nil ? try call.stream(index) : try? call.stream(index)
+        let place = index + request.keys.count
         if arguments.isWord(place, ">") {
             throw .fixed(
                 "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
@@ -163,7 +164,8 @@ private func read(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
-    let (request, arguments) = (try ReadRequest(call, isOfGroup: true), call.arguments)
+    let request = try ReadRequest(call, isOfGroup: true)
+    let arguments = call.arguments
     guard let place = request.group else { return }
     try call.checkNames(place..<place + 2)
     var sources: [(group: GroupHandle, historyAfter: StreamID?)] = []

@@ -64,7 +64,8 @@ struct StreamTrim {
                 guard idempotence == nil else {
                     throw .fixed("ERR syntax error, IDMP/IDMPAUTO specified multiple times")
                 }
-                (idempotence, end) = (option, end + option.valueCount)
+                idempotence = option
+                end += option.valueCount
             } else {
                 guard isOfAdd else { throw .syntax }
                 wanted = try WantedID(arguments[end])
@@ -104,7 +105,8 @@ struct StreamTrim {
 
     /// Returns how many entries it has removed.
     func apply(to stream: StreamHandle, _ node: Node) -> Int {
-        var (ids, excess) = (StreamID.zero...StreamID.max, 0)
+        var ids = StreamID.zero...StreamID.max
+        var excess = 0
         switch bound {
         case nil: return 0
         case .length(let length): excess = stream.length - length

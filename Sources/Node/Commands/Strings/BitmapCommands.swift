@@ -119,7 +119,8 @@ private func bitCount(_ call: inout Invocation) throws(CommandError) {
     var range = BitRange(first: 0, last: -1, countsBits: false)
     if arguments.count != 2 {
         guard arguments.count == 4 || arguments.count == 5 else { throw .syntax }
-        (range.first, range.last) = (Int(try arguments.integer(2)), Int(try arguments.integer(3)))
+        range.first = Int(try arguments.integer(2))
+        range.last = Int(try arguments.integer(3))
         if arguments.count == 5 { range.countsBits = try arguments.isBitUnit(4) }
     }
     let key = call.key(1)

@@ -32,11 +32,15 @@ private struct IncrementRequest {
         while index < arguments.count {
             let hasValue = index + 1 < arguments.count
             if hasValue, amount == nil, arguments.isWord(index, "byint") || arguments.isWord(index, "byfloat") {
-                (isFloat, amount, index) = (arguments.isWord(index, "byfloat"), index + 1, index + 1)
+                isFloat = arguments.isWord(index, "byfloat")
+                amount = index + 1
+                index += 1
             } else if hasValue, lowest == nil, arguments.isWord(index, "lbound") {
-                (lowest, index) = (index + 1, index + 1)
+                lowest = index + 1
+                index += 1
             } else if hasValue, highest == nil, arguments.isWord(index, "ubound") {
-                (highest, index) = (index + 1, index + 1)
+                highest = index + 1
+                index += 1
             } else if !saturates, arguments.isWord(index, "saturate") {
                 saturates = true
             } else if !keepsExistingDeadline, arguments.isWord(index, "enx") {
@@ -100,12 +104,16 @@ private func addInteger(_ call: inout Invocation, _ request: IncrementRequest) t
     let value = key.peek()
     guard let present = value.isMissing ? 0 : try key.text(of: value).canonicalInteger else { throw .notInteger }
     let sum = Int128(present) + Int128(amount)
-    var (result, applied) = (present, Int64(0))
+    var result = present
+    var applied = Int64(0)
     let bounded = min(max(sum, Int128(bounds.lowerBound)), Int128(bounds.upperBound))
     if bounded == sum || request.saturates {
         guard let step = Int64(exactly: bounded - Int128(present)) else { throw appliedOverflow }
         if request.writesTwice { key.openDraft() }
-        do { (result, applied) = (try key.increment(by: step), step) } catch { throw CommandError(error) }
+        do {
+            result = try key.increment(by: step)
+            applied = step
+        } catch { throw CommandError(error) }
         key.notify(.string, "incrby")
         request.changeDeadline(of: key)
     }

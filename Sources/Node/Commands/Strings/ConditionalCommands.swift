@@ -48,7 +48,10 @@ struct ValueCondition {
     let test: Test
     private let operand: ByteView
 
-    init(_ test: Test, operand: ByteView) { (self.test, self.operand) = (test, operand) }
+    init(_ test: Test, operand: ByteView) {
+        self.test = test
+        self.operand = operand
+    }
 
     /// A missing key is unequal to everything.
     func holds(for key: KeyHandle) throws(CommandError) -> Bool {
@@ -65,7 +68,8 @@ struct ValueCondition {
 }
 
 private func withDigest<Result>(of text: ByteView, _ body: (ByteView) -> Result) -> Result {
-    let (hash, alphabet) = (a2_xxh3(text.start, text.count), ByteView("0123456789abcdef"))
+    let hash = a2_xxh3(text.start, text.count)
+    let alphabet = ByteView("0123456789abcdef")
     let digits = InlineArray<16, UInt8> { alphabet[Int(hash >> UInt64(60 - 4 * $0) & 15)] }
     return withUnsafePointer(to: digits) {
         body(ByteView(start: UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self), count: 16))

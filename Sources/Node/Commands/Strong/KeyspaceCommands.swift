@@ -211,7 +211,8 @@ extension KeyspaceReport {
     }
 
     fileprivate func write(to reply: inout ReplyWriter) {
-        let (definition, configuration) = (keyspace.definition, status?.configuration)
+        let definition = keyspace.definition
+        let configuration = status?.configuration
         let fields: KeyValuePairs<String, Value> = [
             "name": .text(definition.name), "id": .text(keyspace.id.description), "db": .number(definition.database),
             "prefix": .bytes(definition.prefix), "state": .text(state),

@@ -137,9 +137,13 @@ private struct RangeOptions {
 private func scanRange(_ call: inout Invocation) throws(CommandError) {
     try call.requireKeyspace()
     let options = try RangeOptions(call.arguments)
-    let (start, end) = (call.arguments[1], call.arguments[2].isEmpty ? nil : call.arguments[2])
-    let (access, listable) = (call.session.access, call.listableKeys)
-    var (count, last, hasMore) = (0, [UInt8](), false)
+    let start = call.arguments[1]
+    let end = call.arguments[2].isEmpty ? nil : call.arguments[2]
+    let access = call.session.access
+    let listable = call.listableKeys
+    var count = 0
+    var last = [UInt8]()
+    var hasMore = false
     call.reply.array(2)
     let length = call.reply.beginDeferredArray()
     func visit(_ name: ByteView) -> Bool {

@@ -37,7 +37,8 @@ public struct KeyspaceRouter: ~Copyable {
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
     ) -> Bool {
         guard follow(node) else { return false }
-        let (key, database) = (arguments[command.pointee.firstKey], session.pointee.database)
+        let key = arguments[command.pointee.firstKey]
+        let database = session.pointee.database
         return mayBeStrong(key, database) && hasKeyspace(key, database)
     }
 
@@ -86,7 +87,8 @@ public struct KeyspaceRouter: ~Copyable {
     @inline(never)
     private mutating func refresh(_ node: Node) {
         let contents = node.cluster.keyspaces.contents
-        (generation, copy) = (contents.generation, contents.map)
+        generation = contents.generation
+        copy = contents.map
         firstBytes.update(repeating: 0, count: Limits.storedDatabases * 4)
         for keyspace in copy.keyspaces {
             let words = firstBytes + keyspace.definition.database * 4

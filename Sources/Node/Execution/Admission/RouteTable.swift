@@ -95,7 +95,10 @@ public final class RouteTable {
 
     public func update(_ view: RoutingView, now: Int64) {
         guard view != self.view else { return reconcile(now: now) }
-        if view.own != self.view.own { (isActive, handovers) = (false, []) }
+        if view.own != self.view.own {
+            isActive = false
+            handovers = []
+        }
         self.view = view
         for holder in view.holders { lastHeld[holder.node] = holder.held }
         let former = exchange(&served, with: view[view.own]?.takingClients ?? .all)
@@ -103,7 +106,8 @@ public final class RouteTable {
         if view.isSpread, !isActive {
             isActive = true
             homes = (0..<Slots.partitionCount).map { former.contains($0) && served.contains($0) ? view.own : 0 }
-            (wanted, changedMilliseconds) = (homes, homes.map { _ in now })
+            wanted = homes
+            changedMilliseconds = homes.map { _ in now }
         }
         chooseHomes(now: now)
     }
@@ -144,10 +148,14 @@ public final class RouteTable {
         handovers.removeAll { !isLinked($0.from) || !isLinked($0.to) }
         moving = handovers.filter { !$0.isTrial }.reduce(PartitionSet()) { $0.union($1.partitions) }
         let onTrial = handovers.filter(\.isTrial).reduce(PartitionSet()) { $0.union($1.partitions) }
-        (atHome, down, steady, inOtherRegion) = (PartitionSet(), PartitionSet(), PartitionSet(), PartitionSet())
+        atHome = PartitionSet()
+        down = PartitionSet()
+        steady = PartitionSet()
+        inOtherRegion = PartitionSet()
         let distant = Set(view.holders.lazy.filter { $0.distance > 0 }.map(\.node))
         for partition in wanted.indices where !moving.contains(partition) {
-            let (home, age) = (wanted[partition], now - changedMilliseconds[partition])
+            let home = wanted[partition]
+            let age = now - changedMilliseconds[partition]
             if home == 0 {
                 if age >= Self.patienceMilliseconds { down.insert(partition) }
                 continue
@@ -158,7 +166,10 @@ public final class RouteTable {
             if homes[partition] == view.own { atHome.insert(partition) }
             if homes[partition] == home, age >= Self.steadyMillisecondsMin { steady.insert(partition) }
         }
-        if !view.isSpread, atHome == .all { (isActive, wanted) = (false, []) }
+        if !view.isSpread, atHome == .all {
+            isActive = false
+            wanted = []
+        }
     }
 
     /// Removes the partitions that have another destination by now, and those on trial whose home cannot stay.
@@ -181,7 +192,8 @@ public final class RouteTable {
     private func isLinked(_ node: UInt8) -> Bool { link(to: node) != nil }
 
     private func beginHandover(of partition: Int) {
-        let (from, to) = (homes[partition], wanted[partition])
+        let from = homes[partition]
+        let to = wanted[partition]
         guard isLinked(from), !faults.contains(.skipsHandover) else { return install(to, for: PartitionSet(partition)) }
         moving.insert(partition)
         let joinable = handovers.firstIndex {

@@ -18,7 +18,9 @@ public struct RoutingView: Equatable {
         public var distance = 0
 
         public init(node: UInt8, _ holding: Holding) {
-            (self.node, held, takingClients) = (node, holding.held, holding.takingClients)
+            self.node = node
+            held = holding.held
+            takingClients = holding.takingClients
             takesWrites = holding.takesWrites
             isBehind = holding.isBehind
         }
@@ -39,7 +41,10 @@ public struct RoutingView: Equatable {
     private static let distanceStepMilliseconds: Int64 = 20
 
     public init(own: UInt8, isSpread: Bool, holders: [Holder], plan: Placement?) {
-        (self.own, self.isSpread, self.holders, self.plan) = (own, isSpread, holders, plan)
+        self.own = own
+        self.isSpread = isSpread
+        self.holders = holders
+        self.plan = plan
     }
 
     /// `now` is in monotonic milliseconds.

@@ -28,7 +28,9 @@ extension Executor {
         _ named: PartitionSet, _ reply: UnsafeMutablePointer<ReplyWriter>, _ session: UnsafeMutablePointer<Session>,
         _ body: (inout Self) -> Void
     ) -> PartitionSet? {
-        let (mark, database, version) = (reply.pointee.mark, session.pointee.database, reply.pointee.protocolVersion)
+        let mark = reply.pointee.mark
+        let database = session.pointee.database
+        let version = reply.pointee.protocolVersion
         // EXEC may have run an AUTH.
         let user = session.pointee.user
         held = partitions.holding(named)

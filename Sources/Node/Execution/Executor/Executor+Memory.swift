@@ -56,7 +56,9 @@ extension Executor {
 
     /// Removes expired keys until there is room. Returns whether the search was worth its cost.
     private mutating func run(_ search: inout ExpiredSearch) -> Bool {
-        var (partitionsSeen, buckets, removed) = (0, 0, 0)
+        var partitionsSeen = 0
+        var buckets = 0
+        var removed = 0
         while node.memory.isOverLimit, partitionsSeen < Slots.partitionCount, buckets < ExpiredSearch.bucketsMax {
             partitionsSeen += 1
             let index = search.nextPartition()

@@ -56,7 +56,8 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>, scriptTicksAtStart: UInt64? = nil
     ) -> HostRequest? {
-        var (partition, hash) = (-1, 0 as UInt64)
+        var partition = -1
+        var hash = 0 as UInt64
         if command.pointee.hasSingleKey {
             partition = partitions.index(of: arguments[command.pointee.firstKey])
             hash = partitions[partition].pointee.hash(of: arguments[command.pointee.firstKey])
@@ -144,7 +145,8 @@ extension Executor {
 
     /// UNWATCH; also used by DISCARD, EXEC, RESET and when a connection closes.
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
-        (session.pointee.strong.watch, session.pointee.spread.watch) = (nil, nil)
+        session.pointee.strong.watch = nil
+        session.pointee.spread.watch = nil
         session.pointee.watchedBytes = 0
         guard session.pointee.isWatching else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }

@@ -31,7 +31,9 @@ extension Executor {
             guard rehearsesRollback, draftsSeen % 10 == 0, context.pointee.preparedStore == nil else {
                 return body(&self)
             }
-            let (mark, database, drafts) = (reply.pointee.mark, session.pointee.database, context.pointee.drafts)
+            let mark = reply.pointee.mark
+            let database = session.pointee.database
+            let drafts = context.pointee.drafts
             let named = held
             let before = witnesses(named)
             context.pointee.drafts = drafts

@@ -149,7 +149,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         if count > 0 {
             let isLimited = node.memory.limitBytes > 0
             // A peer applies the frames one by one, so the destination of a RENAME must precede its source.
-            var (mixed, removing) = (PartitionSet(), PartitionSet())
+            var mixed = PartitionSet()
+            var removing = PartitionSet()
             written.forEach {
                 switch count > 1 ? partitions[$0].pointee.draftKind(&context.pointee) : .writes {
                 case .writes: commit($0, isGrouped: count > 1, isLimited: isLimited)

@@ -26,7 +26,8 @@ struct FrameWriter: ~Copyable {
     private let recordBytesMax: Int
 
     init(backlog: Backlog, batch: FrameBatch?) {
-        (self.backlog, self.batch) = (backlog, batch)
+        self.backlog = backlog
+        self.batch = batch
         // All frames of a batch count as large: they need no checksum of their own, and CRDT writes no further test.
         recordBytesMax = batch != nil ? -1 : min(backlog.frameBytesMax - 4096, Limits.backlogFrameBytesMax)
     }

@@ -95,7 +95,8 @@ extension Executor {
 
     @inline(never)
     private mutating func observe(_ call: inout Invocation) {
-        let (reads, events) = (call.command.pointee.flags.contains(.readOnly), context.pointee.audience.events)
+        let reads = call.command.pointee.flags.contains(.readOnly)
+        let events = context.pointee.audience.events
         var keys: [KeyHandle] = []
         call.command.pointee.forEachKey(call.arguments) { index, _ in keys.append(call.key(index)) }
         let absent = events.contains(reads ? .miss : .new) ? keys.filter { !$0.exists } : []

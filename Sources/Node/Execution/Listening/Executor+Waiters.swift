@@ -101,7 +101,8 @@ extension Executor {
 
     /// Returns whether the client has its reply.
     private mutating func run(for waiter: Waiter) -> Bool {
-        let (reply, session) = (scratch.reply, scratch.session)
+        let reply = scratch.reply
+        let session = scratch.session
         session.pointee.database = waiter.database
         reply.pointee.protocolVersion = waiter.protocolVersion
         var serving = Serving(waiter, held: held)

@@ -88,7 +88,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     /// Call with a snapshot's holding before its sections are loaded.
     public func hold(_ holding: Holding, cut: Stamp = .zero) {
         forEachOwn { index in
-            let (partition, phase) = (partitions[index], holding[index])
+            let partition = partitions[index]
+            let phase = holding[index]
             if partition.pointee.phase.isHeld, !phase.isHeld { partition.startOver() }
             partition.pointee.phase = phase
             if phase.takesClients { partition.pointee.causal.raiseCut(to: cut) }

@@ -149,7 +149,9 @@ extension Executor {
             if script.isReadOnly { throw .fixed("ERR Can not execute a script with write flag using *_ro command.") }
             if isShort { throw .outOfMemory }
         }
-        let (database, seed, start) = (call.session.database, context.pointee.random.next(), ticksAtStart)
+        let database = call.session.database
+        let seed = context.pointee.random.next()
+        let start = ticksAtStart
         let (outcome, answer) = withUnsafeMutablePointer(to: &self) { executor in
             host.caller = ScriptCaller(
                 executor: executor, session: call.sessionPointer,

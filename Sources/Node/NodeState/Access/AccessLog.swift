@@ -24,7 +24,10 @@ public struct AccessLog: Sendable {
         }
 
         public init(reason: Reason, place: Place, object: [UInt8], user: [UInt8]) {
-            (self.reason, self.place, self.object, self.user) = (reason, place, object, user)
+            self.reason = reason
+            self.place = place
+            self.object = object
+            self.user = user
         }
     }
 

@@ -16,7 +16,10 @@ public struct CommandRights: Equatable, Sendable {
         "asking", "failover", "migrate", "pfdebug", "pfselftest", "restore-asking", "swapdb",
     ]
 
-    init(_ table: CommandTable) { (self.table, rows) = (table, [Bool](repeating: false, count: table.rowCount)) }
+    init(_ table: CommandTable) {
+        self.table = table
+        rows = [Bool](repeating: false, count: table.rowCount)
+    }
 
     public var text: String { ([beginsWithAll ? "+@all" : "-@all"] + rules).joined(separator: " ") }
 
@@ -28,7 +31,8 @@ public struct CommandRights: Equatable, Sendable {
 
     /// Applies a lowercase rule that starts with + or -.
     mutating func apply(_ rule: String) throws(RuleFailure) {
-        let (allows, name) = (rule.hasPrefix("+"), String(rule.dropFirst()))
+        let allows = rule.hasPrefix("+")
+        let name = String(rule.dropFirst())
         if name == "@all" {
             self = CommandRights(table)
             beginsWithAll = allows
@@ -73,11 +77,13 @@ public struct CommandRights: Equatable, Sendable {
         var common = self
         // A container precedes its subcommands, so their rules override the effect of its rule.
         for row in table.allRows {
-            let (index, name) = (row.pointee.index, row.pointee.fullName)
+            let index = row.pointee.index
+            let name = row.pointee.fullName
             let allows = rows[index] && other.rows[index]
             guard common.rows[index] != allows || !allows && firstArguments[index] != nil else { continue }
             try? common.apply((allows ? "+" : "-") + name)
-            let (ours, theirs) = (firstArguments[index] ?? [], other.firstArguments[index] ?? [])
+            let ours = firstArguments[index] ?? []
+            let theirs = other.firstArguments[index] ?? []
             for word in (rows[index] ? theirs : other.rows[index] ? ours : ours.intersection(theirs)).sorted() {
                 try? common.apply("+\(name)|\(word)")
             }

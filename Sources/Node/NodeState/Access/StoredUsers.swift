@@ -49,7 +49,10 @@ public struct UserFact: Hashable, Sendable {
         return fact
     }
 
-    public init(_ field: Field, _ value: some Sequence<UInt8>) { (self.field, self.value) = (field, Array(value)) }
+    public init(_ field: Field, _ value: some Sequence<UInt8>) {
+        self.field = field
+        self.value = Array(value)
+    }
 
     public func member(of user: [UInt8]) -> [UInt8] {
         [user, Array("\(life) \(field.rawValue)".utf8), value].spaced

@@ -14,7 +14,9 @@ public final class User: Sendable {
     public static let unrestricted = User(standardName, .unrestricted(CommandTable([])))
 
     init(_ name: [UInt8], _ rules: UserRules, life: UInt64 = 0) {
-        (self.name, self.rules, self.life) = (name, rules, life)
+        self.name = name
+        self.rules = rules
+        self.life = life
         access = rules.root.allowsEverything ? nil : Access([rules.root] + rules.selectors)
     }
 

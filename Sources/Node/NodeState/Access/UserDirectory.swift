@@ -67,7 +67,8 @@ public final class UserDirectory: Sendable {
 
     /// Nil for a wrong name or password.
     public func user(_ name: ByteView, password: ByteView) -> User? {
-        let (hash, mapsCertificates) = (UserRules.hash(password), state.withLock { $0.mapsCertificates })
+        let hash = UserRules.hash(password)
+        let mapsCertificates = state.withLock { $0.mapsCertificates }
         guard let user = self[name.array], user.isOn else { return nil }
         // With certificate mapping, passwordless users are for certificates only, even if created on another node.
         if user.rules.takesEveryPassword { return mapsCertificates && user.name != User.standardName ? nil : user }
@@ -112,7 +113,8 @@ public final class UserDirectory: Sendable {
 
     public func adopt(_ settings: Settings) {
         log.withLock { $0.lengthMax = settings.integer(.acllogMaxLen) }
-        let (password, file) = (settings.text(.requirepass), settings.text(.aclfile))
+        let password = settings.text(.requirepass)
+        let file = settings.text(.aclfile)
         let hash = password.isEmpty ? nil : password.withBytes(UserRules.hash)
         state.withLock { state in
             state.file = file.isEmpty ? nil : file
@@ -166,7 +168,8 @@ public final class UserDirectory: Sendable {
         let allChannels = state.withLock { $0.allChannels }
         var loaded: [[UInt8]: Set<UserFact>] = [:]
         for (number, line) in contents.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
-            let (words, place) = (Array(line).words, "\(path):\(number + 1)")
+            let words = Array(line).words
+            let place = "\(path):\(number + 1)"
             guard let first = words.first, first.first != UInt8(ascii: "#") else { continue }
             guard first.text == "user", words.count >= 2 else {
                 throw ValueError("\(place) should start with user keyword followed by the username.")

@@ -32,7 +32,8 @@ public struct UserRules: Equatable, Sendable {
 
     /// A selector may come as one word or as several.
     public static func joiningSelectors(_ words: [[UInt8]]) throws(CommandError) -> [[UInt8]] {
-        var (rules, rest) = ([[UInt8]](), words[...])
+        var rules = [[UInt8]]()
+        var rest = words[...]
         while let first = rest.first {
             let end =
                 first.first == UInt8(ascii: "(") ? rest.firstIndex { $0.last == UInt8(ascii: ")") } : rest.startIndex
@@ -57,7 +58,9 @@ public struct UserRules: Equatable, Sendable {
         let operand = Array(rule.dropFirst())
         switch (rule.first.map(Unicode.Scalar.init), rule.folded) {
         case (_, "on"), (_, "off"): isOn = rule.folded == "on"
-        case (_, "nopass"), (_, "resetpass"): (takesEveryPassword, passwords) = (rule.folded == "nopass", [])
+        case (_, "nopass"), (_, "resetpass"):
+            takesEveryPassword = rule.folded == "nopass"
+            passwords = []
         case (_, "reset"): self = UserRules(root.commands.table, allChannels: allChannels)
         case (_, "clearselectors"): selectors = []
         // RESTORE always validates the whole payload.

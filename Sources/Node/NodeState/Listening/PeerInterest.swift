@@ -96,7 +96,8 @@ public final class PeerInterest: Sendable {
 
     /// Nil if no peer consumes the queue.
     public func turns(of queue: Topic, own: UInt8) -> Turns? {
-        let (turn, queue) = (turnMilliseconds.load(ordering: .relaxed), queue.abridged)
+        let turn = turnMilliseconds.load(ordering: .relaxed)
+        let queue = queue.abridged
         return state.withLock { state in
             let others = state.peers.filter { $0.topics.contains(queue) }
             guard turn > 0, let delay = others.map(\.delayMilliseconds).max() else { return nil }

@@ -74,10 +74,12 @@ public final class TrackingTable: Sendable {
 
     /// Nil turns tracking off.
     public func set(_ tracking: Tracking?, of session: UnsafeMutablePointer<Session>) {
-        let (former, client) = (session.pointee.tracking?.prefixes ?? [], session.pointee.id)
+        let former = session.pointee.tracking?.prefixes ?? []
+        let client = session.pointee.id
         session.pointee.tracking = tracking
         session.pointee.refreshNeedsSlowPath()
-        let (tracker, prefixes) = (session.pointee.tracker, tracking?.prefixes)
+        let tracker = session.pointee.tracker
+        let prefixes = tracking?.prefixes
         state.withLock { state in
             for prefix in former {
                 state.prefixes[prefix]?.removeAll { $0.address.client == client }

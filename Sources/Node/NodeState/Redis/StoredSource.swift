@@ -16,7 +16,11 @@ public struct SourceOrder: Equatable, Sendable {
     public let port: UInt16
 
     public init(id: UInt64, node: UInt8, isForced: Bool, host: String, port: UInt16) {
-        (self.id, self.node, self.isForced, self.host, self.port) = (max(id, 1), node, isForced, host, port)
+        self.id = max(id, 1)
+        self.node = node
+        self.isForced = isForced
+        self.host = host
+        self.port = port
     }
 
     fileprivate init?(text: String) {
@@ -55,7 +59,8 @@ public struct StoredSource {
                 partition: partition, context: context, database: StoredUsers.database,
                 hash: partition.pointee.hash(of: name), name: name)
         }
-        (orderKey, positionKey) = (key(Self.orderName), key(Self.positionName))
+        orderKey = key(Self.orderName)
+        positionKey = key(Self.positionName)
     }
 
     public var order: SourceOrder? { orderKey.bytes(of: orderKey.peek()).flatMap { SourceOrder(text: $0.string) } }

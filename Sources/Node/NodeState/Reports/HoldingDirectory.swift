@@ -26,7 +26,9 @@ public struct MoveWait: Equatable, Sendable {
     public var nodes: [UInt8]
 
     public init(partition: Int, reason: Reason, nodes: [UInt8] = []) {
-        (self.partition, self.reason, self.nodes) = (partition, reason, nodes)
+        self.partition = partition
+        self.reason = reason
+        self.nodes = nodes
     }
 }
 

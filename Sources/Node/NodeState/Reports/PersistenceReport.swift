@@ -52,7 +52,9 @@ public struct DiskSpace: Sendable, Equatable {
     public let isLow: Bool
 
     public init(freeBytes: Int, totalBytes: Int, isLow: Bool) {
-        (self.freeBytes, self.totalBytes, self.isLow) = (freeBytes, totalBytes, isLow)
+        self.freeBytes = freeBytes
+        self.totalBytes = totalBytes
+        self.isLow = isLow
     }
 }
 

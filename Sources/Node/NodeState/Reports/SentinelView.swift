@@ -10,7 +10,9 @@ public struct SentinelView {
         public let entrance: Entrance
 
         public init(number: UInt8, isInRegion: Bool, entrance: Entrance) {
-            (self.number, self.isInRegion, self.entrance) = (number, isInRegion, entrance)
+            self.number = number
+            self.isInRegion = isInRegion
+            self.entrance = entrance
         }
     }
 
@@ -21,7 +23,8 @@ public struct SentinelView {
 
     /// `localAddress` is the address that the client has dialled.
     public init(_ node: Node, localAddress: String) {
-        let (report, region) = (node.cluster.withLock { $0 }, node.settings.text(.region))
+        let report = node.cluster.withLock { $0 }
+        let region = node.settings.text(.region)
         var own = node.entrance(for: localAddress, report, hasPeers: report.peers.contains(where: \.isPresent))
         // A node without a peer port has no seniority.
         own.readyUnixMilliseconds = report.entrance?.readyUnixMilliseconds ?? (node.isReadyForClients ? 1 : 0)

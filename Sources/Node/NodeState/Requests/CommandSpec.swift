@@ -107,7 +107,11 @@ public struct KeySpec: Sendable {
     public let use: KeyUse?
 
     private init(by search: Search, _ first: Int, _ last: Int, step: Int = 1, _ flags: StaticString) {
-        (self.search, self.first, self.last, self.step, self.flags) = (search, first, last, step, flags)
+        self.search = search
+        self.first = first
+        self.last = last
+        self.step = step
+        self.flags = flags
         use = KeyUse(flags: flags)
     }
 

@@ -19,7 +19,8 @@ public struct CommandTable: Equatable, @unchecked Sendable {
         for var row in specs {
             row.index = index
             index += 1
-            let (parent, inherited) = (row.name, row.flags.intersection(.inherited))
+            let parent = row.name
+            let inherited = row.flags.intersection(.inherited)
             for position in row.subcommands.indices {
                 row.subcommands[position].index = index
                 row.subcommands[position].parent = parent

@@ -14,7 +14,9 @@ public struct MigrationRequest: Sendable {
         public var command: [[UInt8]]
 
         public init(name: [UInt8], version: UInt128?, command: [[UInt8]]) {
-            (self.name, self.version, self.command) = (name, version, command)
+            self.name = name
+            self.version = version
+            self.command = command
         }
     }
 
@@ -41,7 +43,10 @@ public struct MigrationOutcome: Sendable {
     /// The error reply.
     public var failure: String?
 
-    public init(of request: MigrationRequest) { (round, failure) = (request.round, request.failure) }
+    public init(of request: MigrationRequest) {
+        round = request.round
+        failure = request.failure
+    }
 }
 
 extension MigrationOutcome {
@@ -66,7 +71,8 @@ extension MigrationOutcome {
         let text = reader.lengthPrefixed()
         failure = text.isEmpty ? nil : text.string
         for _ in 0..<reader.count() {
-            let (name, hasVersion) = (reader.lengthPrefixed().array, reader.byte() != 0)
+            let name = reader.lengthPrefixed().array
+            let hasVersion = reader.byte() != 0
             let version = reader.littleEndian(UInt128.self)
             let command = (0..<reader.count()).map { _ in reader.lengthPrefixed().array }
             keys.append(MigrationRequest.Key(name: name, version: hasVersion ? version : nil, command: command))

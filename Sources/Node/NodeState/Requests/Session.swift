@@ -67,7 +67,8 @@ public struct Session: ~Copyable {
         place = ClientAddress(loop: 0, slot: 0, client: id)
         self.isAuthenticated = isAuthenticated
         hasNeverAuthenticated = !isAuthenticated
-        (needsSlowPath, isUnusual) = (!isAuthenticated, !isAuthenticated)
+        needsSlowPath = !isAuthenticated
+        isUnusual = !isAuthenticated
     }
 
     /// For a new connection, and after RESET.

@@ -37,7 +37,8 @@ public final class Transaction {
         self.init()
         for word in words { word.withView { keep($0) } }
         queue = [Queued(command: command, firstRange: 0, count: words.count)]
-        (flags, hasOnlySingleKeys) = (command.pointee.flags, false)
+        flags = command.pointee.flags
+        hasOnlySingleKeys = false
         forEach { partitions = $0.pointee.partitions(of: $1) }
     }
 
@@ -82,7 +83,8 @@ public final class Transaction {
         ranges.removeAll(keepingCapacity: true)
         bytes.removeAll()
         if !blocks.isEmpty { releaseBlocks() }
-        (isBroken, hasOnlySingleKeys) = (false, true)
+        isBroken = false
+        hasOnlySingleKeys = true
         flags = []
         partitions = PartitionSet()
     }

@@ -43,7 +43,12 @@ public final class RoutingStatus: Sendable {
 
     public func publish(homes: [UInt8], neighbours: [UInt8: PartitionSet], replaces: Bool) {
         if !homes.isEmpty { wasSpread.store(true, ordering: .relaxed) }
-        state.withLock { if replaces || $0.homes.isEmpty { ($0.homes, $0.neighbours) = (homes, neighbours) } }
+        state.withLock {
+            if replaces || $0.homes.isEmpty {
+                $0.homes = homes
+                $0.neighbours = neighbours
+            }
+        }
     }
 
     /// The nodes to which `own` has to send a partition's keyspace notifications. That is the task of the region's

@@ -75,7 +75,10 @@ public struct LibraryFunction: Sendable {
     public let rules: ScriptRules
 
     public init(name: [UInt8], foldedName: String, description: [UInt8]?, rules: ScriptRules) {
-        (self.name, self.foldedName, self.description, self.rules) = (name, foldedName, description, rules)
+        self.name = name
+        self.foldedName = foldedName
+        self.description = description
+        self.rules = rules
     }
 
     /// The catalog memory for one function: two copies of the name, the description, and table entries.

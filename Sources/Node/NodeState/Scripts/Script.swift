@@ -71,7 +71,8 @@ public final class Script: Sendable {
         self.hash = hash
         self.text = text.array
         guard text.count >= 2, text[0] == UInt8(ascii: "#"), text[1] == UInt8(ascii: "!") else {
-            (rules, codeStart) = ([], 0)
+            rules = []
+            codeStart = 0
             return
         }
         guard let end = Self.endOfFirstLine(text) else { throw .fixed("ERR Invalid script shebang") }

@@ -78,7 +78,8 @@ public final class ScriptStore: Sendable {
     private static let bytesPerScript = 200
 
     func adopt(_ settings: Settings, _ rate: TickRate) {
-        let (onLoop, inTotal) = (settings.integer(.busyReplyThreshold), settings.integer(.scriptTimeLimit))
+        let onLoop = settings.integer(.busyReplyThreshold)
+        let inTotal = settings.integer(.scriptTimeLimit)
         busyThreshold.store(Int64(min(onLoop, 1 << 40)), ordering: .relaxed)
         loopTicksMax.store(rate.ticks(microseconds: min(max(onLoop, 1), 50) * 1000), ordering: .relaxed)
         ticksMax.store(inTotal == 0 ? .max : rate.ticks(microseconds: inTotal * 1000), ordering: .relaxed)

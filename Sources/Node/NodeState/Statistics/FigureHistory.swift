@@ -40,17 +40,20 @@ public final class FigureHistory: Sendable {
             if let start, 0..<Self.periodMilliseconds ~= now - start.milliseconds { return nil }
             var sample = state.open
             let commands = commands()
-            (state.start, state.open) = ((now, commands, frames), Sample())
+            state.start = (now, commands, frames)
+            state.open = Sample()
             // Skip a period in which the clock stepped backwards.
             guard let start, now > start.milliseconds else { return nil }
-            (sample.unixMilliseconds, sample.lengthMilliseconds) = (now, now - start.milliseconds)
+            sample.unixMilliseconds = now
+            sample.lengthMilliseconds = now - start.milliseconds
             // CONFIG RESETSTAT resets the counter.
             sample.commands = commands >= start.commands ? commands - start.commands : commands
             sample.peerFrames = frames - min(start.peerFrames, frames)
             return sample
         }
         guard var sample = ended else { return }
-        (sample.usedBytes, sample.clients) = (usedBytes, process.readings().connectedClients)
+        sample.usedBytes = usedBytes
+        sample.clients = process.readings().connectedClients
         state.withLock { state in
             if state.samples.count == Self.samplesMax { state.samples.removeFirst() }
             state.samples.append(sample)

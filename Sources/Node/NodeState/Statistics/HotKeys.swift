@@ -114,14 +114,17 @@ public final class HotKeys: Sendable {
         guard command.pointee.parent == nil, command.pointee.flags.isDisjoint(with: [.admin, .runsScript]) else {
             return
         }
-        var (keyCount, passed, place) = (0, 0, 0)
+        var keyCount = 0
+        var passed = 0
+        var place = 0
         command.pointee.forEachKey(arguments) { _, _ in keyCount += 1 }
         guard keyCount > 0 else { return }
         command.pointee.forEachKey(arguments) { index, _ in
             if passed == lot % keyCount { place = index }
             passed += 1
         }
-        let (name, uses) = (arguments[place], weight * keyCount)
+        let name = arguments[place]
+        let uses = weight * keyCount
         let sample = Slot(
             hash: partitions[0].pointee.hash(of: name), database: database,
             nameBytes: min(name.count, Self.nameBytesMax), uses: uses,

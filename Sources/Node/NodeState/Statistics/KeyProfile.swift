@@ -8,7 +8,8 @@ public struct KeyProfile: Sendable {
         public var bytes: Int64 = 0
 
         fileprivate mutating func add(_ other: Cost) {
-            (nanoseconds, bytes) = (nanoseconds &+ other.nanoseconds, bytes &+ other.bytes)
+            nanoseconds &+= other.nanoseconds
+            bytes &+= other.bytes
         }
     }
 
@@ -41,8 +42,12 @@ public struct KeyProfile: Sendable {
     public let startMilliseconds: Int64
     public var endMilliseconds = Int64.max
     public private(set) var isActive = true
-    /// Of all commands, of those in `slots`, and of those that were sampled.
-    public private(set) var (total, selected, sampled) = (Cost(), Cost(), Cost())
+    /// The cost of all commands.
+    public private(set) var total = Cost()
+    /// The cost of the commands in `slots`.
+    public private(set) var selected = Cost()
+    /// The cost of the sampled commands.
+    public private(set) var sampled = Cost()
     /// The CPU time of the process at the start, and at the end once it is known.
     public let before: ProcessReadings
     public var after: ProcessReadings?
@@ -51,11 +56,14 @@ public struct KeyProfile: Sendable {
     private static let nameBytesMax = 1024
 
     public init(_ readings: ProcessReadings, seed: UInt64, nowMilliseconds: Int64) {
-        (before, random, startMilliseconds) = (readings, SeededRandom(seed: seed), nowMilliseconds)
+        before = readings
+        random = SeededRandom(seed: seed)
+        startMilliseconds = nowMilliseconds
     }
 
     public mutating func stop(at nowMilliseconds: Int64) {
-        (isActive, endMilliseconds) = (false, min(endMilliseconds, nowMilliseconds))
+        isActive = false
+        endMilliseconds = min(endMilliseconds, nowMilliseconds)
     }
 
     public mutating func stopIfDue(at nowMilliseconds: Int64) {

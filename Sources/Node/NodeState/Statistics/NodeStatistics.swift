@@ -42,7 +42,8 @@ public struct NodeStatistics: ~Copyable, Sendable {
     }
 
     func adopt(_ settings: Settings) {
-        let (slower, lengthMax) = (settings.integer(.slowlogLogSlowerThan), settings.integer(.slowlogMaxLen))
+        let slower = settings.integer(.slowlogLogSlowerThan)
+        let lengthMax = settings.integer(.slowlogMaxLen)
         let logged = slower < 0 || lengthMax == 0 ? UInt64.max : tickRate.ticks(microseconds: slower)
         let threshold = settings.integer(.latencyMonitorThreshold)
         let monitored = threshold == 0 ? UInt64.max : tickRate.ticks(microseconds: min(threshold, 1 << 40) * 1000)
@@ -65,7 +66,8 @@ public struct NodeStatistics: ~Copyable, Sendable {
     func sample(
         usedBytes: Int, _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, nowMilliseconds now: Int64
     ) {
-        let (traffic, commands) = (process.traffic(), commandCount)
+        let traffic = process.traffic()
+        let commands = commandCount
         rates.sample(
             nowMilliseconds: now, commands: commands, inputBytes: traffic.inputBytes, outputBytes: traffic.outputBytes)
         hotKeys.tick(nowMilliseconds: now)

@@ -18,7 +18,9 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     public static let prefixBytesMax = 1024
 
     public init(name: String, database: Int, prefix: [UInt8]) {
-        (self.name, self.database, self.prefix) = (name, database, prefix)
+        self.name = name
+        self.database = database
+        self.prefix = prefix
     }
 
     public init(_ declaration: StrongDeclaration, scope: CommitScope) {
@@ -67,7 +69,9 @@ public struct KeyspaceDefinition: Equatable, Sendable {
 
     public init?(decoding bytes: ByteView) {
         var reader = ByteReader(bytes)
-        let (name, database, scope) = (reader.lengthPrefixed(), Int(reader.byte()), reader.byte())
+        let name = reader.lengthPrefixed()
+        let database = Int(reader.byte())
+        let scope = reader.byte()
         self.init(name: name.string, database: database, prefix: reader.lengthPrefixed().array)
         let nodes = reader.lengthPrefixed().array
         namedNodes = nodes.isEmpty ? nil : nodes
@@ -98,7 +102,10 @@ public struct KeyspaceSummary: Equatable, Sendable {
     /// Missing figures are zero.
     public init(decoding bytes: ByteView) {
         var reader = ByteReader(bytes)
-        (index, keys, volatileKeys, memoryBytes) = (reader.figure(), reader.figure(), reader.figure(), reader.figure())
+        index = reader.figure()
+        keys = reader.figure()
+        volatileKeys = reader.figure()
+        memoryBytes = reader.figure()
     }
 }
 

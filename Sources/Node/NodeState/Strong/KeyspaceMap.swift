@@ -10,7 +10,9 @@ public final class Keyspace: Sendable {
     public let isOpen: Bool
 
     public init(_ id: KeyspaceID, _ definition: KeyspaceDefinition, isOpen: Bool) {
-        (self.id, self.definition, self.isOpen) = (id, definition, isOpen)
+        self.id = id
+        self.definition = definition
+        self.isOpen = isOpen
     }
 }
 

@@ -18,7 +18,10 @@ public struct WatchToken: Equatable, Sendable {
     /// Stands for a WATCH without a reply, so that the EXEC fails.
     public static let unknown = WatchToken(ballot: .zero, counter: 0)
 
-    public init(ballot: Ballot, counter: Int) { (self.ballot, self.counter) = (ballot, counter) }
+    public init(ballot: Ballot, counter: Int) {
+        self.ballot = ballot
+        self.counter = counter
+    }
 }
 
 public struct StrongSession: Sendable {

@@ -50,7 +50,8 @@ enum AtlasService {
                 error = "version mismatch: the current version is \(version)"
             default:
                 let parts = try reply.asArray(count: 2)
-                (value, version) = (try parts[0].asBytes(), try parts[1].asInteger())
+                value = try parts[0].asBytes()
+                version = try parts[1].asInteger()
             }
         }
     }
@@ -78,7 +79,8 @@ enum AtlasService {
     }
 
     @Sendable private static func put(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
-        let (key, value) = (try requireKey(bytes(ofField: 1, in: request)), try bytes(ofField: 2, in: request))
+        let key = try requireKey(bytes(ofField: 1, in: request))
+        let value = try bytes(ofField: 2, in: request)
         return CallPlan([[word("A2.SET"), key.array, value.array] + (try condition(field: 3, in: request))]) {
             replies, responses throws(CallStatus) in
             let outcome = try Outcome(replies[0])
@@ -126,9 +128,9 @@ enum AtlasService {
                 let fields = try entry.asArray(count: 4)
                 // Collections, which Atlas does not have.
                 if fields[3] == .null { continue }
-                let (key, version, value) = (
-                    try fields[0].asBytes(), try fields[2].asInteger(), try fields[3].asBytes()
-                )
+                let key = try fields[0].asBytes()
+                let version = try fields[2].asInteger()
+                let value = try fields[3].asBytes()
                 responses.appendMessage {
                     $0.append(field: 1, bytes: key)
                     $0.append(field: 2, bytes: value)

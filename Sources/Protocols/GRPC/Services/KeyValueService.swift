@@ -13,7 +13,8 @@ enum KeyValueService {
         ])
 
     @Sendable private static func put(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
-        let (key, value) = (try bytes(ofField: 1, in: request), try bytes(ofField: 2, in: request))
+        let key = try bytes(ofField: 1, in: request)
+        let value = try bytes(ofField: 2, in: request)
         guard String(validating: value.raw, as: UTF8.self) != nil else { throw .malformedMessage }
         return CallPlan(queue: CommandQueue("SET", try requireKey(key), value)) {
             replies, responses throws(CallStatus) in
@@ -30,7 +31,8 @@ enum KeyValueService {
         CallPlan(queue: CommandQueue("A2.GETMTIME", try requireKey(bytes(ofField: 1, in: request)))) {
             replies, responses throws(CallStatus) in
             let found = replies[0] == .null ? nil : try replies[0].asArray(count: 2)
-            let (value, milliseconds) = (try found?[0].asBytes() ?? [], try found?[1].asInteger() ?? 0)
+            let value = try found?[0].asBytes() ?? []
+            let milliseconds = try found?[1].asInteger() ?? 0
             guard String(validating: value, as: UTF8.self) != nil else {
                 throw CallStatus(.failedPrecondition, "the value is not UTF-8: read it with a2.v1.Redis/Execute")
             }

@@ -42,7 +42,8 @@ enum ReflectionService {
     }
 
     @Sendable private static func reflect(_ request: ByteView, _: CallContext) throws(CallStatus) -> CallPlan {
-        var (reader, question) = (ProtobufReader(request), (number: 0, name: ""))
+        var reader = ProtobufReader(request)
+        var question = (number: 0, name: "")
         while let field = try reader.next() {
             if 3...7 ~= field.number { question = (field.number, try field.bytes().string) }
         }

@@ -84,7 +84,10 @@ public struct FormatRecord: Equatable, Sendable {
     mutating func formJoin(_ other: FormatRecord) {
         written = max(written, other.written)
         if version == other.version { readable = min(readable, other.readable) }
-        if version < other.version { (readable, version) = (other.readable, other.version) }
+        if version < other.version {
+            readable = other.readable
+            version = other.version
+        }
     }
 }
 
@@ -101,7 +104,8 @@ extension MemberTable {
         guard var entry = entry(of: replica, incarnation: incarnation), !entry.status.isGone else { return false }
         entry.formats.written = written
         if entry.formats.readable != readable {
-            (entry.formats.readable, entry.formats.version) = (readable, Self.next(entry.formats.version))
+            entry.formats.readable = readable
+            entry.formats.version = Self.next(entry.formats.version)
         }
         return merge([entry])
     }

@@ -24,7 +24,9 @@ public struct DirectGreeting: Equatable, Sendable {
         protocolVersion = reader.byte()
         guard let clusterID = ClusterID(rawValue: reader.littleEndian(UInt128.self)) else { return nil }
         self.clusterID = clusterID
-        (sender, incarnation, receiver) = (reader.byte(), reader.littleEndian(UInt128.self), reader.byte())
+        sender = reader.byte()
+        incarnation = reader.littleEndian(UInt128.self)
+        receiver = reader.byte()
     }
 
     func encode(to out: inout ByteBuffer) {

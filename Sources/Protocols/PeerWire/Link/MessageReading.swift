@@ -246,8 +246,11 @@ extension ByteReader {
         guard let isUnsure = flag(), let isJoining = flag(), let hasAssignedID = flag(), let isDurable = flag(),
             let companions = list(atMost: .max, { $0.littleEndian(UInt128.self) })
         else { return nil }
-        (claims.isUnsure, claims.isJoining, claims.hasAssignedID) = (isUnsure, isJoining, hasAssignedID)
-        (claims.isDurable, claims.companions) = (isDurable, companions)
+        claims.isUnsure = isUnsure
+        claims.isJoining = isJoining
+        claims.hasAssignedID = hasAssignedID
+        claims.isDurable = isDurable
+        claims.companions = companions
         skipAdditions(of: protocolVersion)
         return claims
     }
@@ -258,7 +261,8 @@ extension ByteReader {
     }
 
     fileprivate mutating func introduction() -> Introduction? {
-        let (lowest, highest) = (byte(), byte())
+        let lowest = byte()
+        let highest = byte()
         guard lowest <= highest, let identity = identity(), let phase = Introduction.Phase(rawValue: byte()) else {
             return nil
         }
@@ -270,7 +274,8 @@ extension ByteReader {
         guard (phase == .waiting) == (introduction.clusterID == nil),
             let peers = list(atMost: Introduction.peersMax, { $0.address() }), let holders = holders()
         else { return nil }
-        (introduction.peers, introduction.holders) = (peers, holders)
+        introduction.peers = peers
+        introduction.holders = holders
         skipAdditions(of: highest)
         return introduction
     }
@@ -323,12 +328,15 @@ extension ByteReader {
             guard let written = FormatLevel(rawValue: byte()), let readable = FormatLevel(rawValue: byte()) else {
                 return nil
             }
-            (entry.formats.written, entry.formats.readable, entry.formats.version) = (written, readable, varint())
+            entry.formats.written = written
+            entry.formats.readable = readable
+            entry.formats.version = varint()
             guard entry.formats != FormatRecord() else { return nil }
         }
         guard flags & 8 != 0 else { return entry }
         entry.placementVersion = varint()
-        let (copies, weight) = (byte(), littleEndian(UInt16.self))
+        let copies = byte()
+        let weight = littleEndian(UInt16.self)
         guard let zone = text(bytesMax: bytesMax) else { return nil }
         entry.placement = PlacementOptions(copies: copies == 0 ? nil : copies, zone: zone, weight: weight)
         entry.placement.isLeaving = flags & 16 != 0
@@ -419,7 +427,10 @@ extension ByteReader {
             guard bucket < UInt64(Slots.perPartition) else { return nil }
             level = .keys(partition: partition, bucket: Int(bucket))
         case 3:
-            let (database, key, count, wanted) = (byte(), lengthPrefixed().array, varint(), varint())
+            let database = byte()
+            let key = lengthPrefixed().array
+            let count = varint()
+            let wanted = varint()
             guard 1...UInt64(DigestRequest.Ranges.countMax) ~= count, wanted <= min(count, UInt64(remaining)) else {
                 return nil
             }

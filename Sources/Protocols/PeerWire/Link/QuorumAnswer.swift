@@ -10,14 +10,18 @@ public struct QuorumAnswer: Equatable, Sendable {
         public var phase: HoldingPhase
 
         public init(_ contents: PartitionVersions, phase: HoldingPhase) {
-            (self.contents, self.phase) = (contents, phase)
+            self.contents = contents
+            self.phase = phase
         }
     }
 
     public var round: UInt64
     public var copies: [Copy]
 
-    public init(round: UInt64, copies: [Copy]) { (self.round, self.copies) = (round, copies) }
+    public init(round: UInt64, copies: [Copy]) {
+        self.round = round
+        self.copies = copies
+    }
 
     init?(_ reader: inout ByteReader) {
         round = reader.varint()

@@ -17,7 +17,10 @@ public struct QuotaMessage: Equatable, Sendable {
 
     public static let perMessageMax = 256
 
-    public init(_ key: DatabaseKey, _ content: Content) { (self.key, self.content) = (key, content) }
+    public init(_ key: DatabaseKey, _ content: Content) {
+        self.key = key
+        self.content = content
+    }
 
     init?(_ reader: inout ByteReader) {
         key = DatabaseKey(database: Int(reader.byte()), key: reader.lengthPrefixed().array)

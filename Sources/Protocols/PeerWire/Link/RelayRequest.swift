@@ -17,16 +17,20 @@ public struct RelayRequest: Equatable, Sendable {
     public static let replyBytesMax = 16 << 20
 
     public init(database: UInt8, protocolVersion: UInt8, commands: [[[UInt8]]]) {
-        (self.database, self.protocolVersion, self.commands) = (database, protocolVersion, commands)
+        self.database = database
+        self.protocolVersion = protocolVersion
+        self.commands = commands
     }
 
     init?(_ reader: inout ByteReader) {
-        (database, protocolVersion) = (reader.byte(), reader.byte())
+        database = reader.byte()
+        protocolVersion = reader.byte()
         let count = reader.count()
         guard Int(database) < Limits.databasesMax, 2...3 ~= protocolVersion, count <= Self.commandsMax else {
             return nil
         }
-        var (commands, bytes) = ([[[UInt8]]](), 0)
+        var commands = [[[UInt8]]]()
+        var bytes = 0
         for _ in 0..<count {
             let wordCount = reader.count()
             guard 1...Self.wordsPerCommandMax ~= wordCount else { return nil }

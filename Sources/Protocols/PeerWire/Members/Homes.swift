@@ -12,14 +12,17 @@ public struct Entrance: Equatable, Sendable {
     public var readyUnixMilliseconds: UInt64 = 0
 
     public init(host: String, port: UInt16, tlsPort: UInt16) {
-        (self.host, self.port, self.tlsPort) = (host, port, tlsPort)
+        self.host = host
+        self.port = port
+        self.tlsPort = tlsPort
     }
 }
 
 public enum Homes {
     /// The node of each partition. Members get equal shares, and live ones split a dead one's; nothing else moves.
     public static func spread(members: [UInt8], living: Set<UInt8>, partitionCount: Int) -> [UInt8] {
-        let (members, heirs) = (members.sorted(), living.sorted())
+        let members = members.sorted()
+        let heirs = living.sorted()
         return (0..<partitionCount).map { partition in
             let (place, within) = (partition * members.count).quotientAndRemainder(dividingBy: partitionCount)
             return living.contains(members[place]) ? members[place] : heirs[within * heirs.count / partitionCount]

@@ -124,7 +124,8 @@ public struct MemberEntry: Equatable, Sendable {
         if placementVersion == other.placementVersion
             ? placement.precedes(other.placement) : placementVersion < other.placementVersion
         {
-            (placement, placementVersion) = (other.placement, other.placementVersion)
+            placement = other.placement
+            placementVersion = other.placementVersion
         }
     }
 

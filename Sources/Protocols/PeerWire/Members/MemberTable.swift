@@ -121,8 +121,10 @@ public struct MemberTable: Equatable, Sendable {
             guard !present.status.isGone else { return false }
             var changed = othersOfTheNode(identity)
             var entry = MemberEntry(identity, status: present.status, epoch: present.epoch)
-            (entry.shares, entry.formats) = (present.shares, present.formats)
-            (entry.placement, entry.placementVersion) = (present.placement, present.placementVersion)
+            entry.shares = present.shares
+            entry.formats = present.formats
+            entry.placement = present.placement
+            entry.placementVersion = present.placementVersion
             if entry != present {
                 entry.epoch = Self.next(present.epoch)
                 changed.append(entry)
@@ -142,7 +144,8 @@ public struct MemberTable: Equatable, Sendable {
         // Until the node has stated its options, the plan treats it as the one that it replaces.
         let formers = present.filter { $0.replica.node == identity.replica.node }
         if let former = formers.max(by: { $0.placementVersion < $1.placementVersion }) {
-            (entry.placement, entry.placementVersion) = (former.placement, former.placementVersion)
+            entry.placement = former.placement
+            entry.placementVersion = former.placementVersion
         }
         changed.append(entry)
         return merge(changed)
@@ -248,7 +251,8 @@ extension MemberTable.Name {
     private mutating func findCurrent() {
         current = 0
         for index in rows.indices.dropFirst() {
-            let (found, entry) = (rows[current].entry, rows[index].entry)
+            let found = rows[current].entry
+            let entry = rows[index].entry
             if found.status.isGone == entry.status.isGone ? found.isOlder(than: entry) : found.status.isGone {
                 current = index
             }

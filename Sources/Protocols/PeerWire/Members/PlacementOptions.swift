@@ -13,7 +13,9 @@ public struct PlacementOptions: Equatable, Sendable {
 
     public init(copies: UInt8? = nil, zone: String = "", weight: UInt16 = 100) {
         precondition(copies != 0, "a partition needs a holder")
-        (self.copies, self.zone, self.weight) = (copies, zone, weight)
+        self.copies = copies
+        self.zone = zone
+        self.weight = weight
     }
 
     /// An arbitrary order that is the same on every node, to decide between statements of one version.

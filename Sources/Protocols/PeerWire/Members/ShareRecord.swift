@@ -19,9 +19,10 @@ public struct ShareRecord: Equatable, Sendable {
 
     init(_ reader: inout ByteReader) {
         func time() -> Int64 { QuotaLedger.bounded(Int64(clamping: reader.varint())) }
-        (forgotMilliseconds, admittedMilliseconds, restsFromMilliseconds, retiredMilliseconds) = (
-            time(), time(), time(), time()
-        )
+        forgotMilliseconds = time()
+        admittedMilliseconds = time()
+        restsFromMilliseconds = time()
+        retiredMilliseconds = time()
         isOff = reader.byte() != 0
     }
 

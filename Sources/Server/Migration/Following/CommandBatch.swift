@@ -33,7 +33,9 @@ struct CommandBatch {
         entries.removeAll(keepingCapacity: true)
         ranges.removeAll(keepingCapacity: ranges.capacity < 1 << 16)
         let input = input.slice(0, min(input.count, Int(Int32.max)))
-        var (at, wholeCount, isInTransaction) = (0, 0, false)
+        var at = 0
+        var wholeCount = 0
+        var isInTransaction = false
         do throws(Stop) {
             while wholeCount < entries.count || entries.count < Self.commandsMax && at < Self.bytesMax {
                 let first = ranges.count
@@ -68,7 +70,8 @@ struct CommandBatch {
     private static func header(_ mark: UInt8, _ input: ByteView, _ at: inout Int) throws(Stop) -> Int {
         guard at < input.count else { throw .incomplete }
         guard input[at] == mark else { throw .malformed }
-        var (number, end) = (0, at + 1)
+        var number = 0
+        var end = at + 1
         while end < input.count, input[end] &- 48 < 10, end - at <= 10 {
             number = number * 10 + Int(input[end] - 48)
             end += 1

@@ -44,7 +44,8 @@ extension SourceKey {
     }
 
     fileprivate init(_ group: inout ByteReader) {
-        let (database, parts) = (Int(group.varint()), Int(group.varint()))
+        let database = Int(group.varint())
+        let parts = Int(group.varint())
         let item =
             parts == 0
             ? .string : ValueType(rawValue: group.byte()).map { RDBItem.collection($0, partsPerElement: parts) }
@@ -82,7 +83,8 @@ final class DumpLoader {
                 }
             } catch { failure = error }
             state.withLock { [failure] in
-                ($0.unfinishedCount, $0.failure) = ($0.unfinishedCount - 1, $0.failure ?? failure)
+                $0.unfinishedCount -= 1
+                $0.failure = $0.failure ?? failure
             }
             return true
         }
@@ -104,7 +106,8 @@ final class DumpLoader {
     /// `writer` belongs to the calling thread.
     init(_ writer: ShardWriter, dumpBytes: Int, threadCount: Int) {
         self.writer = writer
-        let (queue, makeWriter) = (queue, writer.forAnotherThread)
+        let queue = queue
+        let makeWriter = writer.forAnotherThread
         let count = min(threadCount, Self.threadsMax, dumpBytes / Self.bytesPerThreadMin)
         // Without helpers, this thread stores all groups.
         helpers = (1..<max(count, 1)).compactMap { _ in

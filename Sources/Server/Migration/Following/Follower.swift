@@ -125,7 +125,9 @@ final class FollowRun: Sendable {
     private let haveMembersSettled = Atomic<Bool>(false)
 
     init(_ host: MigrationHost, _ order: SourceOrder, _ login: SourceLogin) {
-        (self.host, self.order, self.login) = (host, order, login)
+        self.host = host
+        self.order = order
+        self.login = login
     }
 
     var isActive: Bool { host.node.cluster.source.isCurrent(order) && !hasStopped.load(ordering: .relaxed) }
@@ -161,15 +163,22 @@ final class FollowRun: Sendable {
 
     /// Runs `body` until it returns or the run ends.
     func retry(shard: Int, _ body: () throws(FollowFailure) -> Void) {
-        var (pauseMilliseconds, logged) = (Int64(50), "")
+        var pauseMilliseconds = Int64(50)
+        var logged = ""
         while isActive {
             let start = SystemClock.monotonicMilliseconds
             do { return try body() } catch {
                 if case .stop(let reason) = error { return stop(reason) }
                 guard case .link(let reason) = error, isActive else { return }
-                publish { ($0.shards[shard].phase, $0.shards[shard].linkError) = (.connecting, reason) }
+                publish {
+                    $0.shards[shard].phase = .connecting
+                    $0.shards[shard].linkError = reason
+                }
                 let now = SystemClock.monotonicMilliseconds
-                if now - start > 10_000 { (pauseMilliseconds, logged) = (50, "") }
+                if now - start > 10_000 {
+                    pauseMilliseconds = 50
+                    logged = ""
+                }
                 if reason != logged { host.warn("no link to the source, trying again: \(reason)") }
                 logged = reason
                 while isActive, SystemClock.monotonicMilliseconds < now + pauseMilliseconds {

@@ -47,7 +47,8 @@ final class PrimaryLink {
     private static let markBytes = 40
 
     init(_ connection: Connection, _ run: FollowRun) {
-        (self.connection, self.run) = (connection, run)
+        self.connection = connection
+        self.run = run
         client = ReplicationClient(
             id: run.host.nextClientID(), type: .master, socket: connection.descriptor,
             user: run.host.node.users.standard)
@@ -151,7 +152,10 @@ final class PrimaryLink {
                 overflowStart += try FollowFailure.linking {
                     try overflow.read(at: overflowStart, into: &input, count: wanted)
                 }
-                if overflowStart == overflow.count { (self.overflow, overflowStart) = (nil, 0) }
+                if overflowStart == overflow.count {
+                    self.overflow = nil
+                    overflowStart = 0
+                }
             }
             if input.count > count { return }
             if let failure { throw failure }

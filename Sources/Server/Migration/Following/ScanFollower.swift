@@ -41,7 +41,9 @@ final class ScanFollower {
 
     init(_ run: FollowRun, _ endpoint: Endpoint, _ writer: ShardWriter) throws(FollowFailure) {
         let connection = try run.connect(to: endpoint)
-        (self.run, self.writer, subscription) = (run, writer, try run.connect(to: endpoint))
+        self.run = run
+        self.writer = writer
+        subscription = try run.connect(to: endpoint)
         fetcher = try FollowFailure.linking { try KeyFetcher(connection) }
     }
 
@@ -73,7 +75,10 @@ final class ScanFollower {
                 }
             }
             guard run.isActive else { throw .cancelled }
-            writer.publish { ($0.offset, $0.lastInputMilliseconds) = ($0.offset + 1, SystemClock.wallMilliseconds) }
+            writer.publish {
+                $0.offset += 1
+                $0.lastInputMilliseconds = SystemClock.wallMilliseconds
+            }
             MigrationHost.sleep(milliseconds: Self.roundPauseMilliseconds)
         }
     }

@@ -19,7 +19,9 @@ final class ShardFollower {
     private static let fullCommandsMin = 64
 
     init(_ run: FollowRun, _ shards: [SourceShard], _ index: Int, _ positions: SourcePositions) {
-        (self.run, self.shards, shard) = (run, shards, shards[index])
+        self.run = run
+        self.shards = shards
+        shard = shards[index]
         writer = ShardWriter(run, shards[index], index, positions)
     }
 
@@ -37,7 +39,11 @@ final class ShardFollower {
     private func followStream(_ link: PrimaryLink) throws(FollowFailure) -> String {
         writer.keepAlive = link.keepAlive
         let answer = try link.synchronize(from: writer.position.stream)
-        writer.publish { ($0.address, $0.linkError, $0.isScanning) = ("\(link.endpoint)", "", false) }
+        writer.publish {
+            $0.address = "\(link.endpoint)"
+            $0.linkError = ""
+            $0.isScanning = false
+        }
         switch answer {
         case .fullTransfer(let start):
             run.host.notice("full transfer from \(link.endpoint)")
@@ -45,7 +51,11 @@ final class ShardFollower {
             try load(link, at: start)
         case .resumption(let position):
             try writer.transact { $0.stream = position }
-            writer.publish { ($0.phase, $0.offset, $0.resumptions) = (.following, position.offset, $0.resumptions + 1) }
+            writer.publish {
+                $0.phase = .following
+                $0.offset = position.offset
+                $0.resumptions += 1
+            }
         case .refusal(let reason): return reason
         }
         link.appliedOffset = writer.position.stream?.offset ?? 0
@@ -82,7 +92,8 @@ final class ShardFollower {
     }
 
     private func receive(_ dump: SpoolFile, _ link: PrimaryLink) throws(FollowFailure) -> (RDBReader, keyCount: Int) {
-        var (end, keyCount) = (try link.awaitDump(), 0)
+        var end = try link.awaitDump()
+        var keyCount = 0
         let reader = try read(from: link, verifies: true) { [writer] (bytes, count) throws(FollowFailure) in
             let got = try link.readDump(&end, into: bytes, count: count)
             try FollowFailure.linking { try dump.append(ByteView(start: UnsafePointer(bytes), count: got)) }
@@ -99,7 +110,8 @@ final class ShardFollower {
         let threadCount = run.host.node.identity.loopCount / shards.count
         let loader = DumpLoader(writer, dumpBytes: dump.count, threadCount: threadCount)
         defer { loader.close() }
-        var (offset, keyCount) = (0, 0)
+        var offset = 0
+        var keyCount = 0
         _ = try read(from: link, verifies: false) { (bytes, count) throws(FollowFailure) in
             link.keepAlive()
             let got = try FollowFailure.linking { try dump.read(at: offset, into: bytes, count: count) }
@@ -109,11 +121,17 @@ final class ShardFollower {
             try loader.add(SourceKey(item, reader))
             keyCount += 1
             if keyCount % 1024 == 0 {
-                writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, reader.input.offset) }
+                writer.publish {
+                    $0.loadedKeys = keyCount
+                    $0.loadedBytes = reader.input.offset
+                }
             }
         }
         try loader.finish()
-        writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, dump.count) }
+        writer.publish {
+            $0.loadedKeys = keyCount
+            $0.loadedBytes = dump.count
+        }
     }
 
     private func read(
@@ -165,7 +183,8 @@ final class ShardFollower {
     private func apply(_ count: Int, _ link: PrimaryLink, _ wholeCount: inout Int) throws(FollowFailure) {
         let bytes = batch.entries[count - 1].end
         try writer.transact { (position) throws(FollowFailure) in
-            var (failure, done): (String?, Int) = (nil, 0)
+            var failure: String? = nil
+            var done: Int = 0
             var database = position.stream?.database ?? 0
             batch.forEach(in: link.input.view, count: count) { entry, arguments in
                 if let error = apply(arguments, &database) {
@@ -185,7 +204,10 @@ final class ShardFollower {
         link.input.consume(bytes)
         link.appliedOffset += Int64(bytes)
         let now = SystemClock.wallMilliseconds
-        writer.publish { ($0.offset, $0.lastInputMilliseconds) = (link.appliedOffset, now) }
+        writer.publish {
+            $0.offset = link.appliedOffset
+            $0.lastInputMilliseconds = now
+        }
     }
 
     /// Returns the reason why the command cannot be applied.

@@ -28,7 +28,11 @@ final class ShardWriter {
     private static let frameBytesMax = 4096
 
     init(_ run: FollowRun, _ shard: SourceShard, _ index: Int, _ positions: SourcePositions) {
-        (self.run, node, self.shard, self.index, self.positions) = (run, run.host.node, shard, index, positions)
+        self.run = run
+        node = run.host.node
+        self.shard = shard
+        self.index = index
+        self.positions = positions
         client = run.host.client(replaysPrimary: true)
         var owns = [Bool](repeating: false, count: Slots.count)
         for slot in shard.slots.joined() { owns[slot] = true }
@@ -134,7 +138,8 @@ final class ShardWriter {
     }
 
     private func ownedNames(in database: Int, _ visit: PartitionVisit, limit: Int = .max) -> [[UInt8]] {
-        var (names, cursor): ([[UInt8]], UInt64?) = ([], 0)
+        var names: [[UInt8]] = []
+        var cursor: UInt64? = 0
         while let at = cursor, names.count < limit {
             cursor = visit.visitKeys(database, from: at) { if owns($0.name) { names.append($0.name.array) } }
         }
@@ -168,8 +173,15 @@ final class ShardWriter {
                 "the source has no keys, perhaps after a restart without its data. The keys here were kept. Run "
                     + "REPLICAOF NO ONE to use them, or REPLICAOF with FORCE to remove them")
         }
-        try transact { ($0.stream, $0.isLoading) = (nil, true) }
-        publish { ($0.phase, $0.loadedKeys, $0.loadedBytes) = (.loading, 0, 0) }
+        try transact {
+            $0.stream = nil
+            $0.isLoading = true
+        }
+        publish {
+            $0.phase = .loading
+            $0.loadedKeys = 0
+            $0.loadedBytes = 0
+        }
         for partition in 0..<Slots.partitionCount {
             try awaitTurn()
             try write(in: partition) { visit in
@@ -205,7 +217,9 @@ final class ShardWriter {
             position = SourcePositions.Shard(loadedUnder: run.order.id, stream: stream)
         }
         publish {
-            ($0.phase, $0.offset, $0.fullTransfers) = (.following, stream?.offset ?? $0.offset, $0.fullTransfers + 1)
+            $0.phase = .following
+            $0.offset = stream?.offset ?? $0.offset
+            $0.fullTransfers += 1
         }
     }
 
@@ -256,10 +270,13 @@ final class ShardWriter {
         while pending != nil {
             try write(in: partition) { visit in
                 client.openDraft()
-                var (count, bytes) = (0, 0)
+                var count = 0
+                var bytes = 0
                 while let key = pending, count < Self.frameKeysMax, bytes < Self.frameBytesMax {
                     Self.replace(key, visit)
-                    (pending, count, bytes) = (next(), count + 1, bytes + key.value.count)
+                    pending = next()
+                    count += 1
+                    bytes += key.value.count
                 }
             }
         }

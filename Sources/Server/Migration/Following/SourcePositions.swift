@@ -22,7 +22,9 @@ struct StreamPosition: Sendable {
         guard replicationID.utf8.count == 40, replicationID.allSatisfy(\.isHexDigit), let offset = Int64(offset),
             0..<1 << 62 ~= offset, 0..<1 << 31 ~= database
         else { return nil }
-        (self.replicationID, self.offset, self.database) = (String(replicationID), offset, database)
+        self.replicationID = String(replicationID)
+        self.offset = offset
+        self.database = database
     }
 }
 

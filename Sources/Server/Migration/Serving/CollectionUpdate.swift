@@ -14,11 +14,15 @@ struct Outline {
     private(set) var topID = StreamID.zero
 
     init(_ collection: CollectionHandle) {
-        (type, deadline, count) = (collection.type, collection.key.deadlineMilliseconds, collection.count)
+        type = collection.type
+        deadline = collection.key.deadlineMilliseconds
+        count = collection.count
         if type == .list {
-            (first, last) = (collection.element(at: 0).name.array, collection.element(at: count - 1).name.array)
+            first = collection.element(at: 0).name.array
+            last = collection.element(at: count - 1).name.array
         } else if type == .stream {
-            (count, topID) = (StreamHandle(collection).length, StreamHandle(collection).ledger.top)
+            count = StreamHandle(collection).length
+            topID = StreamHandle(collection).ledger.top
         }
     }
 }
@@ -69,10 +73,10 @@ struct CollectionUpdate {
         let start = outline.first.withView { first in countElements { $0 < first } }
         let end = outline.last.withView { last in countElements { $0 <= last } }
         guard start < end else { return false }
-        let (firstKept, lastKept) = (
-            collection.element(at: start).name.array, collection.element(at: end - 1).name.array
-        )
-        var (left, right) = (0, 0)
+        let firstKept = collection.element(at: start).name.array
+        let lastKept = collection.element(at: end - 1).name.array
+        var left = 0
+        var right = 0
         for name in changed
         where !name.lexicographicallyPrecedes(outline.first) && !outline.last.lexicographicallyPrecedes(name) {
             if name.lexicographicallyPrecedes(firstKept) {
@@ -100,7 +104,8 @@ struct CollectionUpdate {
 
     /// The number of a list's leading elements whose names meet the condition.
     private func countElements(while isLeading: (ByteView) -> Bool) -> Int {
-        var (low, high) = (0, collection.count)
+        var low = 0
+        var high = collection.count
         while low < high {
             let middle = (low + high) / 2
             if isLeading(collection.element(at: middle).name) { low = middle + 1 } else { high = middle }
@@ -113,7 +118,8 @@ struct CollectionUpdate {
     /// Redis adds entries only at the end, so one that another region has added before the last cannot be sent alone.
     private func sendEntries(since outline: Outline) -> Bool {
         let stream = StreamHandle(collection)
-        var (added, removed): ([(id: StreamID, name: [UInt8], value: [UInt8])], [StreamID]) = ([], [])
+        var added: [(id: StreamID, name: [UInt8], value: [UInt8])] = []
+        var removed: [StreamID] = []
         for name in changed where name.withView(StreamName.isOfEntry) {
             let id = name.withView(StreamID.init(endOf:))
             if let value = value(of: name) {

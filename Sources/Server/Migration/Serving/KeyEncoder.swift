@@ -26,7 +26,10 @@ final class KeyEncoder {
     private static let largeCountMin = 129
     private static let largeBytesMin = 16 << 10
 
-    init(_ node: Node, _ feed: ChangeFeed) { (self.node, self.feed) = (node, feed) }
+    init(_ node: Node, _ feed: ChangeFeed) {
+        self.node = node
+        self.feed = feed
+    }
 
     /// Whether a large collection was sent whole since the last call.
     func takeHasReadLargeKey() -> Bool { exchange(&hasReadLargeKey, with: false) }
@@ -137,7 +140,9 @@ final class KeyEncoder {
         guard let (item, reader) = read, case .collection(let type, let partsPerElement) = item else {
             throw ReplicaFailure("the reply to DUMP of a strong key is unreadable")
         }
-        var (parts, deadlines, count) = ([[UInt8]](), [[UInt8]: Int64](), 0)
+        var parts = [[UInt8]]()
+        var deadlines = [[UInt8]: Int64]()
+        var count = 0
         NameList.forEach(in: reader.value) { part in
             count += 1
             guard partsPerElement == 3, count % 3 == 0 else { return parts.append(part.array) }

@@ -29,7 +29,9 @@ final class ReplicaLink: @unchecked Sendable {
     private static let inputBytesMax = 16 << 10
 
     init(_ socket: Int32, _ tls: TLSStream?, _ client: ReplicationClient) {
-        (self.socket, self.tls, self.client) = (socket, tls, client)
+        self.socket = socket
+        self.tls = tls
+        self.client = client
     }
 
     deinit {
@@ -48,12 +50,14 @@ final class ReplicaLink: @unchecked Sendable {
     }
 
     func send(_ bytes: ByteView) throws(ReplicaFailure) {
-        var (rest, lastProgress) = (bytes, SystemClock.monotonicMilliseconds)
+        var rest = bytes
+        var lastProgress = SystemClock.monotonicMilliseconds
         while !rest.isEmpty {
             try requireNotKilled()
             let count = tls?.send(rest) ?? Socket.send(socket, rest)
             if count >= 0 {
-                (rest, lastProgress) = (rest.dropFirst(count), SystemClock.monotonicMilliseconds)
+                rest = rest.dropFirst(count)
+                lastProgress = SystemClock.monotonicMilliseconds
                 continue
             }
             guard count == Errno.wouldBlock else { throw ReplicaFailure("the connection broke") }

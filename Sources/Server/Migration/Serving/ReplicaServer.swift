@@ -33,10 +33,14 @@ public final class ReplicaServer {
     public static func start(
         _ host: MigrationHost, _ socket: Int32, _ tls: TLSStream?, _ request: SyncRequest, _ client: ReplicationClient
     ) {
-        let (link, address) = (ReplicaLink(socket, tls, client), client.address)
+        let link = ReplicaLink(socket, tls, client)
+        let address = client.address
         guard let feed = host.node.listeners.replicas.add() else { return }
         let hostName = address.prefix(upTo: address.lastIndex(of: ":") ?? address.endIndex)
-        feed.update { ($0.host, $0.port) = (hostName.filter { !"[]".contains($0) }, request.listeningPort) }
+        feed.update {
+            $0.host = hostName.filter { !"[]".contains($0) }
+            $0.port = request.listeningPort
+        }
         host.clients.add(client)
         do throws(SystemError) {
             _ = try Thread.start(name: "a2-replica") {
@@ -57,7 +61,10 @@ public final class ReplicaServer {
     private init(_ host: MigrationHost, _ link: ReplicaLink, _ request: SyncRequest, _ feed: ChangeFeed)
         throws(ReplicaFailure)
     {
-        (self.host, self.link, self.request, self.feed) = (host, link, request, feed)
+        self.host = host
+        self.link = link
+        self.request = request
+        self.feed = feed
         client = host.client(replaysPrimary: false)
         encoder = KeyEncoder(host.node, feed)
         strongKeys =
@@ -85,7 +92,8 @@ public final class ReplicaServer {
 
     /// Call often. Once a second it keeps the link alive, and ends it if the replica's rights have been revoked.
     private func check() throws(ReplicaFailure) {
-        let (node, now) = (host.node, SystemClock.monotonicMilliseconds)
+        let node = host.node
+        let now = SystemClock.monotonicMilliseconds
         if request.scope == .stream, let reason = feed.breakReason {
             throw ReplicaFailure("\(reason); it needs a new dump")
         }
@@ -93,7 +101,10 @@ public final class ReplicaServer {
         if node.isLoading { throw ReplicaFailure("this node is loading its data") }
         try strongKeys?.check()
         try link.receive(expectsOffsets: request.hasOffsets && !isPreparingDump)
-        feed.update { ($0.acknowledgedOffset, $0.silentSeconds) = (link.acknowledgedOffset, link.silentSeconds) }
+        feed.update {
+            $0.acknowledgedOffset = link.acknowledgedOffset
+            $0.silentSeconds = link.silentSeconds
+        }
         guard now >= nextCheckMilliseconds else { return }
         nextCheckMilliseconds = now + 1000
         var isAllowed = false
@@ -148,7 +159,8 @@ public final class ReplicaServer {
     private func dumpSlice(_ database: Int, from start: UInt64, _ visit: PartitionVisit, _ output: inout ByteBuffer)
         -> UInt64?
     {
-        var (names, cursor): ([[UInt8]], UInt64?) = ([], start)
+        var names: [[UInt8]] = []
+        var cursor: UInt64? = start
         for _ in 0..<8 {
             guard let at = cursor else { break }
             cursor = visit.visitKeys(database, from: at) { names.append($0.name.array) }
@@ -166,7 +178,8 @@ public final class ReplicaServer {
         RDBLayout.appendHeader(
             version: Int(version), writtenBy: Version.number, nowMilliseconds: SystemClock.wallMilliseconds, to: &chunk)
         try link.send("$\(chunk.count + file.count + 8)\r\n")
-        var (offset, checksum) = (0, UInt64(0))
+        var offset = 0
+        var checksum = UInt64(0)
         while offset < file.count {
             offset += try ReplicaFailure.wrapping { try file.read(at: offset, into: &chunk, count: Self.chunkBytes) }
             checksum = crc64(chunk.view, continuing: checksum)

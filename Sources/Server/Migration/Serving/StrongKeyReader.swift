@@ -27,7 +27,8 @@ final class StrongKeyReader {
     init(_ host: MigrationHost, tracksChanges: Bool) throws(ReplicaFailure) {
         node = host.node
         let contents = node.cluster.keyspaces.contents
-        (keyspaces, generation) = (contents.map.keyspaces, contents.generation)
+        keyspaces = contents.map.keyspaces
+        generation = contents.generation
         if keyspaces.isEmpty { return }
         guard keyspaces.allSatisfy(\.isOpen) else { throw ReplicaFailure("a strong keyspace is being created") }
         let (own, other) = try ReplicaFailure.wrapping { try Socket.pair() }
@@ -89,7 +90,8 @@ final class StrongKeyReader {
         guard let fetcher else { return }
         for definition in keyspaces.map(\.definition) {
             let pattern = Array(definition.prefix.prefix { !"*?[\\".utf8.contains($0) }) + [UInt8(ascii: "*")]
-            var (cursor, seen): (String?, Set<[UInt8]>) = ("0", [])
+            var cursor: String? = "0"
+            var seen: Set<[UInt8]> = []
             while cursor != nil {
                 let found = try ReplicaFailure.wrapping {
                     try fetcher.scan(definition.database, &cursor, matching: pattern)

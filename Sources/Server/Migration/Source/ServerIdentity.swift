@@ -17,7 +17,8 @@ extension Endpoint {
         profile.certificateFile = settings.text(.tlsCertFile)
         profile.keyFile = settings.text(.tlsKeyFile)
         profile.keyPassword = settings.text(.tlsKeyFilePass)
-        (security, scheme) = (ClientSecurity.Settings(profile, serverName: nil), .encrypted)
+        security = ClientSecurity.Settings(profile, serverName: nil)
+        scheme = .encrypted
     }
 }
 

@@ -23,7 +23,9 @@ struct Acceptor {
     private static let probesMax = 8
 
     init(_ shared: ProcessState, loopIndex: Int, listeners: [Int32]) {
-        (self.shared, self.loopIndex, self.listeners) = (shared, loopIndex, listeners)
+        self.shared = shared
+        self.loopIndex = loopIndex
+        self.listeners = listeners
     }
 
     /// Level-triggered: pending connections are reported until they are accepted.
@@ -72,7 +74,8 @@ struct Acceptor {
     ) {
         // The event may be older than `replace`.
         guard token - Self.firstToken < listeners.count else { return }
-        let (listener, counters) = (listeners[Int(token - Self.firstToken)], shared.counters[loopIndex])
+        let listener = listeners[Int(token - Self.firstToken)]
+        let counters = shared.counters[loopIndex]
         for _ in 0..<Self.acceptsPerTurnMax {
             let descriptor = Socket.accept(listener)
             if descriptor < 0 {

@@ -96,7 +96,8 @@ struct Batch: ~Copyable {
     private borrowing func parse(
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> (count: Int, stop: Stop) {
-        let (view, table) = (connection.pointee.query.view, CommandTable.shared)
+        let view = connection.pointee.query.view
+        let table = CommandTable.shared
         // The effect of AUTH must apply to the very next command.
         let isAuthenticated = connection.session.pointee.isAuthenticated
         var limits = loop.parserLimits
@@ -141,16 +142,19 @@ struct Batch: ~Copyable {
         // `PartitionLocks` gives all partitions one seed, and the key's own is rarely in the cache yet.
         let hash = node.partitions[0].pointee.hash(of: key)
         assert(hash == node.partitions[partition].pointee.hash(of: key), "partitions with different seeds")
-        (prepared[index].partition, prepared[index].hash) = (partition, hash)
+        prepared[index].partition = partition
+        prepared[index].hash = hash
         node.partitions[partition].prefetchState()
     }
 
     /// Returns whether consecutive commands have the same key.
     @inline(__always)
     private borrowing func prefetchBuckets(_ count: Int, _ database: Int, _ partitions: PartitionArray) -> Bool {
-        var (previous, isRepeated) = (0 as UInt64, false)
+        var previous = 0 as UInt64
+        var isRepeated = false
         for index in 0..<count where prepared[index].partition >= 0 {
-            let (partition, hash) = (partitions[prepared[index].partition], prepared[index].hash)
+            let partition = partitions[prepared[index].partition]
+            let hash = prepared[index].hash
             if hash == previous { isRepeated = true } else { partition.prefetchBucket(database: database, hash: hash) }
             previous = hash
         }
@@ -165,7 +169,8 @@ struct Batch: ~Copyable {
         var hashes = InlineArray<32, UInt64>(repeating: 0)
         var end = 0
         while end < count {
-            let (first, partition) = (end, prepared[end].partition)
+            let first = end
+            let partition = prepared[end].partition
             while end < count, end - first < hashes.count, prepared[end].hash == prepared[first].hash { end += 1 }
             guard end - first > 1, partition >= 0, loop.shared.locks.tryAcquire(partition) else { continue }
             defer { loop.shared.locks.release(partition) }
@@ -227,7 +232,8 @@ struct Batch: ~Copyable {
         _ found: Command.Reference?, _ arguments: Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
-        let (bytes, start) = (connection.pointee.unsentBytes, SystemClock.monotonicNanoseconds)
+        let bytes = connection.pointee.unsentBytes
+        let start = SystemClock.monotonicNanoseconds
         guard loop.runSlowPath(found, arguments, slot, connection) else { return false }
         guard let found, connection.session.pointee.isAuthenticated else { return true }
         loop.node.statistics.commandLog.note(

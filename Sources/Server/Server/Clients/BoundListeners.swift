@@ -12,7 +12,8 @@ struct BoundListeners: Sendable {
     /// With `port` 0, the plaintext port is `chosenPort`, or one that the system chooses.
     init(_ settings: Settings, chosenPort: Int = 0) throws(SystemError) {
         self.settings = settings
-        let (addresses, hasSocket) = (settings.list(.bind), !settings.text(.unixsocket).isEmpty)
+        let addresses = settings.list(.bind)
+        let hasSocket = !settings.text(.unixsocket).isEmpty
         if addresses.isEmpty, hasSocket { return }
         var ports = [Option.port, .tlsPort].map(settings.integer).filter { $0 != 0 }
         if ports.isEmpty, !hasSocket { ports = [chosenPort] }

@@ -30,8 +30,12 @@ struct ClientCensus {
         counters.clientBytes.store(bytes, ordering: .relaxed)
         counters.inputBufferBytesMax.store(max(inputBytesMax, lastInputBytesMax), ordering: .relaxed)
         counters.outputBufferBytesMax.store(max(outputBytesMax, lastOutputBytesMax), ordering: .relaxed)
-        (lastInputBytesMax, lastOutputBytesMax) = (inputBytesMax, outputBytesMax)
-        (nextSlot, bytes, inputBytesMax, outputBytesMax) = (0, 0, 0, 0)
+        lastInputBytesMax = inputBytesMax
+        lastOutputBytesMax = outputBytesMax
+        nextSlot = 0
+        bytes = 0
+        inputBytesMax = 0
+        outputBytesMax = 0
     }
 
     /// Records the output of a client that is not reading, since the peak may pass between two rounds.

@@ -24,7 +24,8 @@ struct ClientEviction {
 
     /// `changed` are the slots whose memory may have grown.
     static func enforce(_ loop: EventLoop, changed: some Sequence<Int>) {
-        let (own, all) = (loop.counters, loop.shared.counters)
+        let own = loop.counters
+        let all = loop.shared.counters
         var isOverLimit: Bool {
             own.chargedBytes.store(loop.eviction.totalBytes, ordering: .relaxed)
             return all.reduce(0) { $0 + $1.chargedBytes.load(ordering: .relaxed) } > loop.limits.clientBytesMax

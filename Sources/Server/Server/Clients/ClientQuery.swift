@@ -25,7 +25,8 @@ final class ClientQuery: Sendable {
     private let state: Guarded<(sum: Answer, loopsLeft: Int)>
 
     init(_ question: Question, reply: PendingReply, loopCount: Int) {
-        (self.question, self.reply) = (question, reply)
+        self.question = question
+        self.reply = reply
         state = Guarded((Answer(), loopCount))
     }
 
@@ -77,7 +78,8 @@ extension EventLoop {
     }
 
     func answer(_ query: ClientQuery) {
-        let (asker, now) = (query.reply.client.client, steadyMilliseconds)
+        let asker = query.reply.client.client
+        let now = steadyMilliseconds
         var answer =
             index == 0 ? query.answer(for: shared.replicationClients, nowMilliseconds: now) : ClientQuery.Answer()
         for case (let slot, let connection?) in connections.slots.enumerated() {

@@ -163,7 +163,8 @@ struct Connection: ~Copyable {
     mutating func speak(_ clientProtocol: any ProtocolDriver) {
         self.clientProtocol = clientProtocol
         session.pointee.spread.seesWholeKeyspace = true
-        (output, queryBytesMax) = (clientProtocol.output, clientProtocol.inputBytesMax)
+        output = clientProtocol.output
+        queryBytesMax = clientProtocol.inputBytesMax
     }
 
     deinit {

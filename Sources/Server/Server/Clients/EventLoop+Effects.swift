@@ -21,7 +21,8 @@ extension EventLoop {
         _ found: Command.Reference?, _ arguments: Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
-        let (session, reply) = (connection.session, connection.reply)
+        let session = connection.session
+        let reply = connection.reply
         if let sentinel = connection.pointee.sentinel {
             let now = executor.context.pointee.nowMilliseconds
             if !sentinel.answer(found, arguments, nowMilliseconds: now) { connection.pointee.closesAfterReply = true }
@@ -54,9 +55,9 @@ extension EventLoop {
         }
         executor.monitoredCalls = monitors.isWanted ? [] : nil
         // EXEC consumes the queue; monitors see its commands when they run, as in Redis.
-        let (transaction, mark, modeBefore) = (
-            session.pointee.transaction, reply.pointee.mark, session.pointee.replyMode
-        )
+        let transaction = session.pointee.transaction
+        let mark = reply.pointee.mark
+        let modeBefore = session.pointee.replyMode
         let effect = strong.follow(route, command, arguments, connection, self)
         if case .host(.migrate(let request)) = effect {
             serve(.migrate(request), slot, connection)
@@ -89,7 +90,8 @@ extension EventLoop {
     ) -> Route {
         var loop = LoopConditions()
         reservations.describe(in: &loop, overdueSinceMilliseconds: steadyMilliseconds - Int64(limits.busyMilliseconds))
-        (loop.pause, loop.waitsForDisk) = (shared.pause(steadyMilliseconds), waitsForDisk)
+        loop.pause = shared.pause(steadyMilliseconds)
+        loop.waitsForDisk = waitsForDisk
         if isRepeated {
             loop.isScriptOverdue = false
         } else {

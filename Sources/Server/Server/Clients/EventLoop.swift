@@ -202,7 +202,8 @@ final class EventLoop {
 
     @inline(__always)
     func readClock() {
-        let (now, context) = (SystemClock.wallMilliseconds, executor.context)
+        let now = SystemClock.wallMilliseconds
+        let context = executor.context
         context.pointee.nowMilliseconds = now
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
         steadyMilliseconds = SystemClock.monotonicMilliseconds

@@ -34,7 +34,8 @@ final class KeyMigrator: Sendable {
     func start(
         _ request: MigrationRequest, for session: borrowing Session, on node: Node, _ mailbox: Mailbox<LoopMessage>
     ) {
-        let (client, database) = (session.place, session.database)
+        let client = session.place
+        let database = session.database
         let ownLines =
             ["run_id:\(node.identity.runID)"]
             + node.cluster.withLock { $0.clusterID.map { ["a2_cluster_id:\($0)"] } ?? [] }

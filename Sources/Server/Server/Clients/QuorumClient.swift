@@ -105,7 +105,8 @@ final class QuorumClient {
         case .admitted(scope): break
         case _ where isServed(scope, connection): stage = .admitted(scope)
         default:
-            (stage, lastCommand) = (.aboutToAsk(scope, upcoming: PartitionSet()), connection.pointee.commandCount + 1)
+            stage = .aboutToAsk(scope, upcoming: PartitionSet())
+            lastCommand = connection.pointee.commandCount + 1
             loop.suspend(place.slot, connection, .quorum)
             return nil
         }
@@ -134,7 +135,10 @@ final class QuorumClient {
         if case .admitted(let scope) = stage, case .run = route, scope.writes,
             connection.session.pointee.strong.openKeyspace == nil
         {
-            if writes.isEmpty { (mark, markBytes) = (start, commandStartBytes) }
+            if writes.isEmpty {
+                mark = start
+                markBytes = commandStartBytes
+            }
             write = Write(partitions: scope.partitions, isAnswered: isAnswered, start: commandStartBytes - markBytes)
         }
         stage = write == nil && writes.isEmpty ? .idle : .running(write)
@@ -176,12 +180,15 @@ final class QuorumClient {
     private func keepReplies(of connection: UnsafeMutablePointer<Connection>) -> Bool {
         let writer = connection.reply
         guard let start = mark.take(), !writer.pointee.hasOverflowed else {
-            (stage, writes, reply) = (.idle, [], [])
+            stage = .idle
+            writes = []
+            reply = []
             return false
         }
         reply += writer.pointee.take(from: start)
         if writer.pointee.hasOverflowed { return keepReplies(of: connection) }
-        (mark, markBytes) = (writer.pointee.mark, writer.pointee.outputBytes)
+        mark = writer.pointee.mark
+        markBytes = writer.pointee.outputBytes
         if connection.pointee.unwantedReplies != nil { connection.pointee.unwantedReplies = mark }
         return true
     }
@@ -189,7 +196,9 @@ final class QuorumClient {
     private func awaitCopies(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         guard keepReplies(of: connection) else { return connection.pointee.abort() }
         assert(!connection.pointee.isSuspended, "a client waits for its writes and for something else")
-        (stage, mark, connection.pointee.unwantedReplies) = (.replicating, nil, nil)
+        stage = .replicating
+        mark = nil
+        connection.pointee.unwantedReplies = nil
         loop.suspend(place.slot, connection, .quorum)
         let written = writes.reduce(PartitionSet()) { $0.union($1.partitions) }
         submit(.replicate(position: loop.node.backlog.end), QuorumScope(written, writes: true), loop)
@@ -205,10 +214,13 @@ final class QuorumClient {
     func take(_ outcome: QuorumOutcome, _ loop: EventLoop) {
         guard let connection = loop.connections[place], case .quorum = connection.pointee.suspension else { return }
         if case .catchingUp(let scope) = stage {
-            (stage, caughtUp) = (outcome.isReached ? .admitted(scope) : .refused, outcome)
+            stage = outcome.isReached ? .admitted(scope) : .refused
+            caughtUp = outcome
         } else {
             releaseReplies(after: outcome, to: connection)
-            (stage, writes, reply) = (.idle, [], [])
+            stage = .idle
+            writes = []
+            reply = []
         }
         loop.resume(place.slot, connection)
     }

@@ -26,7 +26,8 @@ struct Reservations {
 
     func describe(in loop: inout LoopConditions, overdueSinceMilliseconds: Int64) {
         if isEmpty { return }
-        (loop.reserved, loop.copiedKeys) = (partitions, copiedKeys)
+        loop.reserved = partitions
+        loop.copiedKeys = copiedKeys
         loop.isScriptOverdue = scriptSinceMilliseconds ?? .max <= overdueSinceMilliseconds
     }
 

@@ -20,16 +20,22 @@ struct Upkeep {
     private static var tickBudgetMicroseconds: Int64 { 25_000 }
     private static var sliceMicroseconds: Int64 { 800 }
 
-    init(loopIndex: Int, loopCount: Int) { (self.loopIndex, self.loopCount) = (loopIndex, loopCount) }
+    init(loopIndex: Int, loopCount: Int) {
+        self.loopIndex = loopIndex
+        self.loopCount = loopCount
+    }
 
     mutating func beginTick(at nowMilliseconds: Int64) {
-        (nextTickMilliseconds, spentMicroseconds, isBehind) = (nowMilliseconds + Self.tickMilliseconds, 0, true)
+        nextTickMilliseconds = nowMilliseconds + Self.tickMilliseconds
+        spentMicroseconds = 0
+        isBehind = true
         // Resume a round that ran out of time, or the last partitions would never be swept.
         if nextPartition >= Slots.partitionCount { nextPartition = loopIndex }
     }
 
     mutating func runSlice(_ executor: inout Executor<PartitionLocks>) {
-        let (startNanoseconds, startTicks) = (SystemClock.monotonicNanoseconds, SystemClock.ticks)
+        let startNanoseconds = SystemClock.monotonicNanoseconds
+        let startTicks = SystemClock.ticks
         var elapsed: Int64 = 0
         while elapsed < Self.sliceMicroseconds, nextPartition < Slots.partitionCount {
             if !executor.maintain(nextPartition, bucketsMax: 128) { nextPartition += loopCount }

@@ -72,7 +72,9 @@ final class CallRunner: ClientProtocol {
         }
         client.session.pointee.strong.readMode = readMode
         client.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
-        (self.commands, repliesAwaited, isStarting) = (commands, commands.count, true)
+        self.commands = commands
+        repliesAwaited = commands.count
+        isStarting = true
         loop.execute(slot, client)
         isStarting = false
     }
@@ -99,7 +101,9 @@ final class CallRunner: ClientProtocol {
     /// The client is closed, which drops the commands that have not run. One that is under way ends first, so that
     /// cancelling calls cannot pile up work.
     func retire(on loop: EventLoop) {
-        (call, commands, replies) = (nil, CommandQueue(), [])
+        call = nil
+        commands = CommandQueue()
+        replies = []
         guard let client else { return }
         if case .paused = client.pointee.suspension { return loop.disconnect(slot, client) }
         if owner != nil, client.pointee.isSuspended { isRetired = true } else { loop.disconnect(slot, client) }
@@ -130,7 +134,10 @@ final class CallRunner: ClientProtocol {
         hasOverflowed = !collector.take(from: &writer) { reply in
             guard repliesAwaited > 0 else { return }
             repliesAwaited -= 1
-            if replies.isEmpty, case .error = reply { (commands, repliesAwaited) = (CommandQueue(), 0) }
+            if replies.isEmpty, case .error = reply {
+                commands = CommandQueue()
+                repliesAwaited = 0
+            }
             replies.append(reply)
         }
         if isRetired { hasEnded = true }

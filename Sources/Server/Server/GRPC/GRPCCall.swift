@@ -50,7 +50,10 @@ final class GRPCCall: HTTP2Stream {
     }
 
     func end() {
-        (stage, plan, requestBytes, head) = (.ended, nil, 0, CallHead())
+        stage = .ended
+        plan = nil
+        requestBytes = 0
+        head = CallHead()
         incoming.removeAll()
         incoming.shrink(to: 64)
     }
@@ -83,7 +86,10 @@ final class GRPCCall: HTTP2Stream {
 
     override func startOver() {
         assert(hasEnded && runner == nil && !isDue && counted.requestBytes == 0, "a call is reused before its end")
-        (stage, isAuthenticated, deadlineMilliseconds, hasInputEnded) = (.readsHead, false, .max, false)
+        stage = .readsHead
+        isAuthenticated = false
+        deadlineMilliseconds = .max
+        hasInputEnded = false
     }
 
     override func take(_ name: ByteView, _ value: ByteView) {

@@ -43,7 +43,9 @@ final class GRPCConnection: ProtocolDriver {
     private var backlogBytesMax: Int { hasAuthenticated ? 16 << 20 : 64 << 10 }
 
     init(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
-        (self.loop, self.slot, self.connection) = (loop, slot, connection)
+        self.loop = loop
+        self.slot = slot
+        self.connection = connection
         let settings = loop.node.settings
         staleReadMode = ["local": .local, "nearest": .nearest][settings.text(.grpcRead)] ?? .consistent
         context = CallContext(nodeName: settings.nodeName) { Gateway.isSelfContained($0) }
@@ -281,13 +283,16 @@ final class GRPCConnection: ProtocolDriver {
         if call.requestBytes > bytesMax, plan.commands.hasWord(longerThan: bytesMax) {
             throw CallStatus(.resourceExhausted, "an argument exceeds proto-max-bulk-len")
         }
-        (call.stage, call.plan) = (.awaitsStart(method, atMilliseconds: 0), plan)
+        call.stage = .awaitsStart(method, atMilliseconds: 0)
+        call.plan = plan
     }
 
     private func collect(_ call: GRPCCall, _ runner: CallRunner) throws(CallStatus) -> Bool {
         try runner.checkProgress()
         guard runner.hasReplies else { return false }
-        (call.runner, runner.call, mayResume) = (nil, nil, true)
+        call.runner = nil
+        runner.call = nil
+        mayResume = true
         idleRunners.append(runner)
         if case .runs(let method) = call.stage, let plan = call.plan {
             return try respond(to: call, method, plan, from: runner)
@@ -311,7 +316,8 @@ final class GRPCConnection: ProtocolDriver {
             call.plan = next
             call.stage = .awaitsStart(method, atMilliseconds: loop.steadyMilliseconds + next.delayMilliseconds)
         } else if method.shape == .streamsBoth {
-            (call.stage, call.plan) = (.awaitsRequest(method), nil)
+            call.stage = .awaitsRequest(method)
+            call.plan = nil
         } else {
             finish(call, .ok)
             return false
@@ -354,6 +360,7 @@ final class GRPCConnection: ProtocolDriver {
 
     private func assign(_ runner: CallRunner, to call: GRPCCall) {
         if idleRunners.last === runner { idleRunners.removeLast() }
-        (call.runner, runner.call) = (runner, call)
+        call.runner = runner
+        runner.call = call
     }
 }

@@ -21,7 +21,8 @@ struct HTTPRequest {
 
     /// Consumes the request head from `input`; nil while it is incomplete.
     static func takeHead(_ input: inout ByteBuffer) throws(HTTPResponse) -> HTTPRequest? {
-        var (rest, lines) = (input.view, [ByteView]())
+        var rest = input.view
+        var lines = [ByteView]()
         while true {
             let end = rest.firstIndex(of: 10)
             guard input.count - rest.count + (end ?? rest.count) <= headBytesMax, lines.count <= fieldsMax + 1 else {
@@ -114,7 +115,9 @@ struct HTTPResponse: Error {
     static let malformed = HTTPResponse(.badRequest, error: "not a valid HTTP/1.1 request")
 
     init(_ status: Status = .ok, type: String = "application/json", _ body: some Sequence<UInt8>) {
-        (self.status, self.type, self.body) = (status, type, Array(body))
+        self.status = status
+        self.type = type
+        self.body = Array(body)
     }
 
     init(_ json: some Sequence<UInt8>) { self.init(.ok, json) }

@@ -45,7 +45,9 @@ final class HTTPProtocol: ClientProtocol {
     private static let gatheredBytesMax = 1 << 20
 
     init(_ session: UnsafeMutablePointer<Session>, _ shared: ProcessState, servesCommands: Bool) {
-        (self.session, self.shared, self.servesCommands) = (session, shared, servesCommands)
+        self.session = session
+        self.shared = shared
+        self.servesCommands = servesCommands
         loginState = session.pointee.isAuthenticated && session.pointee.isLocal ? .complete : .awaited
         output.initialize(to: ReplyWriter(capacity: 256))
     }
@@ -102,7 +104,8 @@ final class HTTPProtocol: ClientProtocol {
 
     /// Decides from the head alone whether the body is needed.
     private func admit(_ head: HTTPRequest) {
-        (closes, wantsBody) = (head.closes, head.method != "HEAD")
+        closes = head.closes
+        wantsBody = head.method != "HEAD"
         if servesCommands || Gateway.isForMonitoring(head),
             let route = try? Gateway.route(head, isHealthy: shared.allLoopsTurn), route.isPublic
         {
@@ -144,7 +147,9 @@ final class HTTPProtocol: ClientProtocol {
 
     /// There is no deadline while commands run, because CLIENT PAUSE may suspend them for any time.
     private func start(_ commands: [[[UInt8]]], _ next: State) {
-        (self.commands, state, deadlineMilliseconds) = (CommandQueue(commands), next, .max)
+        self.commands = CommandQueue(commands)
+        state = next
+        deadlineMilliseconds = .max
     }
 
     // MARK: responses
@@ -178,7 +183,10 @@ final class HTTPProtocol: ClientProtocol {
         // Between requests the connection belongs to no user, so that DELUSER leaves it alone.
         session.pointee.logIn(as: shared.node.users.observer, on: shared.node)
         // After a malformed head the next request cannot be found, so closing is the default.
-        (closes, wantsBody, bodyBytes, commands) = (true, true, 0, CommandQueue())
+        closes = true
+        wantsBody = true
+        bodyBytes = 0
+        commands = CommandQueue()
         collector.startOver()
     }
 }

@@ -13,7 +13,8 @@ enum ServerReports {
         guard case .array(let flat) = parameters else { return [:] }
         return .object(
             stride(from: 0, to: flat.count - 1, by: 2).compactMap { index in
-                let (name, shown) = (text(flat[index]), text(flat[index + 1]))
+                let name = text(flat[index])
+                let shown = text(flat[index + 1])
                 guard let row = OptionTable.row(named: name), row.name == name, !row.isSecret else { return nil }
                 if case .integer(let number)? = try? row.parse(shown) { return JSONValue.Member(name, .number(number)) }
                 return JSONValue.Member(name, row.kind == .flag ? .boolean(shown == "yes") : .text(shown))

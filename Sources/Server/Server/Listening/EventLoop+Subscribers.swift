@@ -43,7 +43,10 @@ struct Subscribers {
     private let table: ChannelTable
     private let loopIndex: Int
 
-    init(_ table: ChannelTable, loopIndex: Int) { (self.table, self.loopIndex) = (table, loopIndex) }
+    init(_ table: ChannelTable, loopIndex: Int) {
+        self.table = table
+        self.loopIndex = loopIndex
+    }
 
     mutating func apply(_ request: SubscriptionRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         func confirm(_ name: [UInt8]?) {

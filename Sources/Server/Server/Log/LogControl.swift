@@ -265,7 +265,10 @@ final class SnapshotRequests: Sendable {
     /// Abandons the snapshot in progress, and a requested one that no SAVE waits for. False if there was neither.
     func cancel() -> Bool {
         wanted.withLock { wanted in
-            defer { (wanted.isWanted, wanted.isCancelled) = (!wanted.replies.isEmpty, wanted.isTaken) }
+            defer {
+                wanted.isWanted = !wanted.replies.isEmpty
+                wanted.isCancelled = wanted.isTaken
+            }
             return wanted.isTaken || wanted.isWanted && wanted.replies.isEmpty
         }
     }
@@ -275,7 +278,9 @@ final class SnapshotRequests: Sendable {
         wakeUp.clear()
         return wanted.withLock { wanted in
             let taken = (isWanted: wanted.isWanted, replies: wanted.replies)
-            (wanted.isTaken, wanted.isWanted, wanted.isCancelled) = (wanted.isWanted, false, false)
+            wanted.isTaken = wanted.isWanted
+            wanted.isWanted = false
+            wanted.isCancelled = false
             wanted.replies = []
             return taken
         }

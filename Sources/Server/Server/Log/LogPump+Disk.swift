@@ -102,7 +102,9 @@ extension LogPump {
         nextReportMilliseconds = now + 100
         counts.fsync = FsyncPolicy(shared.node.settings).rawValue
         let counts = counts
-        let (start, end, durable) = (writer.firstPosition, writer.endPosition, writer.durablePosition)
+        let start = writer.firstPosition
+        let end = writer.endPosition
+        let durable = writer.durablePosition
         let segments = writer.segmentCount
         shared.node.persistence.withLock {
             $0.fsync = counts.fsync

@@ -124,7 +124,8 @@ final class LogPump: @unchecked Sendable {
     /// Also publishes the age of the unsynced writes. Clients keep writing while the disk is busy, so it counts from
     /// the start of the turn, unless writes were held throughout.
     private func writeAndSync(atOnce: Bool, _ now: Int64) throws(StorageError) {
-        let (wereWritesHeld, end) = (control.holdsWrites.load(ordering: .relaxed), backlog.end)
+        let wereWritesHeld = control.holdsWrites.load(ordering: .relaxed)
+        let end = backlog.end
         try lookForRoom(now)
         try writeAll(now)
         try syncIfDue(atOnce: atOnce)
@@ -291,7 +292,8 @@ final class LogPump: @unchecked Sendable {
             return false
         }
         batch.removeAll()
-        (batchTail, batchEntries) = (nil, 0)
+        batchTail = nil
+        batchEntries = 0
         writtenPosition = position
         lastWriteMilliseconds = now
         counts.batches &+= 1

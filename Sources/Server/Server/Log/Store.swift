@@ -115,7 +115,8 @@ final class Store: Sendable {
     private static func objection(to identity: Identity, _ path: String, _ settings: Settings, hasSnapshot: Bool)
         -> String?
     {
-        let (node, cluster) = (settings.integer(.nodeID), settings.text(.cluster))
+        let node = settings.integer(.nodeID)
+        let cluster = settings.text(.cluster)
         // A node that is still waiting for its cluster has written nothing under any id.
         let kept = KeptReplication(identity.members)?.cluster
         let isNamed = kept?.id != nil || kept?.isLoading == false && hasSnapshot

@@ -25,7 +25,10 @@ struct FramePace {
 
     /// Call at the start of a turn, with the backlog's end.
     mutating func note(_ position: UInt64, _ milliseconds: Int64) {
-        if milliseconds != self.milliseconds { (self.milliseconds, turns) = (milliseconds, 0) }
+        if milliseconds != self.milliseconds {
+            self.milliseconds = milliseconds
+            turns = 0
+        }
         if position != self.position { turns += 1 }
         self.position = position
     }

@@ -11,7 +11,8 @@ import Synchronization
 
 extension MigrationHost {
     init(_ shared: ProcessState) {
-        let (node, locks) = (shared.node, shared.locks)
+        let node = shared.node
+        let locks = shared.locks
         let directory = node.settings.flag(.ephemeral) ? nil : node.settings.text(.dataDir)
         self.init(
             node, locking: HostLocking(acquire: { locks.acquire($0) }, release: { locks.release($0) }),
@@ -47,12 +48,14 @@ extension Connection {
     /// Only for the filters and the line of CLIENT LIST.
     init(describing client: ReplicationClient) {
         var session = Session(id: client.id, isAuthenticated: true)
-        (session.user, session.name) = (client.user, client.name)
+        session.user = client.user
+        session.name = client.name
         session.address = Array(client.address.utf8)
         self.init(
             descriptor: Self.noSocket, session: session, address: client.address, localAddress: client.localAddress,
             nowMilliseconds: client.createdMilliseconds)
-        (replicationType, lastActiveMilliseconds) = (client.type, client.lastInputMilliseconds)
+        replicationType = client.type
+        lastActiveMilliseconds = client.lastInputMilliseconds
     }
 
     /// The loop closes the connection as after QUIT, but the socket passes to a `ReplicaServer`.

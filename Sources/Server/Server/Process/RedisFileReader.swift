@@ -39,7 +39,8 @@ enum RedisFileReader {
     /// The file name may be a pattern, which need not match.
     private static func paths(matching pattern: String) -> [String] {
         let start = pattern.lastIndex(of: "/").map(pattern.index(after:)) ?? pattern.startIndex
-        let (directory, name) = (String(pattern[..<start]), String(pattern[start...]))
+        let directory = String(pattern[..<start])
+        let name = String(pattern[start...])
         guard name.contains(where: "*?[".contains) else { return [pattern] }
         var error: Int32 = 0
         return (RawFile.list(directory.isEmpty ? "." : directory, error: &error) ?? []).sorted().filter { entry in

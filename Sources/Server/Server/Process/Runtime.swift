@@ -211,9 +211,12 @@ final class Runtime {
     }
 
     private func startPeers() throws(SystemError) {
-        let (shared, options, listeners) = (shared, peerOptions, peerListeners)
+        let shared = shared
+        let options = peerOptions
+        let listeners = peerListeners
         let addresses = peerAddresses
-        let (recovered, incarnation) = (recovered, store?.incarnation)
+        let recovered = recovered
+        let incarnation = store?.incarnation
         let resolver = try Resolver(answeringTo: shared.peers)
         var serving: LogServing?
         if let store { serving = try LogServing(store, answeringTo: shared.peers) }
@@ -237,7 +240,8 @@ final class Runtime {
 
     private func startLoops() throws(SystemError) {
         for index in shared.mailboxes.indices {
-            let (shared, pump) = (shared, pump)
+            let shared = shared
+            let pump = pump
             let listeners = index == 0 ? listeners : []
             threads.append(
                 try Thread.start(name: "a2-loop-\(index)", stackBytes: ScriptThread.stackBytes) {

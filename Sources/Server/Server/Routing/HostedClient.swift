@@ -85,7 +85,8 @@ final class HostedClient: ProtocolDriver {
     var isOpen: Bool { !connection.pointee.closesAfterReply }
 
     func start(_ request: ForwardedRequest, on loop: EventLoop) {
-        (phase, isCancelled) = (.running(isBlockingAnnounced: false), false)
+        phase = .running(isBlockingAnnounced: false)
+        isCancelled = false
         connection.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
         // A quorum for a command that the last request did not run is too old for this one.
         connection.pointee.quorum = nil
@@ -148,7 +149,8 @@ final class HostedClient: ProtocolDriver {
             return owner.post(.reply(session.finish()), to: key)
         }
         // The loop resumes a backpressured connection once it may send its output.
-        (phase, connection.pointee.isBackpressured) = (.awaitingDisk, true)
+        phase = .awaitingDisk
+        connection.pointee.isBackpressured = true
         loop.schedule(slot, connection)
     }
 

@@ -44,7 +44,8 @@ final class SpreadClients {
     private static let handoverPollMilliseconds: Int64 = 2
 
     init(_ shared: ProcessState, loopIndex: Int) {
-        (self.shared, self.loopIndex) = (shared, loopIndex)
+        self.shared = shared
+        self.loopIndex = loopIndex
         forwarder = Forwarder(
             node: shared.node, loop: loopIndex, statistics: shared.node.statistics.loops[loopIndex],
             random: SeededRandom(seed: Entropy.seed))
@@ -89,7 +90,10 @@ final class SpreadClients {
     }
 
     func describe(in conditions: inout LoopConditions) {
-        if isActive { (conditions.routes, conditions.wasLoading) = (isRouting ? routes : nil, wasLoading) }
+        if isActive {
+            conditions.routes = isRouting ? routes : nil
+            conditions.wasLoading = wasLoading
+        }
     }
 
     /// False if the command needs the slow path.
@@ -98,7 +102,8 @@ final class SpreadClients {
         _ command: Command.Reference, _ arguments: Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Bool {
-        let (session, reply) = (connection.session, connection.reply)
+        let session = connection.session
+        let reply = connection.reply
         guard !loop.isWatched, loop.executor.admitsPlainly(command, arguments, session) else { return false }
         connection.pointee.lastCommand = command
         connection.pointee.commandCount &+= 1
@@ -311,7 +316,8 @@ final class SpreadClients {
             endWaitsOfUnspreadClients(loop)
             closeBroadcastClients(loop)
         }
-        (isRouting, isActive) = (routes.isActive, routes.isActive || wasLoading)
+        isRouting = routes.isActive
+        isActive = routes.isActive || wasLoading
         publish(loop)
         guard !served.isSubset(of: routes.served) else { return }
         for client in hosted.values

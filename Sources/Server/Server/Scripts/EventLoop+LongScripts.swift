@@ -14,7 +14,8 @@ extension EventLoop {
             connection.session.pointee.place, command, partitions, node,
             awaitsLibraries: executor.takeAwaitsLibraries())
         // Copy the fields that the loop reads while the script thread has the session.
-        let (own, scratchClient) = (connection.session, job.scratchClient.session)
+        let own = connection.session
+        let scratchClient = job.scratchClient.session
         scratchClient.pointee.name = own.pointee.name
         scratchClient.pointee.user = own.pointee.user
         scratchClient.pointee.database = own.pointee.database
@@ -37,7 +38,8 @@ extension EventLoop {
             executor.unwatch(job.scratchClient.session)
             return node.listeners.tracking.set(nil, of: job.scratchClient.session)
         }
-        let (session, reply) = (connection.session, connection.reply)
+        let session = connection.session
+        let reply = connection.reply
         job.scratchClient.session.pointee.replyMode = session.pointee.replyMode
         swap(&session.pointee, &job.scratchClient.session.pointee)
         let bytes = job.scratchClient.reply.pointee.takeAll()

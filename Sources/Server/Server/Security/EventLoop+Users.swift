@@ -29,7 +29,8 @@ extension EventLoop {
     /// `off` and a new password leave a connection alone, as in Redis.
     func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
-        let (former, slot) = (session.pointee.user, session.pointee.place.slot)
+        let former = session.pointee.user
+        let slot = session.pointee.place.slot
         if former === node.users.observer || former === node.users.replicaReader || session.pointee.spread.isHosted {
             return
         }

@@ -24,7 +24,9 @@ final class SentinelClient {
     private static let switchChannel = Array("+switch-master".utf8)
 
     init(_ node: Node, _ connection: UnsafeMutablePointer<Connection>) {
-        (self.node, session, reply) = (node, connection.session, connection.reply)
+        self.node = node
+        session = connection.session
+        reply = connection.reply
     }
 
     /// Returns whether the connection stays open.
@@ -124,7 +126,8 @@ final class SentinelClient {
     // MARK: Events
 
     private func subscribe(_ command: String, _ given: [[UInt8]]) throws(CommandError) {
-        let (isPattern, begins) = (command.hasPrefix("p"), !command.hasSuffix("unsubscribe"))
+        let isPattern = command.hasPrefix("p")
+        let begins = !command.hasSuffix("unsubscribe")
         let isTooMuch =
             channels.count + patterns.count + given.count > Self.subscriptionsMax
             || given.contains { $0.count > Self.topicBytesMax }

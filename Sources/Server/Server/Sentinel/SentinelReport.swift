@@ -13,7 +13,8 @@ struct SentinelReport {
     private let isEncrypted: Bool
 
     init(_ node: Node, _ session: borrowing Session) {
-        (settings, isEncrypted) = (node.settings, session.isEncrypted)
+        settings = node.settings
+        isEncrypted = session.isEncrypted
         view = SentinelView(node, localAddress: session.localAddress)
     }
 
@@ -25,7 +26,8 @@ struct SentinelReport {
     }
 
     private func port(of member: SentinelView.Member) -> UInt16 {
-        let (plain, encrypted) = (member.entrance.port, member.entrance.tlsPort)
+        let plain = member.entrance.port
+        let encrypted = member.entrance.tlsPort
         return plain == 0 || isEncrypted && encrypted != 0 ? encrypted : plain
     }
 
@@ -110,7 +112,8 @@ struct SentinelReport {
     }
 
     func writeInfo(_ reply: inout ReplyWriter) {
-        let (own, member) = (view.members[0], view.named ?? view.members[0])
+        let own = view.members[0]
+        let member = view.named ?? view.members[0]
         let lines = [
             "# Server", "redis_version:\(Version.redisLevel)", "redis_mode:sentinel",
             "run_id:\(settings.publicID(ofNode: own.number))", "tcp_port:\(own.entrance.sentinelPort)", "",

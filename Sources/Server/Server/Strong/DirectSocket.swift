@@ -48,7 +48,8 @@ final class DirectSocket: @unchecked Sendable {
     var hasEnded: Bool { endReason != nil && delayed.isEmpty }
 
     func fail(_ reason: String) {
-        (endReason, delayed) = (reason, DelayedBytes())
+        endReason = reason
+        delayed = DelayedBytes()
         input.removeAll()
     }
 
@@ -130,7 +131,8 @@ final class DirectOutput: Sendable {
                 let view = bytes.view
                 let sent = tls?.send(view) ?? Socket.send(descriptor, view)
                 guard sent > 0 else {
-                    (hasRoom, failure) = (false, failure ?? reason(sent, "send"))
+                    hasRoom = false
+                    failure = failure ?? reason(sent, "send")
                     break
                 }
                 bytes.consume(sent)
@@ -158,7 +160,8 @@ final class DirectOutput: Sendable {
     private static let immediateBytesMax = 64 << 10
 
     fileprivate init(_ link: OpenedDirectLink, descriptor: Int32, tls: TLSStream?) {
-        (self.descriptor, isEncrypted) = (descriptor, tls != nil)
+        self.descriptor = descriptor
+        isEncrypted = tls != nil
         var initial = State(descriptor: descriptor, tls: tls, seal: link.seal)
         initial.bytes.append(link.unsent)
         state = Guarded(initial)

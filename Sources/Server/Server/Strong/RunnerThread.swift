@@ -68,9 +68,11 @@ private final class RunnerThread {
     func run() {
         let mailbox = shared.runner.mailbox
         while true {
-            let (next, steady) = (runner.nextStepMilliseconds, SystemClock.monotonicMilliseconds)
+            let next = runner.nextStepMilliseconds
+            let steady = SystemClock.monotonicMilliseconds
             if next > steady { mailbox.wakeUp.wait(timeoutMilliseconds: next == .max ? -1 : Int(next - steady)) }
-            let (batches, arrival) = (mailbox.takeAll(), now)
+            let batches = mailbox.takeAll()
+            let arrival = now
             for events in batches {
                 for event in events {
                     do { try runner.handle(event, arrival) } catch { stop(error) }

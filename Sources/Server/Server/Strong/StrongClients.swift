@@ -68,10 +68,12 @@ final class StrongClients {
         else {
             return loop.executor.follow(route, command, arguments, reply: connection.reply, session: connection.session)
         }
-        let (session, reply) = (connection.session, connection.reply)
+        let session = connection.session
+        let reply = connection.reply
         let isAnswered = session.pointee.replyMode == .on
         if command.pointee.flags.contains(.runsScript) { session.pointee.strong.redirect = .allowed }
-        let (mark, wasBroadcast) = (reply.pointee.mark, session.pointee.tracking?.mode == .broadcast)
+        let mark = reply.pointee.mark
+        let wasBroadcast = session.pointee.tracking?.mode == .broadcast
         let effect = loop.executor.follow(route, command, arguments, reply: reply, session: session)
         session.pointee.strong.gathered = nil
         if !wasBroadcast, session.pointee.tracking?.mode == .broadcast, !reply.pointee.hasOverflowed {
@@ -162,12 +164,14 @@ final class StrongClients {
     }
 
     private func stepWithKeyspaces(_ loop: EventLoop) {
-        let (generation, now) = (loop.node.cluster.keyspaces.generation, loop.steadyMilliseconds)
+        let generation = loop.node.cluster.keyspaces.generation
+        let now = loop.steadyMilliseconds
         if generation != adoptedGeneration { adoptMap(generation, loop) }
         remoteSession.tick(now: now)
         deliverEvents(loop)
         if !backpressured.isEmpty { resumeDrained(loop) }
-        var (local, inputs) = ([ConsensusEvent](), [ConsensusInput]())
+        var local = [ConsensusEvent]()
+        var inputs = [ConsensusInput]()
         let own = loop.node.replica.node
         for message in remoteSession.takeMessages() {
             if message.node == own, ReceivingThread(message.bytes) == .runner {

@@ -33,7 +33,10 @@ final class VotingThread {
         var settings = ConsensusSettings()
         let isDurable = control.host.directory != nil
         // Without a disk, the log is in memory.
-        if !isDurable { (settings.snapshotAfterBytes, settings.cacheBytes) = (8 << 20, 1 << 20) }
+        if !isDurable {
+            settings.snapshotAfterBytes = 8 << 20
+            settings.cacheBytes = 1 << 20
+        }
         consensus = ConsensusNode(
             node: node, region: region, isDurable: isDurable, settings: settings,
             random: SeededRandom(seed: Entropy.seed))
@@ -151,7 +154,8 @@ final class VotingThread {
         let isDue = socket.mayHaveInput || socket.delayedUntilMilliseconds != nil
         if isDue, case let count = socket.receive(delayMilliseconds: delay, nowMilliseconds: now), count > 0 {
             control.host.peers.inputBytes.add(UInt64(count), ordering: .relaxed)
-            (socket.heardMilliseconds, socket.isSuspected) = (now, false)
+            socket.heardMilliseconds = now
+            socket.isSuspected = false
             if !exchange(&socket.isAnnounced, with: true) { consensus.linkOpened(socket.end) }
             do {
                 while let message = try socket.nextMessage() { consensus.receive(message, from: node) }

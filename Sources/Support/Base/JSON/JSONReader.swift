@@ -38,7 +38,8 @@ public struct JSONReader {
 
     private mutating func members(depth: Int) throws(SyntaxError) -> [JSONValue.Member] {
         scanner.at += 1
-        var (found, seen) = ([JSONValue.Member](), Set<String>())
+        var found = [JSONValue.Member]()
+        var seen = Set<String>()
         skipSpace()
         if scanner.take("}") { return [] }
         while true {

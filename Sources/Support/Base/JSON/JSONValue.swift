@@ -16,7 +16,10 @@ public enum JSONValue: Equatable, Sendable, ExpressibleByDictionaryLiteral {
         /// The byte offset of the name in the text that `JSONReader` read, for error messages.
         public internal(set) var offset = 0
 
-        public init(_ name: String, _ value: JSONValue) { (self.name, self.value) = (name, value) }
+        public init(_ name: String, _ value: JSONValue) {
+            self.name = name
+            self.value = value
+        }
     }
 
     public init(dictionaryLiteral members: (String, JSONValue)...) { self = .object(members.map(Member.init)) }

@@ -41,7 +41,8 @@ public struct TextScanner {
 
     public func error(_ message: String, at place: Int? = nil) -> SyntaxError {
         let place = min(place ?? at, bytes.count)
-        var (line, column) = (1, 1)
+        var line = 1
+        var column = 1
         for byte in bytes[..<place] {
             if byte == UInt8(ascii: "\n") {
                 line += 1

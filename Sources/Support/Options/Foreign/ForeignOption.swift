@@ -89,10 +89,14 @@ struct ForeignAddress {
         guard let colon = rest.lastIndex(of: ":"), let port = integer(String(rest[colon...].dropFirst())),
             0...65535 ~= port, rest.hasPrefix("[") || !rest[..<colon].contains(":")
         else { throw ValueError("expected HOST:PORT") }
-        (host, self.port) = (rest[..<colon].filter { !"[]".contains($0) }, port)
+        host = rest[..<colon].filter { !"[]".contains($0) }
+        self.port = port
     }
 
-    init(host: String, port: Int) { (self.host, self.port) = (host, port) }
+    init(host: String, port: Int) {
+        self.host = host
+        self.port = port
+    }
 
     var text: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 

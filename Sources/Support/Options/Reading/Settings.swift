@@ -150,7 +150,9 @@ extension Settings {
     public func changed(
         _ changes: [(name: String, value: String)]
     ) throws(ChangeError) -> (settings: Settings, options: [Option]) {
-        var (result, options, seen) = (self, [Option](), Set<String>())
+        var result = self
+        var options = [Option]()
+        var seen = Set<String>()
         for change in changes {
             guard let directive = RedisDirective(named: change.name) else { throw .unknown(change.name) }
             if case .option(let option) = directive {

@@ -86,7 +86,8 @@ public struct ConfigurationFile: Sendable {
 
     private func leaves(of object: JSONValue, under table: [String]) -> [ConfigurationMember] {
         object.members.flatMap { member in
-            let (keys, place) = (table + [member.name], TextScanner(text).error("", at: member.offset))
+            let keys = table + [member.name]
+            let place = TextScanner(text).error("", at: member.offset)
             if case .object = member.value { return leaves(of: member.value, under: keys) }
             return [ConfigurationMember(path: keys, value: member.value, line: place.line, column: place.column)]
         }
@@ -107,7 +108,8 @@ extension Settings {
     public static func load(
         flags: [FlagValue], environment: [String: String], file: ConfigurationFile?
     ) throws(SettingsError) -> (settings: Settings, warnings: [String], notes: [String]) {
-        var (settings, foreign) = (Settings(), ForeignTranslation())
+        var settings = Settings()
+        var foreign = ForeignTranslation()
         if let file { try settings.apply(file, &foreign) }
         try foreign.apply(environment: environment, to: &settings)
         let warnings = try settings.apply(environment: environment)
@@ -119,7 +121,8 @@ extension Settings {
     private mutating func apply(_ file: ConfigurationFile, _ foreign: inout ForeignTranslation) throws(SettingsError) {
         var errors: [SettingsError] = []
         for member in try file.members() where !member.isForConsole {
-            let (place, key) = ("\(file.path):\(member.line):\(member.column)", member.path.joined(separator: "."))
+            let place = "\(file.path):\(member.line):\(member.column)"
+            let key = member.path.joined(separator: ".")
             let source = OptionSource.file(file.path, line: member.line)
             // Null leaves an option unset. In YAML it is also the value of a table without keys.
             if member.value == .null, OptionTable.sections.contains(key) { continue }

@@ -146,7 +146,8 @@ extension ConfigurationFile {
 
     private static func applying(_ edits: [(bytes: Range<Int>, text: String)], to text: String) -> String {
         let old = Array(text.utf8)
-        var (new, at) = ([UInt8](), 0)
+        var new = [UInt8]()
+        var at = 0
         for edit in edits.sorted(by: { $0.bytes.lowerBound < $1.bytes.lowerBound }) {
             new += old[at..<edit.bytes.lowerBound]
             new += Array(edit.text.utf8)

@@ -135,7 +135,8 @@ private struct TOMLReader {
     }
 
     private mutating func member(in table: [String], depth: Int) throws(SyntaxError) -> JSONValue.Member {
-        let (keyStart, place) = (scanner.at, scanner.error(""))
+        let keyStart = scanner.at
+        let place = scanner.error("")
         let path = table + (try keyPath())
         if !scanner.take("=") { throw scanner.error("expected '=' after the key, found \(scanner.found)") }
         skipBlanks()

@@ -8,7 +8,9 @@ public struct RedisConfiguration: Sendable {
         public let source: OptionSource
 
         public init(name: String, words: [String], source: OptionSource) {
-            (self.name, self.words, self.source) = (name.lowercased(), words, source)
+            self.name = name.lowercased()
+            self.words = words
+            self.source = source
         }
 
         fileprivate var value: String { words.joined(separator: " ") }
@@ -18,12 +20,16 @@ public struct RedisConfiguration: Sendable {
     private let hasFile: Bool
 
     /// `file` is nil without a redis.conf; its includes are already expanded.
-    public init(file: [Line]?, flags: [Line]) { (lines, hasFile) = ((file ?? []) + flags, file != nil) }
+    public init(file: [Line]?, flags: [Line]) {
+        lines = (file ?? []) + flags
+        hasFile = file != nil
+    }
 
     /// Adds to settings that have a2's own flags and variables already, and those win. Returns notes for the log.
     public func apply(to settings: inout Settings) throws(SettingsError) -> [String] {
         guard hasFile || !lines.isEmpty else { return [] }
-        var (idle, errors) = ([String](), [SettingsError]())
+        var idle = [String]()
+        var errors = [SettingsError]()
         settings.redis.directory = hasFile ? lines.last { $0.name == "dir" }?.value ?? "." : "."
         if hasFile { settings.offer(.list(["*", "-::*"]), for: .bind, from: .standard) }
         for line in lines {

@@ -28,7 +28,8 @@ enum ClusterStatusVerb {
     }
 
     private static func printText(_ health: ClusterHealth, _ tool: Tool) {
-        let (survey, problems) = (health.survey, health.problems)
+        let survey = health.survey
+        let problems = health.problems
         func cell(_ number: Int?, _ unit: String = "") -> String { number.map { "\($0)\(unit)" } ?? "-" }
         let rows = survey.members.map { member -> [String] in
             let lag: Int64? = member.peers.compactMap(\.lagMilliseconds).max()

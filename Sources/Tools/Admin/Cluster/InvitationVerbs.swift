@@ -49,7 +49,8 @@ enum InvitationVerbs {
                 $0.id == old.id
             })
         {
-            (identity["zone"], identity["weight"]) = (row.zone, "\(row.weight)")
+            identity["zone"] = row.zone
+            identity["weight"] = "\(row.weight)"
         }
         return try invite(old.name, identity, host, survey, tool)
     }
@@ -61,7 +62,8 @@ enum InvitationVerbs {
         let others = survey.members.filter { $0.name != name && $0.id != survey.first.id }.map(\.peerAddress)
         let peers = [host.settings.text(.advertise)] + others
         var bundle = JoinBundle(secrets: try host.secrets(), settings: identity)
-        (bundle.settings["name"], bundle.settings["peer"]) = (name, peers.joined(separator: " "))
+        bundle.settings["name"] = name
+        bundle.settings["peer"] = peers.joined(separator: " ")
         for row in OptionTable.rows where row.isClusterWide && host.settings.source(of: row.option) != .standard {
             bundle.settings[row.name] = host.settings[row.option].text
         }
@@ -108,7 +110,8 @@ private struct InvitingNode {
         }
         guard settings.integer(.tlsPort) != 0 else { throw Self.notSetUp("no tls-port in \(file.path)") }
         var local = Endpoint(port: UInt16(settings.integer(.tlsPort)))
-        (local.scheme, local.password) = (.encrypted, try Files.firstLine(of: settings.text(.passwordFile)))
+        local.scheme = .encrypted
+        local.password = try Files.firstLine(of: settings.text(.passwordFile))
         local.security = ClientSecurity.Settings(
             authorityFile: Files.directory(of: settings.text(.tlsCertFile)) + "/ca.crt")
         endpoint = local

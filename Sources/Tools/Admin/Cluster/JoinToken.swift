@@ -9,14 +9,18 @@ struct JoinToken: Equatable, CustomStringConvertible {
     let secret: String
     let fingerprint: String
 
-    init(fingerprint: String) { (secret, self.fingerprint) = (Entropy.bytes(16).hexadecimal, fingerprint) }
+    init(fingerprint: String) {
+        secret = Entropy.bytes(16).hexadecimal
+        self.fingerprint = fingerprint
+    }
 
     init(parsing text: String) throws(ToolFailure) {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         guard parts.map(\.utf8.count) == [32, 64], parts.joined().allSatisfy("0123456789abcdef".contains) else {
             throw .usage("the token is incomplete: copy the whole command that 'a2 cluster add' has printed")
         }
-        (secret, fingerprint) = (parts[0], parts[1])
+        secret = parts[0]
+        fingerprint = parts[1]
     }
 
     var description: String { secret + "." + fingerprint }

@@ -31,9 +31,10 @@ struct PeerLine: Sendable {
     init(_ reply: ReplyValue) {
         func text(_ name: String) -> String { reply[name]?.text ?? "" }
         id = Int(reply["id"]?.integer ?? 0)
-        (name, region, peerAddress, clientAddress) = (
-            text("name"), text("region"), text("address"), text("client-address")
-        )
+        name = text("name")
+        region = text("region")
+        peerAddress = text("address")
+        clientAddress = text("client-address")
         isJoining = text("membership") == "joining"
         isPresent = isJoining || text("membership") == "member"
         isGivenUp = text("health") == "dead"
@@ -41,7 +42,8 @@ struct PeerLine: Sendable {
         isConnected = text("outgoing") == "up" || text("incoming") == "up" || isSyncing
         isUp = text("outgoing") == "up" && (text("incoming") == "up" || isSyncing)
         reason = reply["reason"]?.text
-        (lagMilliseconds, silentMilliseconds) = (reply["lag-ms"]?.integer, reply["silent-ms"]?.integer)
+        lagMilliseconds = reply["lag-ms"]?.integer
+        silentMilliseconds = reply["silent-ms"]?.integer
         pendingBytes = Int(reply["pending-bytes"]?.integer ?? 0)
     }
 }
@@ -108,7 +110,8 @@ struct MemberSurvey {
         let (info, peers) = try Self.ask(endpoint)
         guard let id = info.integer("a2_node_id") else { throw ToolFailure.refused("\(endpoint) is not an a2 node") }
         let clusterID = info["a2_cluster_id"] ?? ""
-        (clusterName, self.clusterID) = (info["a2_cluster"] ?? "", clusterID)
+        clusterName = info["a2_cluster"] ?? ""
+        self.clusterID = clusterID
         first = SurveyedMember(
             id: Int(id), name: info["a2_name"] ?? "", region: info["a2_region"] ?? "", peerAddress: "",
             endpoint: endpoint, contact: .answers(info, peers: peers))

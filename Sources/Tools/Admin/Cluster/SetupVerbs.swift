@@ -79,7 +79,8 @@ enum SetupVerbs {
     /// New timestamps and a new cluster id keep the copy from ever merging with the cluster that was backed up.
     private static func restore(_ backup: String, _ setup: inout NodeSetup) throws {
         guard !setup.settings.flag(.ephemeral) else { throw UsageError("--from and --ephemeral cannot be combined") }
-        let (directory, id) = (setup.settings.text(.dataDir), max(setup.settings.integer(.nodeID), 1))
+        let directory = setup.settings.text(.dataDir)
+        let id = max(setup.settings.integer(.nodeID), 1)
         let words = [
             "restore", "--quiet", "--as-new-writes", "--data-dir", directory, "--node-id", "\(id)", "--", backup,
         ]

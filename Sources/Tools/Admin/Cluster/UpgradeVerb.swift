@@ -19,7 +19,8 @@ enum UpgradeVerb {
         let endpoint = try NodeAccess.endpoint(NodeAccess.onlyNode(tool.arguments), tool.arguments)
         let connection = try NodeAccess.connect(endpoint, tool: "cluster")
         var rows = try self.rows(connection)
-        let (level, target) = (rows.map(\.level).max() ?? 1, rows.map(\.levelMax).max() ?? 1)
+        let level = rows.map(\.level).max() ?? 1
+        let target = rows.map(\.levelMax).max() ?? 1
         let older = rows.filter { $0.levelMax < target }.map(\.member.name).joined(separator: ", ")
         var verdict = "The format level is \(level), the highest that the members read."
         if !older.isEmpty {

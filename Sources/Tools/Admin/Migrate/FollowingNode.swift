@@ -21,7 +21,10 @@ struct FollowingNode {
         func number(_ name: String) -> Int64 { min(max(Int64(self[name]) ?? 0, 0), 1 << 52) }
     }
 
-    init(_ connection: Connection, sources: [Connection]) { (self.connection, self.sources) = (connection, sources) }
+    init(_ connection: Connection, sources: [Connection]) {
+        self.connection = connection
+        self.sources = sources
+    }
 
     /// For status reports; nil unless the node's cluster follows a source.
     static func state(in info: InfoText) -> String? {
@@ -45,7 +48,8 @@ struct FollowingNode {
         guard failure.isEmpty else {
             throw ToolFailure.refused("\(connection.endpoint) has stopped following: \(failure)")
         }
-        let (linkError, now) = (info["a2_source_link_error"] ?? "", SystemClock.monotonicMilliseconds)
+        let linkError = info["a2_source_link_error"] ?? ""
+        let now = SystemClock.monotonicMilliseconds
         if linkError.isEmpty { linkedMilliseconds = now }
         guard now - linkedMilliseconds < Self.unlinkedMillisecondsMax else {
             throw ToolFailure.unreachable(

@@ -67,7 +67,8 @@ private final class Move {
             tool.print("not switched: the cluster keeps following. Run this command again with --yes to switch")
             return ExitStatus.success
         }
-        var (open, uncompared) = (diff.map { Array($0.differences.keys) } ?? [], 0)
+        var open = diff.map { Array($0.differences.keys) } ?? []
+        var uncompared = 0
         try Switch(sources: source.connections, node: node, tool: tool).run { end in
             // These keys changed too often to be compared while the source took writes.
             while !open.isEmpty, SystemClock.monotonicMilliseconds < end, var part = diff {

@@ -34,7 +34,8 @@ final class ChaosClient {
     private var removable: [(key: LedgerKey, element: Int)] = []
 
     init(_ role: Role, slot: ChaosSlot, region: [ChaosSlot], _ board: ChaosBoard, seed: UInt64) {
-        (self.role, self.board) = (role, board)
+        self.role = role
+        self.board = board
         let setup = role == .quorum ? [["A2.CONSISTENCY", "QUORUM"]] : []
         session = ChaosSession(role == .administrator ? slot.administrator : slot.application, setup: setup)
         neighbours = region.filter { $0.index != slot.index }.map {
@@ -105,7 +106,8 @@ final class ChaosClient {
 
     /// Conflicts of every kind on a few keys. Their result depends on timing, so the holders only have to agree on it.
     private func contend() {
-        let (key, other) = ("\(LedgerKey.prefix){contested:\(random.below(4))}", "\(random.below(5))")
+        let key = "\(LedgerKey.prefix){contested:\(random.below(4))}"
+        let other = "\(random.below(5))"
         let milliseconds = "\(1 + random.below(4000))"
         let commands = [
             ["SET", key, other], ["SET", key, other, "PX", milliseconds], ["INCR", key], ["APPEND", key, other],

@@ -57,10 +57,14 @@ final class ChaosCluster {
     init(_ layout: LocalCluster.Layout, _ options: BenchOptions, _ board: ChaosBoard, _ interruption: Interruption?)
         throws(BenchFailure)
     {
-        (self.layout, self.board, self.interruption) = (layout, board, interruption)
-        (copies, patienceMilliseconds) = (options.chaos.copies, Int64(options.drainSeconds * 1000))
+        self.layout = layout
+        self.board = board
+        self.interruption = interruption
+        copies = options.chaos.copies
+        patienceMilliseconds = Int64(options.drainSeconds * 1000)
         let processes = try NodeProcesses(program: options.chaos.program, keptPath: options.chaos.keptPath)
-        let (password, regionSlots) = (try Self.createSecrets(processes), layout.nodesPerRegion + 1)
+        let password = try Self.createSecrets(processes)
+        let regionSlots = layout.nodesPerRegion + 1
         let ports = try NodeProcesses.freePorts(2 * layout.regions * regionSlots)
         slots = (0..<layout.regions * regionSlots).map { index in
             var endpoint = Endpoint(port: ports[2 * index], password: password)
@@ -69,7 +73,8 @@ final class ChaosCluster {
             return ChaosSlot(
                 index: index, region: index / regionSlots, peerPort: ports[2 * index + 1], administrator: endpoint)
         }
-        (self.processes, nodeIDs) = (processes, slots.map { _ in 0 })
+        self.processes = processes
+        nodeIDs = slots.map { _ in 0 }
         for slot in slots where slot.index % regionSlots < layout.nodesPerRegion { admit(slot) }
         for member in members { try start(member) }
     }
@@ -96,7 +101,8 @@ final class ChaosCluster {
 
     /// Small segments and frequent snapshots let a short run fill a disk, and restart from a snapshot.
     func start(_ member: Member) throws(BenchFailure) {
-        let (slot, path) = (slots[member.slot], processes.path)
+        let slot = slots[member.slot]
+        let path = processes.path
         let options: KeyValuePairs = [
             "bind": "127.0.0.1", "port": "0", "tls-port": "\(slot.administrator.port)",
             "tls-cert-file": path + "/localhost.crt", "tls-key-file": path + "/localhost.key",
@@ -253,7 +259,8 @@ final class ChaosCluster {
     }
 
     private func role(of member: Member, at other: Member) throws(BenchFailure) -> String? {
-        let (replies, id) = (try ask(other, [["A2.PEERS"], ["A2.KEYSPACE", "LIST"]]), Int64(member.id))
+        let replies = try ask(other, [["A2.PEERS"], ["A2.KEYSPACE", "LIST"]])
+        let id = Int64(member.id)
         let rows = (replies[0].elements ?? []).filter { $0["id"]?.integer == id }
         if rows.contains(where: { ["member", "joining"].contains($0["membership"]?.text) }) { return "a member" }
         let voters = (replies[1].elements ?? []).flatMap { $0["voters"]?.elements ?? [] }

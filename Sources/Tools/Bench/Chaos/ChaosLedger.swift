@@ -41,7 +41,8 @@ struct ChaosLedger: Sendable {
     static func discrepancies(_ entries: [Int: ExpectedEffect], _ reading: KeyReading) -> [String] {
         guard let elements = reading.elements else {
             let least = entries.values.count { $0 == .present }
-            let (most, count) = (least + entries.values.count { $0 == .unknown }, reading.count ?? 0)
+            let most = least + entries.values.count { $0 == .unknown }
+            let count = reading.count ?? 0
             if count < least { return ["lost write: the count is \(count) after \(least) acknowledged increments"] }
             return count > most ? ["doubled write: the count is \(count) after at most \(most) increments"] : []
         }

@@ -32,7 +32,9 @@ final class ChaosSchedule {
     private static let clockStepMillisecondsMax = 10_000
 
     init(_ cluster: ChaosCluster, faults: [ChaosFault], seed: UInt64, show: @escaping (String) -> Void) {
-        (self.cluster, self.faults, self.show) = (cluster, faults, show)
+        self.cluster = cluster
+        self.faults = faults
+        self.show = show
         random = SeededRandom(seed: seed)
     }
 
@@ -89,7 +91,8 @@ final class ChaosSchedule {
 
     /// One node, its region, or for a kill sometimes all nodes.
     private func victims(of fault: ChaosFault) -> [Member] {
-        let (members, roll) = (cluster.members, random.below(12))
+        let members = cluster.members
+        let roll = random.below(12)
         let one = members[random.below(members.count)]
         let region = cluster.members(inRegion: cluster.slots[one.slot].region)
         let isRegional = roll < 4 && region.count < members.count && fault != .disk
@@ -133,7 +136,8 @@ final class ChaosSchedule {
     /// A node has preallocated log segments, so it notices a full disk only once they are used up. Returns whether it has.
     private func fillDisk(of member: Member) throws(BenchFailure) -> Bool {
         try cluster.ask(member, [["A2.DEBUG", "DISK", "FULL"]])
-        let (session, ballast) = (cluster.session(member), String(repeating: "x", count: 50_000))
+        let session = cluster.session(member)
+        let ballast = String(repeating: "x", count: 50_000)
         for _ in 0..<60 {
             if session.run("A2.READY").problem?.hasPrefix("MISCONF") == true { return true }
             // Every node holds the partition of this tag.

@@ -32,7 +32,10 @@ final class ChaosSession {
     private var connection: Connection?
 
     /// `setup` runs on each new connection.
-    init(_ endpoint: Endpoint, setup: [[String]] = []) { (self.endpoint, self.setup) = (endpoint, setup) }
+    init(_ endpoint: Endpoint, setup: [[String]] = []) {
+        self.endpoint = endpoint
+        self.setup = setup
+    }
 
     func run(_ words: String...) -> Outcome { run([words]) }
 

@@ -16,7 +16,8 @@ struct ChaosVerb {
     private static let defaultSeconds = 60.0
 
     init(options: BenchOptions, interruption: Interruption?) {
-        (self.options, self.interruption) = (options, interruption)
+        self.options = options
+        self.interruption = interruption
     }
 
     func run() throws(BenchFailure) -> Int32 {
@@ -36,7 +37,8 @@ struct ChaosVerb {
             guard error.exitStatus == 1 else { throw error }
             report.otherFailures.append(error.description)
         }
-        (report.events, report.ledger) = (schedule.events, board.ledger.withLock { $0 })
+        report.events = schedule.events
+        report.ledger = board.ledger.withLock { $0 }
         if let path = options.jsonPath { try BenchFiles.write(report.json.indentedText, to: path) }
         options.show(report.text)
         return report.isPassed ? 0 : 1
@@ -45,7 +47,8 @@ struct ChaosVerb {
     private func prepare(_ cluster: ChaosCluster) throws(BenchFailure) {
         try cluster.waitUntilReady()
         try cluster.waitUntilPlaced()
-        let (first, password) = (cluster.members[0], cluster.slots[0].administrator.password ?? "")
+        let first = cluster.members[0]
+        let password = cluster.slots[0].administrator.password ?? ""
         let rights = ["on", ">" + password, "~\(LedgerKey.prefix)*", "+@all", "-@dangerous"]
         try cluster.ask(first, [["ACL", "SETUSER", ChaosSlot.user] + rights])
         try cluster.wait { () throws(BenchFailure) in
@@ -81,12 +84,14 @@ struct ChaosVerb {
 
     /// Runs the clients of every slot until `body` returns.
     private func withClients(_ cluster: ChaosCluster, _ body: () throws(BenchFailure) -> Void) throws(BenchFailure) {
-        var (threads, seeds) = ([Thread](), SeededRandom(seed: ~options.seed))
+        var threads = [Thread]()
+        var seeds = SeededRandom(seed: ~options.seed)
         defer {
             board.occupiedSlots.withLock { $0 = nil }
             for thread in threads { thread.join() }
         }
-        let (board, strong) = (board, strong)
+        let board = board
+        let strong = strong
         // A quorum read promises nothing while the number of copies changes, as it does in a region that is too small.
         let keepsCopies =
             max(cluster.layout.nodesPerRegion - 1, 1) >= options.chaos.copies
@@ -100,7 +105,8 @@ struct ChaosVerb {
                         ChaosClient(role, slot: slot, region: region, board, seed: seed).makeRandomCall
                     })
             }
-            let (seed, percent) = (seeds.next(), ChaosClient.Role.allCases.reduce(100) { $0 - $1.percent })
+            let seed = seeds.next()
+            let percent = ChaosClient.Role.allCases.reduce(100) { $0 - $1.percent }
             threads.append(
                 try startClient(on: slot, percent: percent, cluster.layout) {
                     CheckedClient(number: slot.index, target: LoadTarget(slot.application), strong, seed: seed)
@@ -113,7 +119,8 @@ struct ChaosVerb {
     private func startClient(
         on slot: ChaosSlot, percent: Int, _ layout: LocalCluster.Layout, _ make: @escaping @Sendable () -> () -> Void
     ) throws(BenchFailure) -> Thread {
-        let (board, interval) = (board, 100_000 * layout.nodeCount / (percent * options.chaos.callsPerSecond))
+        let board = board
+        let interval = 100_000 * layout.nodeCount / (percent * options.chaos.callsPerSecond)
         do {
             return try Thread.start(name: "bench-client") {
                 let call = make()
@@ -147,7 +154,8 @@ struct ChaosVerb {
         case .staleRead:
             let client = CheckedClient(number: slot.index, target: LoadTarget(slot.application), strong, seed: 0)
             let register = ObjectID(kind: .register, number: -1)
-            let (old, new) = (strong.recorder.uniqueValue(), strong.recorder.uniqueValue())
+            let old = strong.recorder.uniqueValue()
+            let new = strong.recorder.uniqueValue()
             func call(_ operation: Operation) throws(BenchFailure) {
                 try cluster.wait { () throws(BenchFailure) in
                     client.call(operation, on: register) ? nil : "cannot plant a stale read"

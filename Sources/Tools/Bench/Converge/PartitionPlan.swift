@@ -20,7 +20,8 @@ public struct PartitionPlan: Sendable, Equatable {
             side.split(separator: ",", omittingEmptySubsequences: false).map { Int($0) }
         }
         guard sides.count == 2 else { return nil }
-        let (left, right) = (sides[0].compactMap { $0 }, sides[1].compactMap { $0 })
+        let left = sides[0].compactMap { $0 }
+        let right = sides[1].compactMap { $0 }
         guard left.count == sides[0].count, right.count == sides[1].count, !left.isEmpty, !right.isEmpty,
             Set(left).isDisjoint(with: right)
         else { return nil }

@@ -49,7 +49,8 @@ final class VisibilityObserver: Sendable {
     private func isCut(_ from: Int, _ to: Int) -> Bool {
         partition.withLock { cut in
             guard let cut else { return false }
-            let (a, b) = (nodes[from].id, nodes[to].id)
+            let a = nodes[from].id
+            let b = nodes[to].id
             return cut.left.contains(a) && cut.right.contains(b) || cut.left.contains(b) && cut.right.contains(a)
         }
     }

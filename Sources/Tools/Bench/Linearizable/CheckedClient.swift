@@ -42,7 +42,9 @@ final class CheckedClient {
     private var held: (object: ObjectID, token: Int64)?
 
     init(number: Int, target: LoadTarget, _ setup: Setup, seed: UInt64) {
-        (self.number, self.target, self.setup) = (number, target, setup)
+        self.number = number
+        self.target = target
+        self.setup = setup
         random = SeededRandom(seed: seed &+ UInt64(number) << 32)
     }
 
@@ -68,7 +70,8 @@ final class CheckedClient {
     }
 
     private func randomOperation(on object: ObjectID) -> Operation {
-        let (roll, value) = (random.below(12), setup.recorder.uniqueValue())
+        let roll = random.below(12)
+        let value = setup.recorder.uniqueValue()
         switch object.kind {
         case .register:
             guard roll >= 4, let seen, seen.object == object else { return .read }
@@ -125,7 +128,8 @@ final class CheckedClient {
 
     private func commands(for operation: Operation, on object: ObjectID) -> [[String]] {
         let keys = Self.keys(of: object, prefix: setup.prefix)
-        let (key, isVersioned) = (keys[0], object.kind == .register && setup.hasVersions)
+        let key = keys[0]
+        let isVersioned = object.kind == .register && setup.hasVersions
         switch operation {
         case .read where isVersioned: return [["A2.GET", key]]
         case .read: return [object.kind == .queue ? ["LRANGE", key, "0", "-1"] : ["MGET"] + keys]

@@ -28,7 +28,9 @@ final class FaultInjector {
     private var current: (fault: Fault, victims: [Int])?
 
     init(_ nodes: [ConvergeNode], cluster: LocalCluster?, keyspace: String?, seed: UInt64) {
-        (self.nodes, self.cluster, self.keyspace) = (nodes, cluster, keyspace)
+        self.nodes = nodes
+        self.cluster = cluster
+        self.keyspace = keyspace
         random = SeededRandom(seed: seed)
     }
 

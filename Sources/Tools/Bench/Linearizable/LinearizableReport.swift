@@ -28,8 +28,12 @@ struct LinearizableReport {
         _ history: HistoryRecorder.Contents, faults: [FaultInjector.Event], unread: Int, startNanoseconds: Int64,
         nodeIDs: [Int], seed: UInt64, checkInterruption: () throws(BenchFailure) -> Void
     ) throws(BenchFailure) {
-        (self.history, self.faults, self.unread) = (history, faults, unread)
-        (self.startNanoseconds, self.nodeIDs, self.seed) = (startNanoseconds, nodeIDs, seed)
+        self.history = history
+        self.faults = faults
+        self.unread = unread
+        self.startNanoseconds = startNanoseconds
+        self.nodeIDs = nodeIDs
+        self.seed = seed
         for (object, calls) in history.calls.sorted(by: { $0.key.number < $1.key.number }) {
             try checkInterruption()
             check(object, calls)

@@ -72,7 +72,8 @@ struct LinearizableVerb {
     private func withClients(
         _ targets: [LoadTarget], _ setup: CheckedClient.Setup, _ body: () throws(BenchFailure) -> Int32
     ) throws(BenchFailure) -> Int32 {
-        let (stop, seed) = (StopFlag(), options.seed)
+        let stop = StopFlag()
+        let seed = options.seed
         var threads: [Thread] = []
         defer {
             stop.isSet.store(true, ordering: .relaxed)

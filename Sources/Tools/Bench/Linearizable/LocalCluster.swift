@@ -11,14 +11,18 @@ final class LocalCluster {
 
         var nodeCount: Int { regions * nodesPerRegion }
 
-        init(regions: Int, nodesPerRegion: Int) { (self.regions, self.nodesPerRegion) = (regions, nodesPerRegion) }
+        init(regions: Int, nodesPerRegion: Int) {
+            self.regions = regions
+            self.nodesPerRegion = nodesPerRegion
+        }
 
         init?(_ text: String) {
             let parts = text.split(separator: "x", omittingEmptySubsequences: false).map { UInt8($0).map(Int.init) }
             guard parts.count == 2, let regions = parts[0], let nodes = parts[1], 1...25 ~= regions * nodes else {
                 return nil
             }
-            (self.regions, nodesPerRegion) = (regions, nodes)
+            self.regions = regions
+            nodesPerRegion = nodes
         }
     }
 

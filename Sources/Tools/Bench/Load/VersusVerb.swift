@@ -40,7 +40,8 @@ struct VersusVerb {
         }
         let plans = try RunVerb(options, interruption).plans()
         if plans.isEmpty { throw BenchFailure(description: "no test is left that both servers can run", exitStatus: 1) }
-        var (matches, signal) = ([Match](), Int32(0))
+        var matches = [Match]()
+        var signal = Int32(0)
         for plan in plans where signal == 0 { matches.append(try play(plan, &signal)) }
         if matches.contains(where: { $0.rounds.joined().count(where: \.isClientBound) > $0.rounds.count }) {
             Terminal.printError(

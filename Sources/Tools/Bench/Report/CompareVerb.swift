@@ -88,7 +88,8 @@ struct CompareVerb {
         if metric == .maximum || metric == .clientCPU { return .unjudged }
         if before.value <= 0 || after.value <= 0 { return .same }
         let change = after.value / before.value - 1
-        let (left, right) = (before.noise ?? 0, after.noise ?? 0)
+        let left = before.noise ?? 0
+        let right = after.noise ?? 0
         let noise = 2 * (left * left + right * right).squareRoot()
         if abs(change) <= max(noise, threshold) { return .same }
         return (change > 0) == metric.isBetterHigher ? .better : .worse

@@ -39,7 +39,8 @@ extension Histogram {
     /// HdrHistogram's percentile steps: `ticksPerHalfDistance` for each halving of the distance to 100%.
     func percentileSteps(ticksPerHalfDistance: Int) -> [PercentileStep] {
         var steps: [PercentileStep] = []
-        var (level, seen) = (0.0, Int64(0))
+        var level = 0.0
+        var seen = Int64(0)
         let entries = recorded
         for (number, entry) in entries.enumerated() {
             seen += entry.count
@@ -60,7 +61,8 @@ extension Histogram {
 
     /// 2^(n + 1), where n is the number of halvings that `percentile` has passed.
     private static func ticksFactor(at percentile: Double) -> Double {
-        var (factor, rest) = (2.0, 100 - percentile)
+        var factor = 2.0
+        var rest = 100 - percentile
         while rest > 0, rest <= 50 {
             factor *= 2
             rest *= 2
@@ -151,7 +153,8 @@ enum Zlib {
     }
 
     static func adler32(_ bytes: [UInt8]) -> UInt32 {
-        var (low, high) = (UInt32(1), UInt32(0))
+        var low = UInt32(1)
+        var high = UInt32(0)
         for byte in bytes {
             low = (low + UInt32(byte)) % 65521
             high = (high + low) % 65521

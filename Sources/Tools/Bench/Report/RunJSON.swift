@@ -133,7 +133,8 @@ enum RunJSON {
     /// Of a ramp.
     private static func steps(_ result: LoadResult, _ percentiles: [Double]) -> [JSONValue] {
         result.steps.indices.map { index in
-            let (step, seconds) = (result.steps[index], result.seconds(ofStep: index))
+            let step = result.steps[index]
+            let seconds = result.seconds(ofStep: index)
             return [
                 "wanted_rps": .number(result.plan.rampSteps[index].perSecond), "seconds": .number(seconds),
                 "rps": seconds > 0 ? .number(Double(step.replies) / seconds) : .null,

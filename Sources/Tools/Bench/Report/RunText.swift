@@ -83,7 +83,8 @@ struct RunText {
     /// Ranges that grow by half, each with its share.
     private var histogram: String {
         var rows: [(label: String, count: Int64)] = []
-        var (from, seen) = (Int64(0), Int64(0))
+        var from = Int64(0)
+        var seen = Int64(0)
         var to = max(latency.minimum, 1)
         while seen < latency.totalCount {
             let upTo = latency.count(upTo: to)
@@ -144,7 +145,8 @@ struct RunText {
 
     /// The queueing delay, which a closed loop would hide.
     private var gap: String {
-        let (response, service) = (result.all.response, result.all.service)
+        let response = result.all.response
+        let service = result.all.service
         let parts = [50.0, 99.0].map { percentile in
             let gap = response.value(atPercentile: percentile) - service.value(atPercentile: percentile)
             return "p\(Int(percentile)) \(milliseconds(gap)) msec"

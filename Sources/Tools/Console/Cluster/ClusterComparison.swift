@@ -57,7 +57,8 @@ final class ClusterComparison {
     /// Restarts without any node that stops answering, since samples of different node sets are not comparable.
     func run() -> DigestReading {
         while true {
-            let (count, before) = (places.count, cluster)
+            let count = places.count
+            let before = cluster
             let result = attempt()
             // The nodes whose replies were abandoned are not down, and half of a comparison proves nothing.
             if gatherer.isStopped() { return DigestReading(cluster: before, isInterrupted: true) }
@@ -194,7 +195,8 @@ final class ClusterComparison {
         guard !partitions.isEmpty, places.count > 1 else { return ([], []) }
         let replies = ask(partitions.map { Self.request("\($0)", "BUCKETS") })
         guard places.count > 1 else { return ([], []) }
-        var (buckets, cut) = ([Bucket](), [Int]())
+        var buckets = [Bucket]()
+        var cut = [Int]()
         for (index, partition) in partitions.enumerated() {
             let ofPartition = replies.map { $0[index] }.filter { !$0.isNull }
             let differing = (0..<Slots.perPartition).filter { bucket in

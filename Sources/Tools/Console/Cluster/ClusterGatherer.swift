@@ -170,12 +170,16 @@ final class ClusterGatherer {
         guard !hasRemembered else { return }
         hasRemembered = true
         for node in memory.nodes {
-            let (label, id, region) = (node.reading.label, node.reading.id, node.reading.region)
+            let label = node.reading.label
+            let id = node.reading.id
+            let region = node.reading.region
             guard let known = member(at: node.endpoint) else {
                 members.append(GatheredNode(node.endpoint, label: label, id: id, region: region))
                 continue
             }
-            (known.reading.label, known.reading.id, known.reading.region) = (label, known.reading.id ?? id, region)
+            known.reading.label = label
+            known.reading.id = known.reading.id ?? id
+            known.reading.region = region
         }
     }
 

@@ -74,11 +74,13 @@ final class ClusterLink {
     /// Views label nodes and select databases themselves, and treat empty credentials as none.
     init(_ given: NodeRoute) {
         var endpoint = given.endpoint
-        (endpoint.name, endpoint.database) = (nil, 0)
+        endpoint.name = nil
+        endpoint.database = 0
         if endpoint.user == "" { endpoint.user = nil }
         if endpoint.password == "" { endpoint.password = nil }
         route = NodeRoute(endpoint: endpoint, relay: given.relay)
-        (address, dialled) = (endpoint.description, given.relay?.gateway ?? endpoint)
+        address = endpoint.description
+        dialled = given.relay?.gateway ?? endpoint
     }
 
     deinit { close() }

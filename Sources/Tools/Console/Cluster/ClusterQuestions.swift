@@ -68,14 +68,16 @@ struct ClusterQuestions {
     /// A key's value on every node, and the replica that wrote it.
     func diff(_ key: [UInt8]) -> ViewSides {
         var reading = gatherer.read()
-        var (sides, waited) = (sides(of: key, &reading), Int64(0))
+        var sides = sides(of: key, &reading)
+        var waited = Int64(0)
         var agreement: Agreement?
         if sides.differs, reading.answering.count > 1,
             reading.answering.filter(holders(of: key, reading).contains) == sides.answering
         {
             let comparison = ClusterComparison(gatherer, reading)
             if let verdict = comparison.agreement(of: key, database: database) {
-                (agreement, waited) = (verdict.agreement, verdict.waitedMilliseconds)
+                agreement = verdict.agreement
+                waited = verdict.waitedMilliseconds
                 // Reread, so that the values match the verdict.
                 sides = self.sides(of: key, &reading)
             }

@@ -175,7 +175,8 @@ struct ClusterReading: Equatable {
         let seen = nodes[reader].isAnswering ? nodes[reader].place(ofPeer: farID).map { nodes[reader].peers[$0] } : nil
         let told = nodes[writer].isAnswering ? nodes[writer].place(ofPeer: nearID).map { nodes[writer].peers[$0] } : nil
         if case (.none, .none) = (seen, told) { return .unknown }
-        let (incoming, outgoing) = (seen?.incoming ?? "up", told?.outgoing ?? "up")
+        let incoming = seen?.incoming ?? "up"
+        let outgoing = told?.outgoing ?? "up"
         let worst =
             incoming == "up" && outgoing == "up"
             ? nil : ["down", "connecting", "syncing"].first { $0 == incoming || $0 == outgoing }

@@ -136,7 +136,10 @@ final class ClusterWatch {
         refresh = nil
         // A comparison refers to nodes by index, which changes when a node is removed.
         if let former = self.reading, !reading.nodes.map(\.address).starts(with: former.nodes.map(\.address)) {
-            (phase, digests, digestLinks, nextDigest) = (.idle, nil, [:], now)
+            phase = .idle
+            digests = nil
+            digestLinks = [:]
+            nextDigest = now
         }
         self.reading = reading
         readingNumber += 1
@@ -242,7 +245,8 @@ final class ClusterWatch {
         phase = .idle
         digestRounds += 1
         let pause = isHurried ? reading.map { ClusterComparison.lagInterval($0) } ?? 0 : refreshMilliseconds
-        (digestEnded, digestTook) = (now, now - digestStarted)
+        digestEnded = now
+        digestTook = now - digestStarted
         comparedEvents = reading.map { Events($0) }
         nextDigest = now + max(isHurried ? 0 : digestTook * Self.digestShare, pause)
     }

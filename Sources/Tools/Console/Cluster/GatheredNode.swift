@@ -28,7 +28,8 @@ final class GatheredNode {
 
     convenience init(_ endpoint: Endpoint, label: String?, id: Int?, region: String) {
         self.init(NodeRoute(endpoint: endpoint), label: label?.isEmpty == false ? label : nil)
-        (reading.id, reading.region) = (id, region)
+        reading.id = id
+        reading.region = region
     }
 
     var hasPeers: Bool { !peerRequests.isEmpty }
@@ -51,15 +52,16 @@ final class GatheredNode {
     }
 
     func connectDirectly() {
-        (link, directProbe, reading.relay) = (ClusterLink(NodeRoute(endpoint: link.endpoint)), nil, nil)
+        link = ClusterLink(NodeRoute(endpoint: link.endpoint))
+        directProbe = nil
+        reading.relay = nil
     }
 
     /// Ends the relay once the node answers at its own address. Never waits.
     func probeDirectRoute() {
         guard isRelayed, hasClientAddress else { return }
-        let (probe, now) = (
-            directProbe ?? ClusterLink(NodeRoute(endpoint: link.endpoint)), SystemClock.monotonicMilliseconds
-        )
+        let probe = directProbe ?? ClusterLink(NodeRoute(endpoint: link.endpoint))
+        let now = SystemClock.monotonicMilliseconds
         directProbe = probe
         probe.advance(now)
         guard let outcome = probe.outcome else { return }
@@ -86,7 +88,8 @@ final class GatheredNode {
             }
             if replies.count > 2 { new.information.merge(replies[2].informationFields) { $1 } }
             peerRequests = new.isAnswering ? ["A2.PEERS"] : new.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
-            let (sent, received) = (link.sentNanoseconds, link.firstReplyNanoseconds)
+            let sent = link.sentNanoseconds
+            let received = link.firstReplyNanoseconds
             let since = (SystemClock.monotonicNanoseconds - (sent + received) / 2) / 1000
             new.takeClock(
                 roundTripMicroseconds: (received - sent) / 1000,
@@ -100,7 +103,10 @@ final class GatheredNode {
         }
     }
 
-    func fail(_ reason: String) { (reading.condition, reading.peers) = (.silent(reason), []) }
+    func fail(_ reason: String) {
+        reading.condition = .silent(reason)
+        reading.peers = []
+    }
 
     func close() {
         link.close()

@@ -46,7 +46,8 @@ extension ClusterReading {
 
     /// A few lines for `:top`; the view `:keyspaces` has all.
     var keyspaceLines: [ViewLine] {
-        let (all, shownMax) = (keyspaces, 3)
+        let all = keyspaces
+        let shownMax = 3
         return all.prefix(shownMax).map { $0.line(self) }
             + (all.count > shownMax ? [ViewLine("and \(all.count - shownMax) more: :keyspaces lists them", .dim)] : [])
     }

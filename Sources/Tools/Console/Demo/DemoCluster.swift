@@ -23,7 +23,8 @@ final class DemoCluster {
     private static let patienceMilliseconds: Int64 = 60_000
 
     init(isSpread: Bool) throws(SystemError) {
-        (self.isSpread, names) = (isSpread, Self.regions + (isSpread ? ["eu2", "eu3"] : []))
+        self.isSpread = isSpread
+        names = Self.regions + (isSpread ? ["eu2", "eu3"] : [])
         processes = names.map { _ in nil }
         scratch = try ScratchDirectory(prefix: "a2-demo")
     }
@@ -65,7 +66,8 @@ final class DemoCluster {
     private func spawn(_ node: Int, directory: String) throws(SystemError) {
         self.directory = directory
         _ = RawFile.makeDirectory(directory, permissions: 0o700)
-        let (name, peerPorts) = (names[node], ports[nodes.count...])
+        let name = names[node]
+        let peerPorts = ports[nodes.count...]
         let options: KeyValuePairs = [
             "config": "/dev/null", "cluster": "demo", "node-id": "\(node + 1)", "name": name,
             "region": Self.regions[region(of: node)], "copies": isSpread ? "2" : "all",

@@ -30,7 +30,8 @@ final class DemoShop: Sendable {
 
     /// One visit to the shop.
     private static func visit(from region: String, _ random: inout SeededRandom) -> [[[UInt8]]] {
-        let (user, number) = (random.next() % UInt64(userCount), Int(random.next() % UInt64(products.count)))
+        let user = random.next() % UInt64(userCount)
+        let number = Int(random.next() % UInt64(products.count))
         var lines = [
             "HGETALL user:\(user)", "HGETALL product:\(number)", "INCR visits", "PFADD visitors \(user)",
             "SET session:\(region):\(user) open EX 60",

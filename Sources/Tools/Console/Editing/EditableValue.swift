@@ -82,7 +82,8 @@ struct EditableValue: Equatable {
         func command(_ name: String, _ rows: [[[UInt8]]]) -> [[[UInt8]]] {
             rows.isEmpty ? [] : [request(name, key) + rows.joined()]
         }
-        let (known, kept) = (Set(former.rows), Set(rows.map { $0[0] }))
+        let known = Set(former.rows)
+        let kept = Set(rows.map { $0[0] })
         let added = rows.filter { !known.contains($0) }
         let removed = former.rows.filter { !kept.contains($0[0]) }.map { [$0[0]] }
         switch form {

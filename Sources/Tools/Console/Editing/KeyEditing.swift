@@ -38,7 +38,8 @@ struct KeyEditing {
     }
 
     private init(_ key: [UInt8], _ session: ConsoleSession) throws {
-        (self.key, self.session) = (key, session)
+        self.key = key
+        self.session = session
         let type = try session.askOwner(request("TYPE", key)).text ?? ""
         guard let form = type == "none" ? .string : EditableValue.Form(rawValue: type) else {
             throw EditFailure("a \(ViewText.plain(type)) cannot be edited")

@@ -11,7 +11,8 @@ enum LineMerge {
         let places = texts.map { self.places(of: texts[0], in: $0) }
         // Lines common to all three separate the changed regions.
         let anchors = texts[0].indices.map { line in places.compactMap { $0[line] } }.filter { $0.count == 3 }
-        var (merged, starts) = ([Line](), [0, 0, 0])
+        var merged = [Line]()
+        var starts = [0, 0, 0]
         for ends in anchors + [texts.map(\.count)] {
             let parts = (0..<3).map { Array(texts[$0][starts[$0]..<ends[$0]]) }
             merged += join(parts[0], parts[1], parts[2])
@@ -37,7 +38,8 @@ enum LineMerge {
 
     /// The new positions of the unchanged lines of `base`.
     private static func places(of base: [Line], in changed: [Line]) -> [Int: Int] {
-        var (removed, inserted) = (Set<Int>(), Set<Int>())
+        var removed = Set<Int>()
+        var inserted = Set<Int>()
         for change in changed.difference(from: base) {
             switch change {
             case .remove(let offset, _, _): removed.insert(offset)

@@ -20,7 +20,9 @@ struct LineDecoration {
             cell += width
             if cell >= style.width * height { return nil }
         }
-        (start, cursor, end) = (displayWidth(prompt), cell - displayWidth(behind), cell)
+        start = displayWidth(prompt)
+        cursor = cell - displayWidth(behind)
+        end = cell
         rowsBelow = height - 1 - cell / style.width
         self.style = style
     }
@@ -40,13 +42,18 @@ struct LineDecoration {
 
     /// For a cursor at the end of the line. Nothing touches the last column.
     func adding(grey: String, menu: [ViewLine]) -> String {
-        var (text, at, narrower) = ("", end, style)
+        var text = ""
+        var at = end
+        var narrower = style
         narrower.width -= 1
         let room = narrower.width - end % style.width
         // A hint cut to a few letters is worse than none.
         if !grey.isEmpty, displayWidth(grey) <= room || room >= 12 {
             let shown = ViewText.cut(grey, to: room, isUnicode: style.isUnicode)
-            if displayWidth(shown) <= room { (text, at) = (ViewTone.dim.paint(shown), at + displayWidth(shown)) }
+            if displayWidth(shown) <= room {
+                text = ViewTone.dim.paint(shown)
+                at = at + displayWidth(shown)
+            }
         }
         for line in menu.prefix(rowsBelow) {
             text += "\r\n" + line.written(narrower) + "\r"

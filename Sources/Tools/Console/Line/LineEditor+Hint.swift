@@ -17,7 +17,8 @@ extension LineEditor {
         guard unfinished == nil, session.settings.usesColor || !isFinishing else { return }
         let (before, behind) = lineAtCursor
         // libedit loses track of the letters that it has appended in a second row, and then overwrites them.
-        let (line, (columns, height)) = (shownPrompt + before + behind, ViewScreen.size)
+        let line = shownPrompt + before + behind
+        let (columns, height) = ViewScreen.size
         if 1..<max(height, 1) ~= displayWidth(line) / columns, !line.unicodeScalars.contains(where: ViewText.isControl)
         {
             redraw()

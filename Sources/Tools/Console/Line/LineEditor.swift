@@ -101,7 +101,10 @@ final class LineEditor {
 
     private func edit() -> String? {
         guard let editor else { return nil }
-        (isReading, isFinishing, decorated, menuWalk) = (true, false, .not, .idle)
+        isReading = true
+        isFinishing = false
+        decorated = .not
+        menuWalk = .idle
         hasWalkedHistory = false
         // Bracketed paste is on only here, since child programs do not expect its markers.
         if !isDumb { Terminal.draw("\u{1B}[?2004h") }
@@ -180,7 +183,8 @@ final class LineEditor {
 
     /// The byte to pass to libedit; nil if the console handles the key.
     private func take(key byte: UInt8) -> Int32? {
-        let (controlX, controlE): (UInt8, UInt8) = (0x18, 0x05)
+        let controlX: UInt8 = 0x18
+        let controlE: UInt8 = 0x05
         if exchange(&chord, with: .none) == .begun {
             guard byte == controlE else {
                 // libedit's own chords, such as Ctrl-X Ctrl-X.
@@ -275,7 +279,8 @@ final class LineEditor {
     func erase() {
         guard editor != nil, !isDumb else { return }
         decorated = .not
-        var (rows, columns): (Int32, Int32) = (0, 0)
+        var rows: Int32 = 0
+        var columns: Int32 = 0
         a2_terminal_size(&rows, &columns)
         let (before, behind) = lineAtCursor
         let up = LineDecoration.cursorRow(
@@ -300,7 +305,8 @@ final class LineEditor {
 
     var lineAtCursor: (before: String, behind: String) {
         guard let editor else { return ("", "") }
-        var (length, cursor) = (0, 0)
+        var length = 0
+        var cursor = 0
         let bytes = UnsafeRawBufferPointer(start: a2_editor_line(editor, &length, &cursor), count: length)
         return (String(decoding: bytes[..<cursor], as: UTF8.self), String(decoding: bytes[cursor...], as: UTF8.self))
     }

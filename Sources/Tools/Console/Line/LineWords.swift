@@ -25,7 +25,8 @@ struct LineWords {
     }
 
     private mutating func end(ofWordAt start: Int) -> Int {
-        var (at, quote) = (start, UInt8?.none)
+        var at = start
+        var quote = UInt8?.none
         while at < bytes.count, quote != nil || bytes[at] > 0x20 {
             if bytes[at] == quote {
                 quote = nil
@@ -74,7 +75,8 @@ struct LineWords {
             if tokens.contains(word.uppercased()) || found == nil && word.hasPrefix("--") { return .keyword }
             return Self.quotes.contains(bytes[ranges[index].lowerBound]) ? .good : .plain
         }
-        var (cells, at) = ([ViewCell](), 0)
+        var cells = [ViewCell]()
+        var at = 0
         for (index, range) in ranges.enumerated() {
             cells += [ViewCell(text(at..<range.lowerBound)), ViewCell(texts[index], tone(index))]
             at = range.upperBound

@@ -96,7 +96,10 @@ struct PromptState: Equatable {
     private mutating func endTransaction(applying: Bool) {
         if applying, let queuedDatabase { database = queuedDatabase }
         queuedDatabase = nil
-        (isInTransaction, isWatching, hasRefusedCommand, queuedCount) = (false, false, false, 0)
+        isInTransaction = false
+        isWatching = false
+        hasRefusedCommand = false
+        queuedCount = 0
     }
 
     private static func number(_ word: [UInt8]) -> Int? { Int(String(decoding: word, as: UTF8.self)) }

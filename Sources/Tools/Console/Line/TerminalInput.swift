@@ -83,7 +83,9 @@ struct TerminalInput {
             }
             guard !pieces.isEmpty else { return nil }
             switch pieces.removeFirst() {
-            case .typed(let bytes): (keys, keyAt) = (bytes, 0)
+            case .typed(let bytes):
+                keys = bytes
+                keyAt = 0
             case .pasted(let bytes): return .paste(bytes)
             }
         }
@@ -100,7 +102,8 @@ struct TerminalInput {
     /// The same, as if pasted.
     mutating func paste(_ bytes: [UInt8]) {
         pieces.insert(contentsOf: [.pasted(bytes), .typed(Array(keys[keyAt...]))], at: 0)
-        (keys, keyAt) = ([], 0)
+        keys = []
+        keyAt = 0
     }
 
     /// Where `byte` begins an arrow, takes the other bytes of that key. Ctrl-P, Ctrl-N and Ctrl-F count as arrows.

@@ -53,7 +53,9 @@ extension ConsoleSession {
 
     /// The prefix that fills `count` rows, never splitting a character or colour escape.
     static func rows(_ count: Int, of text: ArraySlice<UInt8>, columns: Int) -> ArraySlice<UInt8> {
-        var (at, row, column) = (text.startIndex, 0, 0)
+        var at = text.startIndex
+        var row = 0
+        var column = 0
         while at < text.endIndex, row < count {
             if text[at] == 0x1B, let end = text[at...].prefix(8).firstIndex(of: UInt8(ascii: "m")) {
                 at = end + 1
@@ -62,9 +64,12 @@ extension ConsoleSession {
             let letter = text[at...].prefix(max((~text[at]).leadingZeroBitCount, 1))
             column += displayWidth(String(decoding: letter, as: UTF8.self))
             if text[at] == 0x0A {
-                (at, row, column) = (at + 1, row + 1, 0)
+                at += 1
+                row += 1
+                column = 0
             } else if column > max(columns, 8) {
-                (row, column) = (row + 1, 0)
+                row += 1
+                column = 0
             } else {
                 at = letter.endIndex
             }

@@ -11,12 +11,15 @@ enum IndentedJSON {
 
     static func text(_ bytes: [UInt8], _ style: ReplyStyle) -> String? {
         guard isDocument(bytes) else { return nil }
-        var (text, depth, former) = ("", 0, Unicode.Scalar(" " as Unicode.Scalar))
+        var text = ""
+        var depth = 0
+        var former = Unicode.Scalar(" " as Unicode.Scalar)
         var next = token(in: bytes, from: 0)
         while let range = next {
             next = token(in: bytes, from: range.upperBound)
             let first = Unicode.Scalar(bytes[range.lowerBound])
-            let (hasOpened, closes) = (former == "{" || former == "[", first == "}" || first == "]")
+            let hasOpened = former == "{" || former == "["
+            let closes = first == "}" || first == "]"
             depth += (hasOpened ? 1 : 0) - (closes ? 1 : 0)
             if former == "," || hasOpened != closes { text += "\n" + String(repeating: "  ", count: depth) }
             if former == ":" { text += " " }

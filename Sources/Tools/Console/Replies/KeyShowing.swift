@@ -69,7 +69,8 @@ struct KeyShowing {
     private var shownCount: Int { value.bytes?.count ?? value.elements?.count ?? value.entries?.count ?? 0 }
 
     private func write(_ session: ConsoleSession) {
-        let (output, style) = (session.output, session.style)
+        let output = session.output
+        let style = session.style
         var facts = [type]
         if let size, let unit = KeyModes.sizes[type]?.unit {
             facts.append(

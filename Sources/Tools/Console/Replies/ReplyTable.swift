@@ -112,12 +112,15 @@ struct TableFormat {
     /// At least one, none wider than the column.
     private static func pieces(_ text: String, columns: Int) -> [String] {
         if displayWidth(text) <= columns { return [text] }
-        var (pieces, piece, width) = ([String](), "", 0)
+        var pieces = [String]()
+        var piece = ""
+        var width = 0
         for character in text {
             let more = displayWidth(String(character))
             if width + more > columns, !piece.isEmpty {
                 pieces.append(piece)
-                (piece, width) = ("", 0)
+                piece = ""
+                width = 0
             }
             piece.append(character)
             width += more

@@ -19,7 +19,9 @@ enum CommandWatch {
         }
         let isLive = session.style.isTerminal && session.settings.hasCursor && !session.output.isCapturing
         let title = "every \(texts[0]): " + command.map(ViewText.key).joined(separator: " ")
-        var (block, former, left) = (LiveBlock(), [String]?.none, rounds ?? .max)
+        var block = LiveBlock()
+        var former = [String]?.none
+        var left = rounds ?? .max
         while true {
             let (status, lines) = isLive ? capture(command, session) : (session.run(words: command), [])
             // A server that is away may come back; a command that the console refuses stays refused.

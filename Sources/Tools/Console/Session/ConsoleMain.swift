@@ -59,7 +59,8 @@ public enum ConsoleMain {
     /// An error ends the script, unless --no-fail is given. After a view has found a fault, only further views run: a
     /// report should be complete, but a command may depend on the check before it.
     private static func run(_ session: ConsoleSession, namesLine: Bool, next: () -> String?) -> Int32 {
-        var (number, result) = (0, ExitStatus.success)
+        var number = 0
+        var result = ExitStatus.success
         func stop(_ status: Int32, _ place: String) -> Int32 {
             if namesLine, number > 1 { Terminal.printError("a2: stopped \(place) line \(number) of the input\n") }
             return status

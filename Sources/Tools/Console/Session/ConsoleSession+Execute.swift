@@ -63,7 +63,8 @@ extension ConsoleSession {
             if let refusal = try refusal(of: words, on: connection) { return fail(refusal, ExitStatus.negative) }
             let started = SystemClock.monotonicMilliseconds
             let outcome = try exchange(words, on: connection)
-            (status, milliseconds) = (outcome.status, outcome.answered - started)
+            status = outcome.status
+            milliseconds = outcome.answered - started
             if status == ExitStatus.success { rememberCredentials(words) }
             prompt.isSubscribed = self.connection?.isSubscribed == true
             prompt.isMonitoring = self.connection?.isMonitoring == true
@@ -85,7 +86,8 @@ extension ConsoleSession {
         _ words: [[UInt8]], on connection: Connection
     ) throws(CallFailure) -> (status: Int32, answered: Int64) {
         do { try connection.send(words) } catch { throw .client(error) }
-        var (status, answered) = (ExitStatus.success, SystemClock.monotonicMilliseconds)
+        var status = ExitStatus.success
+        var answered = SystemClock.monotonicMilliseconds
         while let connection = self.connection, connection.repliesAwaited > 0 {
             guard let first = try nextReply(connection) else { break }
             let reply: ReplyValue

@@ -54,7 +54,8 @@ extension ConsoleSession {
         let options = request("COUNT 1000 MATCH", pattern)
         var walks = holders.map { (holder: $0, cursor: [UInt8(0x30)]) }
         let deadline = SystemClock.monotonicMilliseconds + budgetMilliseconds
-        var (found, isLate) = (Set<[UInt8]>(), false)
+        var found = Set<[UInt8]>()
+        var isLate = false
         repeat {
             // The shards search at the same time.
             let asked = walks.filter { (try? $0.holder.send(command + [$0.cursor] + options)) != nil }

@@ -55,7 +55,8 @@ extension ConsoleSession {
             gatherer.limits.connectMilliseconds = limitMilliseconds
             gatherer.limits.silenceMilliseconds = limitMilliseconds
         }
-        (gatherer.isStopped, gatherer.relays) = (Self.isSignalled, false)
+        gatherer.isStopped = Self.isSignalled
+        gatherer.relays = false
         let reading = gatherer.read()
         return (gatherer.nodes(of: reading), reading.unaddressed)
     }
@@ -96,7 +97,9 @@ extension ConsoleSession {
 
     /// Runs on each node in turn. A node that does not answer shows the reason instead of a reply.
     private func run(_ words: [[UInt8]], on targets: [Endpoint], unaddressed: [PeerReading]) -> Int32 {
-        var (status, count, isAllowed) = (ExitStatus.success, 0, false)
+        var status = ExitStatus.success
+        var count = 0
+        var isAllowed = false
         func show(_ reply: ReplyValue, from node: String) {
             count += 1
             if format == .json {
@@ -159,5 +162,8 @@ struct OtherNode: Hashable {
     private let address: String
     private let database: Int
 
-    init(_ endpoint: Endpoint) { (address, database) = (endpoint.description, endpoint.database) }
+    init(_ endpoint: Endpoint) {
+        address = endpoint.description
+        database = endpoint.database
+    }
 }

@@ -79,7 +79,8 @@ final class ConsoleSession {
     }
 
     var style: ReplyStyle {
-        var (rows, columns): (Int32, Int32) = (0, 0)
+        var rows: Int32 = 0
+        var columns: Int32 = 0
         a2_terminal_size(&rows, &columns)
         return ReplyStyle(
             usesColor: settings.usesColor && !isPiping, width: Int(columns), isTerminal: isTerminalOutput && !isPiping,
@@ -103,7 +104,9 @@ final class ConsoleSession {
     func connect(to other: Endpoint) throws(ClientError) {
         let made = try open(other, timeoutMilliseconds: timeoutMilliseconds)
         lost()
-        (endpoint, others, shardNodes) = (other, [:], [])
+        endpoint = other
+        others = [:]
+        shardNodes = []
         if !cluster.nodes.contains(where: { $0.endpoint.description == other.description }) {
             cluster.forgetAll()
             colour = nil
@@ -119,9 +122,10 @@ final class ConsoleSession {
         others[OtherNode(other.endpoint)] = nil
         others[OtherNode(left)] = connection
         connection = other
-        (endpoint.host, endpoint.port, endpoint.socketPath, endpoint.name) = (
-            other.endpoint.host, other.endpoint.port, nil, nil
-        )
+        endpoint.host = other.endpoint.host
+        endpoint.port = other.endpoint.port
+        endpoint.socketPath = nil
+        endpoint.name = nil
         prompt.connected(label: endpoint.label, database: prompt.database)
     }
 

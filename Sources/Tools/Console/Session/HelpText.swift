@@ -75,7 +75,8 @@ enum HelpText {
 
     static func wrapped(_ text: String, indent: Int, width: Int) -> String {
         let margin = String(repeating: " ", count: indent)
-        var (lines, line) = ("", margin)
+        var lines = ""
+        var line = margin
         for word in ControlCharacters.escaped(text).split(separator: " ") {
             if line.count > indent, line.count + 1 + word.count > width {
                 lines += line + "\n"

@@ -21,7 +21,8 @@ struct Redirection: Equatable {
         else { return nil }
         // An empty host means the current one.
         host = words[2] == ":\(target.port)" ? nil : target.host
-        (port, isForOnce) = (target.port, words[0] == "ASK")
+        port = target.port
+        isForOnce = words[0] == "ASK"
     }
 
     /// Without a host, only the port can be checked.
@@ -53,8 +54,11 @@ extension ConsoleSession {
                 break
             }
             var target = endpoint
-            (target.host, target.port) = (redirection.host ?? endpoint.host, redirection.port)
-            (target.socketPath, target.name, target.database) = (nil, nil, prompt.database)
+            target.host = redirection.host ?? endpoint.host
+            target.port = redirection.port
+            target.socketPath = nil
+            target.name = nil
+            target.database = prompt.database
             if isInteractive, !output.isCapturing {
                 Terminal.draw(style.dim(viewStyle.sign("→ ", "-> ") + ViewText.plain(target.description)) + "\n")
             }

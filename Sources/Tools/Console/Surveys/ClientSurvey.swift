@@ -58,7 +58,8 @@ struct ClientReading {
 
     static func table(_ clients: [ClientReading]) -> ViewTable {
         var table = ViewTable(columns)
-        (table.rows, table.hidesEmptyColumns) = (clients.map(\.cells), true)
+        table.rows = clients.map(\.cells)
+        table.hidesEmptyColumns = true
         return table
     }
 }

@@ -11,7 +11,8 @@ private struct SlowCommand {
 
     init?(_ reply: ClusterReply) {
         guard let parts = reply.elements, parts.count >= 4 else { return nil }
-        (unixMilliseconds, microseconds) = (parts[1].amount * 1000, parts[2].amount)
+        unixMilliseconds = parts[1].amount * 1000
+        microseconds = parts[2].amount
         words = (parts[3].elements ?? []).map { ViewText.key($0.bytes ?? []) }.joined(separator: " ")
         client = parts[4...].prefix(2).compactMap(\.text).joined(separator: " ").trimmingBlanks
     }
@@ -89,7 +90,8 @@ final class NodeLogs {
     }
 
     func take(_ reply: ClusterReply, from node: NodeReading) throws(SurveyFailure) {
-        let (entries, known) = (try reply.checked().elements ?? [], found[node.address] ?? [])
+        let entries = try reply.checked().elements ?? []
+        let known = found[node.address] ?? []
         // The events of the last millisecond come again.
         let first = entries.map { $0.amount("unix-ms") }.min() ?? .max
         let repeated = known.reversed().prefix { $0.unixMilliseconds >= first }.count
@@ -127,9 +129,8 @@ final class EventSurvey: Survey {
     private let logs: NodeLogs
 
     init(sinceMilliseconds: Int64 = 0) {
-        (slow, logs) = (
-            SlowSurvey(sinceMilliseconds: sinceMilliseconds), NodeLogs(sinceMilliseconds: sinceMilliseconds)
-        )
+        slow = SlowSurvey(sinceMilliseconds: sinceMilliseconds)
+        logs = NodeLogs(sinceMilliseconds: sinceMilliseconds)
     }
 
     func requests(to node: NodeReading) -> [[[UInt8]]] { slow.requests(to: node) + logs.requests(to: node) }

@@ -17,11 +17,12 @@ final class GroupSurvey: Survey {
         init(_ reply: ClusterReply, in group: ClusterReply?) {
             self.group = (group ?? reply)["name"]?.bytes ?? []
             consumer = group == nil ? nil : reply["name"]?.bytes
-            (pending, undelivered) = (reply.amount("pel-count"), reply.number("lag"))
+            pending = reply.amount("pel-count")
+            undelivered = reply.number("lag")
             let first = reply["pending"]?.elements?.first?.elements ?? []
-            (oldest, deliveredMilliseconds, deliveries) = (
-                first.first?.text, first.dropLast().last?.amount, first.last?.amount
-            )
+            oldest = first.first?.text
+            deliveredMilliseconds = first.dropLast().last?.amount
+            deliveries = first.last?.amount
         }
 
         var order: [UInt8] { group + [0] + (consumer.map { [0] + $0 } ?? []) }

@@ -44,7 +44,8 @@ final class HotSurvey: Survey {
                 node.endpoint, clientName: ClusterLink.clientName, isGivenUp: isStopped)
             if let error = try connection.call("MONITOR").errorText { throw .refused(error) }
             let start = SystemClock.monotonicMilliseconds
-            var (lines, counts) = ([ReplyValue](), Counts())
+            var lines = [ReplyValue]()
+            var counts = Counts()
             // Read first and count later, because unread lines pile up in the server.
             while counts.milliseconds < milliseconds, lines.count < 200_000, !isStopped() {
                 _ = Readiness.wait(connection.descriptor, timeoutMilliseconds: 20)
@@ -75,7 +76,8 @@ final class HotSurvey: Survey {
     }
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
-        var (sums, total) = ([Key: (uses: Double, writes: Double, nodes: [String])](), 0.0)
+        var sums = [Key: (uses: Double, writes: Double, nodes: [String])]()
+        var total = 0.0
         for (node, counts) in reading.paired(with: found) {
             total += counts.perSecond(counts.uses)
             for (key, own) in counts.keys {

@@ -83,7 +83,8 @@ final class KeyspaceSurvey: Survey {
     }
 
     private func row(_ keyspace: KeyspaceReading) -> ViewList.Row {
-        let (reply, isPinned) = (keyspace.reply, keyspace.reply.text("owner-mode") == "pinned")
+        let reply = keyspace.reply
+        let isPinned = keyspace.reply.text("owner-mode") == "pinned"
         let lag = keyspace.voters.map(\.lagEntries).max() ?? 0
         let voters: [JSONValue] = keyspace.voters.map {
             [

@@ -20,7 +20,10 @@ final class MemorySurvey: Survey {
     private let tree = PrefixTree()
     private var refusedCount = 0
 
-    init(address: String, database: Int = 0) { (self.address, self.database) = (address, database) }
+    init(address: String, database: Int = 0) {
+        self.address = address
+        self.database = database
+    }
 
     var hasGuess: Bool { tree.tally.keys > 0 }
 
@@ -28,7 +31,8 @@ final class MemorySurvey: Survey {
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         guard concerns(node) else { return [] }
-        let (walk, usage) = (walks[node.address] ?? Walk(), request("MEMORY USAGE"))
+        let walk = walks[node.address] ?? Walk()
+        let usage = request("MEMORY USAGE")
         let scan = walk.cursor.map { [request("SCAN", $0) + request("COUNT 1000")] } ?? []
         return (walks[node.address] == nil ? [request("DBSIZE")] : walk.keys.map { usage + [$0] }) + scan
     }

@@ -22,7 +22,8 @@ struct PastPeriod {
         unixMilliseconds = unixMilliseconds.lowerBound...end
         commandsPerSecond = max(commandsPerSecond, next.commandsPerSecond)
         peerFramesPerSecond = peak(peerFramesPerSecond, next.peerFramesPerSecond)
-        (usedBytes, clients) = (max(usedBytes, next.usedBytes), max(clients, next.clients))
+        usedBytes = max(usedBytes, next.usedBytes)
+        clients = max(clients, next.clients)
         behindMilliseconds.merge(next.behindMilliseconds, uniquingKeysWith: max)
         errorsPerSecond = peak(errorsPerSecond, next.errorsPerSecond)
         p99Nanoseconds = peak(p99Nanoseconds, next.p99Nanoseconds)
@@ -97,7 +98,8 @@ struct PastSpan {
 
     /// The cells for `columns`; nil if the figure is unknown in the whole span.
     func cells(_ figure: PastFigure, _ periods: [PastPeriod], columns: Int, _ style: ViewStyle) -> [ViewCell]? {
-        var (last, peak) = (Int64?.none, (value: Int64.min, time: Int64(0)))
+        var last = Int64?.none
+        var peak = (value: Int64.min, time: Int64(0))
         let peaks = peaks(periods, columns: max(columns, 8)) { period in
             guard let value = figure.value(period) else { return nil }
             if value > peak.value { peak = (value, period.unixMilliseconds.upperBound) }
@@ -141,9 +143,8 @@ final class PastSurvey: Survey {
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
         found[node.address] = (try replies[0].checked().elements ?? []).map { sample in
-            let (end, length) = (
-                sample.amount("unix-ms") - Int64(node.clockOffsetMilliseconds ?? 0), max(sample.amount("length-ms"), 1)
-            )
+            let end = sample.amount("unix-ms") - Int64(node.clockOffsetMilliseconds ?? 0)
+            let length = max(sample.amount("length-ms"), 1)
             let behind = (sample["behind-ms"]?.members ?? []).map { (Int($0.name.amount), $0.value.amount) }
             return PastPeriod(
                 unixMilliseconds: end - length...end, commandsPerSecond: sample.amount("commands") * 1000 / length,

@@ -46,7 +46,8 @@ final class PlacementSurvey: Survey {
     ]
 
     private static func summary(_ plan: PlacementReading) -> String {
-        let (prefix, short) = (plan.region.isEmpty ? "" : "\(plan.region): ", plan.short)
+        let prefix = plan.region.isEmpty ? "" : "\(plan.region): "
+        let short = plan.short
         let copies = plan.copies == 1 ? "1 copy" : "\(plan.copies) copies"
         guard !short.isEmpty else { return "\(prefix)every partition has \(copies)" }
         let lost = plan.partitions { $0.liveCopies == 0 }

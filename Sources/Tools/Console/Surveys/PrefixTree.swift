@@ -26,7 +26,8 @@ final class PrefixTree {
 
     func add(_ key: [UInt8], bytes: Int64) {
         let one = Tally(keys: 1, bytes: bytes, largest: (key, bytes))
-        var (place, rest) = (self, key[...])
+        var place = self
+        var rest = key[...]
         tally.add(one)
         for depth in 1...Self.depthMax {
             let end = rest.firstIndex(where: Self.isSeparator)

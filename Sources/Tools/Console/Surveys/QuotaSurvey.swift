@@ -29,7 +29,8 @@ final class QuotaSurvey: Survey {
     }
 
     private func summary(_ quota: ClusterReply) -> String {
-        let (kind, lost) = (quota["kind"]?.text ?? "", quota.amount("written-off"))
+        let kind = quota["kind"]?.text ?? ""
+        let lost = quota.amount("written-off")
         let window = kind == "budget" ? "" : " in " + ViewNumber.duration(milliseconds: quota.amount("window-ms"))
         return
             "\(quota.amount("remaining")) left of \(quota.amount("limit"))\(window); \(kind), \(quota["mode"]?.text ?? "")"
@@ -37,8 +38,11 @@ final class QuotaSurvey: Survey {
     }
 
     private func row(_ node: NodeReading, _ quota: ClusterReply) -> ViewList.Row {
-        let (held, free, resting) = (quota.amount("holds"), quota.amount("here"), quota.amount("resting"))
-        let (state, retry) = (quota["state"]?.text ?? "", quota.amount("retry-ms"))
+        let held = quota.amount("holds")
+        let free = quota.amount("here")
+        let resting = quota.amount("resting")
+        let state = quota["state"]?.text ?? ""
+        let retry = quota.amount("retry-ms")
         return ViewList.Row(
             cells: [ViewCell(node.label, .name)] + [held, free, resting].map { ViewCell("\($0)") }
                 + [

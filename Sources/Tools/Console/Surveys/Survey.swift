@@ -48,7 +48,9 @@ final class SurveyRun {
     private var dueMilliseconds: Int64 = 0
 
     init(_ survey: any Survey, _ gatherer: ClusterGatherer, database: Int = 0, repeatMilliseconds: Int64? = nil) {
-        (self.survey, self.gatherer, self.repeatMilliseconds) = (survey, gatherer, repeatMilliseconds)
+        self.survey = survey
+        self.gatherer = gatherer
+        self.repeatMilliseconds = repeatMilliseconds
         select = database == 0 ? [] : [request("SELECT \(database)")]
     }
 
@@ -82,7 +84,8 @@ final class SurveyRun {
             let requests = node.condition.isSilent ? [] : survey.requests(to: node)
             one.isAwaited = !requests.isEmpty
             if requests.isEmpty {
-                (one.isWhole, one.dueMilliseconds) = (true, now + 1000)
+                one.isWhole = true
+                one.dueMilliseconds = now + 1000
                 continue
             }
             let setup = select + (node.listsOwnSlots && node.relay == nil ? [request("A2.FORWARD")] : [])
@@ -95,7 +98,8 @@ final class SurveyRun {
     }
 
     private func take(_ outcome: ClusterLink.Outcome, _ one: Asked, _ node: NodeReading, _ now: Int64) {
-        (one.isAwaited, one.failure) = (false, nil)
+        one.isAwaited = false
+        one.failure = nil
         var pause: Int64?
         switch outcome {
         case .failure(let reason): one.failure = reason

@@ -33,7 +33,8 @@ enum SurveyCommands {
             if isLive { block.draw([], invocation.context.style) }
             return invocation.show(view)
         }
-        let (first, database) = (ReplicaSurvey(), invocation.context.database)
+        let first = ReplicaSurvey()
+        let database = invocation.context.database
         let list = invocation.gather(first, database: database) { _ in true }
         // The second pass is one request per server, so it suits few keys only.
         guard (1...1000).contains(list.rows.count), list.failures.isEmpty, !invocation.context.isStopped() else {
@@ -52,13 +53,15 @@ enum SurveyCommands {
             throw ViewUsage(description: "--by takes memory, rate or idle")
         }
         let survey = ClientSurvey()
-        (survey.order, survey.showsBlockedOnly) = (order, invocation.has("blocked"))
+        survey.order = order
+        survey.showsBlockedOnly = invocation.has("blocked")
         return invocation.run(survey)
     }
 
     @Sendable
     static func hot(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
-        let (survey, gatherer) = (HotSurvey(), invocation.questions.gatherer)
+        let survey = HotSurvey()
+        let gatherer = invocation.questions.gatherer
         if let length = try invocation.milliseconds("monitor") {
             for node in gatherer.nodes(of: gatherer.read()) where node.reading.condition.isForeign {
                 survey.monitor(node, milliseconds: length, isStopped: invocation.context.isStopped)
@@ -75,7 +78,8 @@ enum SurveyCommands {
         // A hung peer would delay the first estimate, and adds nothing to it.
         invocation.questions.gatherer.discoversPeers = false
         let isLive = context.isTerminal && !context.isJSON
-        var (block, nextDrawing) = (LiveBlock(), Int64(0))
+        var block = LiveBlock()
+        var nextDrawing = Int64(0)
         let list = invocation.gather(survey, database: context.database) { list in
             let now = SystemClock.monotonicMilliseconds
             if isLive, survey.hasGuess, now >= nextDrawing {

@@ -117,7 +117,8 @@ private final class ToolProcess {
     init?(_ arguments: [String]) {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { return nil }
-        let (source, sink) = (ends[0], ends[1])
+        let source = ends[0]
+        let sink = ends[1]
         defer { close(sink) }
         do { process = try Subprocess(ProcessFacts.executablePath, arguments, output: sink) } catch {
             close(source)
@@ -135,10 +136,15 @@ private final class ToolProcess {
     var lines: [String]? { output.lines.withLock { $0 } }
 
     private static func collect(_ source: Int32, into output: Output) {
-        var (kept, chunk, isCut) = ([UInt8](), [UInt8](repeating: 0, count: keptBytes), false)
+        var kept = [UInt8]()
+        var chunk = [UInt8](repeating: 0, count: keptBytes)
+        var isCut = false
         while case let count = read(source, &chunk, chunk.count), count > 0 || count < 0 && errno == EINTR {
             kept += chunk.prefix(max(count, 0))
-            if kept.count > 2 * keptBytes { (kept, isCut) = (Array(kept.suffix(keptBytes)), true) }
+            if kept.count > 2 * keptBytes {
+                kept = Array(kept.suffix(keptBytes))
+                isCut = true
+            }
         }
         close(source)
         let lines = kept.split(separator: 0x0A).dropFirst(isCut ? 1 : 0).map {

@@ -17,7 +17,10 @@ struct LinkIncident: Equatable {
         let low: Int
         let high: Int
 
-        init(_ one: Int, _ other: Int) { (low, high) = (min(one, other), max(one, other)) }
+        init(_ one: Int, _ other: Int) {
+            low = min(one, other)
+            high = max(one, other)
+        }
     }
 
     let startMilliseconds: Int64
@@ -120,7 +123,8 @@ struct IncidentLog {
             incidents[index].broken.insert(pair)
             incidents[index].changeMilliseconds = time
             if rank > incidents[index].causeRank {
-                (incidents[index].cause, incidents[index].causeRank) = (cause, rank)
+                incidents[index].cause = cause
+                incidents[index].causeRank = rank
             }
         case .returned: if incidents[index].broken.remove(pair) != nil { incidents[index].changeMilliseconds = time }
         case .consequence: break

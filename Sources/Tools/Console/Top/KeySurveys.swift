@@ -20,7 +20,10 @@ final class KeyListSurvey: Survey {
     private static let keysMax = 500
 
     init(pattern: [UInt8], largest: [UInt8], address: String, database: Int) {
-        (self.pattern, self.largest, self.address, self.database) = (pattern, largest, address, database)
+        self.pattern = pattern
+        self.largest = largest
+        self.address = address
+        self.database = database
     }
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
@@ -150,7 +153,10 @@ final class ValueSurvey: Survey {
     private var steps: [String: Step] = [:]
     private var found: [String: KeyCopy] = [:]
 
-    init(key: [UInt8], address: String?) { (self.key, self.address) = (key, address) }
+    init(key: [UInt8], address: String?) {
+        self.key = key
+        self.address = address
+    }
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         if let address, !node.holdsKeys(forConsoleAt: address) { return [] }

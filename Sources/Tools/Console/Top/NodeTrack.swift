@@ -47,11 +47,13 @@ struct NodeCounters {
     /// `ownCommands` is the number that the console has sent, which other servers count like any other.
     init(_ node: NodeReading, ownCommands: Int64, nanoseconds: Int64) {
         func count(_ name: String) -> Int64 { max(node.number(name), 0) }
-        (self.nanoseconds, information) = (nanoseconds, node.information)
+        self.nanoseconds = nanoseconds
+        information = node.information
         let isCounted = node.information["a2_application_commands"] != nil
         commands =
             isCounted ? count("a2_application_commands") : max(count("total_commands_processed") - ownCommands, 0)
-        (errors, peerWrites) = (count("total_error_replies"), count("a2_frames_applied"))
+        errors = count("total_error_replies")
+        peerWrites = count("a2_frames_applied")
         latency = LatencyHistogram(node.information["a2_application_latency_ns"] ?? "")
     }
 }
@@ -107,14 +109,18 @@ final class NodeTrack {
     private static let mergedAtOnce = 10
 
     /// The time in which the node is away stays blank.
-    func noteSilence() { (counters, load) = ([], nil) }
+    func noteSilence() {
+        counters = []
+        load = nil
+    }
 
     func take(_ node: NodeReading, _ latest: NodeCounters, unixMilliseconds now: Int64) {
         if counters.last?.information["run_id"] != latest.information["run_id"] { noteSilence() }
         if let keysRepaired, node.keysRepaired > keysRepaired { repairUnixMilliseconds = now }
         defer {
             counters.append(latest)
-            (keysRepaired, readUnixMilliseconds) = (node.keysRepaired, now)
+            keysRepaired = node.keysRepaired
+            readUnixMilliseconds = now
         }
         while counters.count > 1, latest.nanoseconds - counters[1].nanoseconds >= Self.windowNanoseconds * 9 / 10 {
             counters.removeFirst()

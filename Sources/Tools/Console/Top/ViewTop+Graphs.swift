@@ -73,7 +73,8 @@ extension ViewTop {
                 used, of: most, columns: style.width < 100 ? 8 : 20, isAlarming ? .bad : .name, style)
             return ViewLine([ViewCell(name + " ", .dim)] + bar + [ViewCell(" " + text)])
         }
-        let (limit, machine) = (node.number("maxmemory"), node.number("total_system_memory"))
+        let limit = node.number("maxmemory")
+        let machine = node.number("total_system_memory")
         let most = limit > 0 ? limit : machine
         guard most > 0 else { return [] }
         let memory = gauge(
@@ -93,7 +94,8 @@ extension ViewTop {
     /// Commands and latency of one node or of all, side by side after an empty line, if `room` is enough for them.
     func charts(of node: Int?, room: Int, _ style: ViewStyle) -> [ViewLine] {
         guard room >= 6, style.width >= 60 else { return [] }
-        let (rows, columns) = (min(room - 2, 14), (style.width - 4) / 2)
+        let rows = min(room - 2, 14)
+        let columns = (style.width - 4) / 2
         let nodes = node.map { [$0] } ?? Array(reading.nodes.indices)
         func chart(_ figure: PastFigure, _ scope: String, _ combine: (Int64, Int64) -> Int64) -> [ViewLine] {
             var values = [Int64?](repeating: nil, count: columns)

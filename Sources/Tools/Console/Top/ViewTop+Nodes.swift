@@ -52,7 +52,9 @@ extension ViewTop {
             case .digest: Int64(differing(node))
             }
         }
-        let (keys, ids, labels) = (reading.nodes.indices.map(key), reading.nodes.map(\.id), reading.nodes.map(\.label))
+        let keys = reading.nodes.indices.map(key)
+        let ids = reading.nodes.map(\.id)
+        let labels = reading.nodes.map(\.label)
         return reading.nodes.indices.sorted { left, right in
             if keys[left] != keys[right] { return keys[left] > keys[right] }
             return (ids[left] ?? 256, labels[left], left) < (ids[right] ?? 256, labels[right], right)
@@ -70,18 +72,22 @@ extension ViewTop {
             number("KEYS", rank: 6), number("CLIENTS", rank: 10), ViewColumn(title: "DATA", isWhole: true, rank: 8),
             number("PEER WRITES/S", rank: 11), number("UNSENT", rank: 12), number("CLOCK SKEW", rank: 13),
         ])
-        (table.rows, table.hidesEmptyColumns) = (nodeOrder.map { row($0, style) }, true)
+        table.rows = nodeOrder.map { row($0, style) }
+        table.hidesEmptyColumns = true
         return table
     }
 
     private func row(_ index: Int, _ style: ViewStyle) -> [ViewCell] {
-        let (node, none, load) = (reading.nodes[index], ViewCell(""), load(index))
+        let node = reading.nodes[index]
+        let none = ViewCell("")
+        let load = load(index)
         var state = node.stateCell
         // Green is for recovery alone.
         if state.tone == .good { state.tone = .dim }
         if state.tone == .bad { state.text = state.text.uppercased() }
         let peaks = style.width < 100 ? [] : span.peaks(periods(index), columns: 12) { $0.commandsPerSecond }
-        let (name, sparkline) = (ViewCell(node.fullName, .strong), ViewBars.sparkline(peaks, style))
+        let name = ViewCell(node.fullName, .strong)
+        let sparkline = ViewBars.sparkline(peaks, style)
         guard !node.condition.isSilent else {
             return [name, state, ViewCell(style.none), sparkline, none, none, none, lagCell(index, style)]
         }

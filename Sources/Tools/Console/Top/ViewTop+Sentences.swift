@@ -73,7 +73,8 @@ extension ViewTop {
     private func troubles(of place: Int, memoryAdvice: String) -> [String] {
         let node = reading.nodes[place]
         var found: [String] = []
-        let (limit, isNearlyFull) = (node.number("maxmemory"), node.isMemoryNearlyFull)
+        let limit = node.number("maxmemory")
+        let isNearlyFull = node.isMemoryNearlyFull
         if !node.writeGate.isEmpty {
             found.append("rejects writes: \(node.writeGate)" + (isNearlyFull ? memoryAdvice : ""))
         } else if isNearlyFull {

@@ -186,11 +186,11 @@ struct ViewTop: ClusterView {
     /// The titles, and the page of rows that has the selected one.
     private func selecting(in whole: ViewTable, room: Int, _ style: ViewStyle) -> [ViewLine] {
         guard !whole.rows.isEmpty else { return [] }
-        let (selected, page) = (
-            min(choices.row, whole.rows.count - 1), max(whole.rows.count < room ? room - 1 : room - 2, 1)
-        )
+        let selected = min(choices.row, whole.rows.count - 1)
+        let page = max(whole.rows.count < room ? room - 1 : room - 2, 1)
         var table = whole
-        (table.rows, table.indent) = (Array(whole.rows.dropFirst(selected / page * page).prefix(page)), 2)
+        table.rows = Array(whole.rows.dropFirst(selected / page * page).prefix(page))
+        table.indent = 2
         var lines = table.lines(style)
         lines[1 + selected % page].cells[0] = ViewCell("> ", .strong)
         return lines + (whole.rows.count > page ? [ViewLine("  \(selected + 1) of \(whole.rows.count)", .dim)] : [])

@@ -11,8 +11,12 @@ enum ViewTopScreen {
     /// Runs until the user quits. Returns the exit status of the last reading.
     static func run(_ session: ViewTopSession) -> Int32? {
         guard var screen = ViewScreen() else { return nil }
-        var (style, height, view, raised) = (session.context.style, 0, ViewTop?.none, Int32(0))
-        var (isNew, nextDrawing) = (true, Int64(0))
+        var style = session.context.style
+        var height = 0
+        var view = ViewTop?.none
+        var raised = Int32(0)
+        var isNew = true
+        var nextDrawing = Int64(0)
         var status: Int32 { view?.status ?? ExitStatus.negative }
         defer {
             screen.restore()
@@ -23,7 +27,8 @@ enum ViewTopScreen {
             view = session.view(style)
             screen.draw(view?.screen(height: height, style) ?? [ViewLine("asking the nodes", .dim)], style)
             // The memory pane updates a thousand times a second.
-            (isNew, nextDrawing) = (false, SystemClock.monotonicMilliseconds + 150)
+            isNew = false
+            nextDrawing = SystemClock.monotonicMilliseconds + 150
         }
         while true {
             if session.turn() || ViewScreen.size != (style.width, height) { isNew = true }

@@ -22,7 +22,9 @@ extension ViewTopSession {
         case (.browsing, .escape) where choices.filter.isEmpty:
             if choices.path.isEmpty { return true }
             closeLevel()
-        case (.browsing, .escape), (.filtering, .escape): (choices.mode, choices.filter) = (.browsing, "")
+        case (.browsing, .escape), (.filtering, .escape):
+            choices.mode = .browsing
+            choices.filter = ""
         case (_, .escape): choices.mode = .browsing
         case (_, .up): move(-1)
         case (_, .down): move(1)
@@ -40,11 +42,15 @@ extension ViewTopSession {
     private func press(letter: Unicode.Scalar, on view: ViewTop?, height: Int, _ style: ViewStyle) {
         switch letter {
         case "1"..."7": show(Int(letter.value) - 0x31)
-        case "?", "h": (choices.mode, choices.row) = (choices.mode == .help ? .browsing : .help, 0)
+        case "?", "h":
+            choices.mode = choices.mode == .help ? .browsing : .help
+            choices.row = 0
         case "p", " ": choices.isPaused.toggle()
         case "+", "=": changeRefresh(by: -1)
         case "-": changeRefresh(by: 1)
-        case "/": (choices.mode, choices.filter) = (.filtering, "")
+        case "/":
+            choices.mode = .filtering
+            choices.filter = ""
         case "t":
             choices.spanMilliseconds =
                 [600_000, PastSurvey.hourMilliseconds].first { $0 > choices.spanMilliseconds } ?? 60_000
@@ -84,7 +90,8 @@ extension ViewTopSession {
         } else if let level = choices.path.last?.next ?? view?.selectedRow?.opens {
             open(level)
         } else if let row = view?.selectedRow {
-            (choices.mode, choices.row) = (.reading(row.json), 0)
+            choices.mode = .reading(row.json)
+            choices.row = 0
         }
     }
 
@@ -98,7 +105,10 @@ extension ViewTopSession {
     private func show(_ number: Int) {
         while !choices.path.isEmpty { closeLevel() }
         choices.pane = TopChoices.Pane.allCases[number % TopChoices.Pane.allCases.count]
-        (choices.mode, choices.row, choices.filter, choices.isPaused) = (.browsing, 0, "", false)
+        choices.mode = .browsing
+        choices.row = 0
+        choices.filter = ""
+        choices.isPaused = false
     }
 
     private func type(_ byte: UInt8) {

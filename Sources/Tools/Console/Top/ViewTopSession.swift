@@ -28,7 +28,8 @@ final class ViewTopSession {
     private var digest: ViewTop.Digest?
 
     init(_ watch: ClusterWatch, _ context: ViewContext) {
-        (self.watch, self.context) = (watch, context)
+        self.watch = watch
+        self.context = context
         let gatherer = watch.gatherer
         pastRun = SurveyRun(past, gatherer)
         runs = [
@@ -62,7 +63,8 @@ final class ViewTopSession {
         func run(_ survey: some Survey, _ database: Int, repeats: Bool = true) -> SurveyRun {
             SurveyRun(survey, watch.gatherer, database: database, repeatMilliseconds: repeats ? 1000 : nil)
         }
-        let (address, database) = (context.namedAddress, context.database)
+        let address = context.namedAddress
+        let database = context.database
         let query =
             switch level {
             case .keys(let pattern, let largest):
@@ -75,13 +77,16 @@ final class ViewTopSession {
             }
         opened.append((query, choices.row, choices.filter))
         choices.path.append(level)
-        (choices.row, choices.filter, choices.isPaused) = (0, "", false)
+        choices.row = 0
+        choices.filter = ""
+        choices.isPaused = false
     }
 
     func closeLevel() {
         guard let level = opened.popLast() else { return }
         choices.path.removeLast()
-        (choices.row, choices.filter) = (level.row, level.filter)
+        choices.row = level.row
+        choices.filter = level.filter
     }
 
     /// Makes progress without blocking. Returns whether the screen should be drawn again: the first pane
@@ -164,9 +169,9 @@ final class ViewTopSession {
         if !filter.isEmpty {
             top.list?.rows.removeAll { row in !row.cells.contains { $0.text.lowercased().contains(filter) } }
         }
-        (top.choices, top.refreshMilliseconds, top.unixMilliseconds) = (
-            choices, watch.refreshMilliseconds, readUnixMilliseconds
-        )
+        top.choices = choices
+        top.refreshMilliseconds = watch.refreshMilliseconds
+        top.unixMilliseconds = readUnixMilliseconds
         return top
     }
 }

@@ -57,7 +57,10 @@ extension ConsoleSession {
         if givenNodes.isEmpty { return [endpoint] }
         return givenNodes.map { node in
             var node = node
-            if node.password == nil { (node.user, node.password) = (endpoint.user, endpoint.password) }
+            if node.password == nil {
+                node.user = endpoint.user
+                node.password = endpoint.password
+            }
             return node
         }
     }

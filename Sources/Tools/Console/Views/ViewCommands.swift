@@ -44,7 +44,9 @@ struct ViewCommand: Sendable {
         run: @escaping @Sendable (ViewInvocation) throws(ViewUsage) -> Int32
     ) {
         row = ConsoleCommand.named(name)
-        (self.flags, self.valued, self.takesKey) = (flags, valued, takesKey)
+        self.flags = flags
+        self.valued = valued
+        self.takesKey = takesKey
         self.run = run
     }
 
@@ -97,7 +99,9 @@ struct ViewInvocation {
     private var values: [String: String] = [:]
 
     init(_ command: ViewCommand, _ words: [[UInt8]], _ context: ViewContext) throws(ViewUsage) {
-        var (keys, values, context) = ([[UInt8]](), [String: String](), context)
+        var keys = [[UInt8]]()
+        var values = [String: String]()
+        var context = context
         var rest = words[...]
         while let word = rest.popFirst() {
             let text = String(decoding: word, as: UTF8.self)

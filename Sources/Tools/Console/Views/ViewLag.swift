@@ -56,7 +56,8 @@ struct ViewLag: ClusterView {
     }
 
     static func isWorse(_ left: LinkReading, _ right: LinkReading) -> Bool {
-        let (leftRank, rightRank) = (left.state == .up ? 0 : 1, right.state == .up ? 0 : 1)
+        let leftRank = left.state == .up ? 0 : 1
+        let rightRank = right.state == .up ? 0 : 1
         if leftRank != rightRank { return leftRank > rightRank }
         let leftLag = left.lagMilliseconds ?? left.silentMilliseconds ?? -1
         let rightLag = right.lagMilliseconds ?? right.silentMilliseconds ?? -1

@@ -34,7 +34,8 @@ struct ViewList: ClusterView {
 
     func table(_ rows: some Sequence<Row>) -> ViewTable {
         var table = ViewTable(columns)
-        (table.rows, table.hidesEmptyColumns) = (rows.map(\.cells), true)
+        table.rows = rows.map(\.cells)
+        table.hidesEmptyColumns = true
         return table
     }
 

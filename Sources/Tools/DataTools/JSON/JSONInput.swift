@@ -110,7 +110,10 @@ struct JSONObject {
     private let members: JSONValue
     let place: String
 
-    init(_ members: JSONValue, place: String) { (self.members, self.place) = (members, place) }
+    init(_ members: JSONValue, place: String) {
+        self.members = members
+        self.place = place
+    }
 
     func wrong(_ name: String, _ wanted: String) -> ToolFailure {
         .corrupt("\(place): '\(name)' is not \(wanted)")

@@ -26,8 +26,12 @@ struct ImportedKey {
     init?(_ item: RDBItem, _ reader: RDBReader, database: Int, name: ByteView, deadline: Int64?) {
         switch item {
         case .empty, .unsupported: return nil
-        case .string: (type, partsPerElement) = (.string, 1)
-        case .collection(let found, let count): (type, partsPerElement) = (found, count)
+        case .string:
+            type = .string
+            partsPerElement = 1
+        case .collection(let found, let count):
+            type = found
+            partsPerElement = count
         }
         value = reader.value
         self.database = database
@@ -36,8 +40,12 @@ struct ImportedKey {
     }
 
     private init(libraries parts: ByteView) {
-        (database, name, type) = (StoredCode.database, StoredCode.libraries.key, .hash)
-        (value, partsPerElement, deadline) = (parts, 2, nil)
+        database = StoredCode.database
+        name = StoredCode.libraries.key
+        type = .hash
+        value = parts
+        partsPerElement = 2
+        deadline = nil
     }
 
     /// Passes `body` the key that stores function libraries, if there are any.
@@ -183,7 +191,8 @@ public enum ImportVerb {
         if let node = tool.value("into") {
             let connection = try NodeAccess.connect(node, tool.arguments)
             func evictions() -> Int64 { (try? connection.info("stats"))?.integer("evicted_keys") ?? 0 }
-            let (made, before) = (try NodeWriter(connection, keepsExisting: tool.has("keep-existing")), evictions())
+            let made = try NodeWriter(connection, keepsExisting: tool.has("keep-existing"))
+            let before = evictions()
             report = try write(source, into: made, rules)
             if isAboutToEvict(connection) || evictions() > before {
                 tool.warn(

@@ -99,11 +99,13 @@ struct ImportedSnapshot {
             sizes[Slots.partition(of: key.name)] += key.name.count + key.value.count + 64
         }
         var ranges: [Range<Int>] = []
-        var (first, sum) = (0, 0)
+        var first = 0
+        var sum = 0
         for partition in 0..<Slots.partitionCount {
             if sum > 0, sum + sizes[partition] > boundBytes {
                 ranges.append(first..<partition)
-                (first, sum) = (partition, 0)
+                first = partition
+                sum = 0
             }
             sum += sizes[partition]
         }
@@ -176,7 +178,8 @@ private final class ImportedSections {
             return section.append(place, key.value, stamp, deadline: key.deadline)
         }
         var element = CellPlace(database: key.database, key: key.name, type: key.type, part: .element)
-        var (partNumber, value) = (0, ByteView.empty)
+        var partNumber = 0
+        var value = ByteView.empty
         var number: UInt64 = 0
         var name = ByteBuffer(capacity: 16)
         NameList.forEach(in: key.value) { part in

@@ -80,7 +80,8 @@ public struct SourceCheck {
         if !users.isEmpty { note("ACL users are not copied: create \(users.joined(separator: ", ")) with ACL SETUSER") }
         let reply = try connection.call("CONFIG", "GET", "*")
         guard !reply.isError else { return note("the source refuses CONFIG GET, so its settings were not checked") }
-        let (defaults, known) = (Settings(), Set(Settings().parameters { _ in true }.map(\.name)))
+        let defaults = Settings()
+        let known = Set(Settings().parameters { _ in true }.map(\.name))
         for option in Self.carriedOptions {
             guard let value = reply[option.name]?.text, (try? option.row.parse(value)) != defaults[option] else {
                 continue

@@ -18,10 +18,16 @@ public struct ComparedValue: Equatable {
         guard key.deadline ?? .max > now else { return nil }
         var (type, parts): (ValueType, [[UInt8]])
         switch key.value {
-        case .string(let bytes): (type, parts) = (.string, [Self.canonical(string: bytes)])
+        case .string(let bytes):
+            type = .string
+            parts = [Self.canonical(string: bytes)]
         // Redis has the remaining amount of a quota as a string.
-        case .collection(.quota, let image): (type, parts) = (.string, image.suffix(1))
-        case .collection(let found, let elements): (type, parts) = (found, elements)
+        case .collection(.quota, let image):
+            type = .string
+            parts = image.suffix(1)
+        case .collection(let found, let elements):
+            type = found
+            parts = elements
         }
         var elements: [[[UInt8]]] = type == .stream ? Self.elements(ofStream: parts) : []
         if type != .stream {
@@ -47,7 +53,9 @@ public struct ComparedValue: Equatable {
             }
         }
         fingerprint = sum.finish()
-        (self.type, deadline, self.elements) = (type, key.deadline, isShown ? elements : [])
+        self.type = type
+        deadline = key.deadline
+        self.elements = isShown ? elements : []
     }
 
     /// The elements that the other side lacks, or of a list those from the first difference on.
@@ -78,9 +86,11 @@ public struct ComparedValue: Equatable {
         }
         DumpPayload.finish(&payload)
         guard let (_, reader) = try? RDBReader.read(payload: payload.view, of: .empty) else { return [cells] }
-        var (elements, merged) = ([[[UInt8]]](), ByteReader(reader.value))
+        var elements = [[[UInt8]]]()
+        var merged = ByteReader(reader.value)
         while !merged.isAtEnd {
-            let (name, value) = (merged.lengthPrefixed(), merged.lengthPrefixed())
+            let name = merged.lengthPrefixed()
+            let value = merged.lengthPrefixed()
             if StreamName.isOfEntry(name) {
                 let entry = StreamEntry(name: name, value: value)
                 var parts = [Array(("\(entry.id)" + (entry.lane > 0 ? " (\(entry.lane))" : "")).utf8)]

@@ -26,7 +26,8 @@ public enum DiffVerb {
             glob: Array((tool.value("key") ?? "*").utf8), comparesMeta: tool.has("meta"), limit: limit)
         let progress = Progress(tool, "comparing")
         for partition in held[0].intersection(held[1]).array {
-            let (left, right) = (try first.state(partition), try second.state(partition))
+            let left = try first.state(partition)
+            let right = try second.state(partition)
             try left.withView { (left) throws(ToolFailure) in
                 try right.withView { (right) throws(ToolFailure) in
                     try comparison.compare(left, right, partition: partition)
@@ -142,14 +143,16 @@ struct Comparison {
     }
 
     mutating func compare(_ left: ByteView, _ right: ByteView, partition: Int) throws(ToolFailure) {
-        let (first, second) = (try keys(left, partition), try keys(right, partition))
+        let first = try keys(left, partition)
+        let second = try keys(right, partition)
         let clientCells = first.keys.filter { $0.database < Limits.databasesMax && $0.part == .element }
         compared += Set(clientCells.map { DatabaseKey(database: $0.database, key: $0.key) }).count
         let rightLists = lists(in: second)
         let sameLists = comparesMeta ? [:] : lists(in: first).filter { rightLists[$0.key] == $0.value }
         for key in Set(first.keys).union(second.keys).sorted() {
             if key.part == .element, let whole = key.collection, sameLists[whole] != nil { continue }
-            let (here, there) = (first[key], second[key])
+            let here = first[key]
+            let there = second[key]
             if let here, let there {
                 let isSame =
                     here.state.visible(at: now) == there.state.visible(at: now)

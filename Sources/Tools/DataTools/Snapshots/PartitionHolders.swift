@@ -15,7 +15,8 @@ final class PartitionHolders {
     private var failures: [Int: String] = [:]
 
     init(_ first: Connection, clusterID: String?) throws(ToolFailure) {
-        (self.first, self.clusterID) = (first, clusterID)
+        self.first = first
+        self.clusterID = clusterID
         placement = try first.placement()
         connections[placement.node] = first
     }
@@ -24,7 +25,9 @@ final class PartitionHolders {
         var reasons: [String] = []
         if let state = read(partition, &reasons) { return state }
         // The partition may have moved since the placement was read.
-        (placement, failures, reasons) = (try first.placement(), [:], [])
+        placement = try first.placement()
+        failures = [:]
+        reasons = []
         if let state = read(partition, &reasons) { return state }
         throw .unreachable(
             "no copy of partition \(partition) can be read, so the result would be incomplete: "

@@ -196,7 +196,9 @@ public enum RestoreVerb {
 /// Reports the result of writing keys to a node.
 enum WriteReport {
     static func print(_ tool: Tool, keys: Int, _ writer: NodeWriter?, _ losses: Losses, isDry: Bool) -> Int32 {
-        let (written, kept, failed) = (writer?.written ?? 0, writer?.kept ?? 0, writer?.failed ?? 0)
+        let written = writer?.written ?? 0
+        let kept = writer?.kept ?? 0
+        let failed = writer?.failed ?? 0
         for line in losses.lines { tool.note(line) }
         if let error = writer?.firstError { tool.warn("\(failed) commands failed; the first: \(error)") }
         if tool.isJSON {

@@ -22,7 +22,8 @@ struct OpenKeyspace: Equatable {
     /// The open keyspaces in a state of `catalogPartition`.
     static func all(in state: [UInt8]) throws(ToolFailure) -> [OpenKeyspace] {
         guard !state.isEmpty else { return [] }
-        var (catalog, losses) = (KeyspaceCatalog(), Losses())
+        var catalog = KeyspaceCatalog()
+        var losses = Losses()
         try state.withView { (state) throws(ToolFailure) in
             try VisibleKeys.forEachCell(in: state, partition: catalogPartition, at: .min, &losses) { cell in
                 guard cell.place.database == StoredUsers.database, cell.place.key == KeyspaceCatalog.key else { return }
@@ -178,7 +179,8 @@ final class SeparatedSnapshot: SnapshotSource {
         do throws(StateFailure) {
             var reader = try StateReader(state)
             reader.head.encode(to: &rest)
-            var (context, isSliceOpen) = (reader.head.context, false)
+            var context = reader.head.context
+            var isSliceOpen = false
             while let item = try reader.next() {
                 switch item {
                 case .slice(let next): context = next

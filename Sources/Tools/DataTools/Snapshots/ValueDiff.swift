@@ -64,9 +64,12 @@ public struct ValueDiff {
     private let isShown: Bool
 
     public init(_ left: ComparedSide, _ right: ComparedSide, _ tool: Tool) throws {
-        let (isShown, now) = (tool.arguments.invoked.name == "diff" && tool.has("values"), SystemClock.wallMilliseconds)
+        let isShown = tool.arguments.invoked.name == "diff" && tool.has("values")
+        let now = SystemClock.wallMilliseconds
         self.isShown = isShown
-        var (unmatched, found, report) = ([WaitedKey: ComparedValue](), [WaitedKey: Values](), ImportReport())
+        var unmatched = [WaitedKey: ComparedValue]()
+        var found = [WaitedKey: Values]()
+        var report = ImportReport()
         try left.forEachKey(&report, tool) { unmatched[$0.identity] = ComparedValue($0, at: now, isShown: isShown) }
         comparedCount = unmatched.keys.count { $0.database < Limits.databasesMax }
         try right.forEachKey(&report, tool) { key in
@@ -76,7 +79,8 @@ public struct ValueDiff {
             if values.left != values.right { found[key.identity] = values }
         }
         for (key, value) in unmatched { found[key] = (value, nil) }
-        (differences, self.report) = (found, report)
+        differences = found
+        self.report = report
     }
 
     /// Reads the differing keys again, with `catchUp` between the sides, and forgets those that have become equal.
@@ -88,7 +92,8 @@ public struct ValueDiff {
         let keys = Array(differences.keys)
         let before = try values(of: keys, left)
         try catchUp()
-        let (copies, after) = (try values(of: keys, right), try values(of: keys, left))
+        let copies = try values(of: keys, right)
+        let after = try values(of: keys, left)
         for key in keys {
             differences[key] = copies[key] == before[key] || copies[key] == after[key] ? nil : (after[key], copies[key])
         }
@@ -123,7 +128,8 @@ public struct ValueDiff {
     static func run(_ first: ComparedSide, _ second: ComparedSide, _ tool: Tool) throws -> Int32 {
         if tool.has("meta") { throw UsageError("--meta compares timestamps, which Redis does not have") }
         let limit = try tool.arguments.integer("limit", in: 1...Int.max) ?? .max
-        let (left, right) = (try first.readByKey(tool), try second.readByKey(tool))
+        let left = try first.readByKey(tool)
+        let right = try second.readByKey(tool)
         var diff = try ValueDiff(left, right, tool)
         if case .server(let left) = left, case .server(let right) = right {
             for pause in [10, 100, 300] where !diff.differences.isEmpty {

@@ -154,7 +154,8 @@ private struct GatheredCollection {
 
     mutating func add(_ cell: VisibleKeys.VisibleCell) {
         if cell.place.part == .deadline {
-            (deadline, hasEnded) = (cell.deadline, cell.hasEnded)
+            deadline = cell.deadline
+            hasEnded = cell.hasEnded
         } else {
             elements[cell.place.element.array] = cell.value
             if let deadline = cell.deadline { fieldDeadlines[cell.place.element.array] = deadline }
@@ -164,8 +165,10 @@ private struct GatheredCollection {
     /// As a `QuotaImage`. Its ledger is among the other collections of the partition.
     func quota(_ key: DatabaseKey, _ others: [DatabaseKey: GatheredCollection], at now: Int64) -> VisibleValue? {
         guard let rule = elements[QuotaRule.cellName.array]?.withView({ QuotaRule(text: $0) }) else { return nil }
-        var (place, ledger) = (key, QuotaLedger())
-        (place.database, place.type) = (QuotaLedger.database, .hash)
+        var place = key
+        var ledger = QuotaLedger()
+        place.database = QuotaLedger.database
+        place.type = .hash
         for (name, value) in others[place]?.elements ?? [:] {
             name.withView { name in value.withView { ledger.add(name: name, value: $0, database: key.database) } }
         }
@@ -233,7 +236,9 @@ enum WriteCommands {
                 [Array("SET".utf8), name, value] + (deadline.map { [Array("PXAT".utf8), $0] } ?? [])
                     + (keepsExisting ? [Array("NX".utf8)] : []))
             return commands
-        case .collection(let found, let elements): (type, parts) = (found, elements)
+        case .collection(let found, let elements):
+            type = found
+            parts = elements
         }
         guard !keepsExisting, let filling = type.rules.fillCommand?.description else {
             commands.append(

@@ -167,7 +167,9 @@ private final class KeyHistory {
     private var context = ExecutionContext(random: SeededRandom(seed: 1))
 
     init(_ key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, show: @escaping (KeyVersion) -> Void) {
-        (self.key, self.partition, self.show) = (key, partition, show)
+        self.key = key
+        self.partition = partition
+        self.show = show
     }
 
     func showSnapshotOnce(at time: Int64) {
@@ -201,7 +203,8 @@ private final class KeyHistory {
     func observe(
         _ header: FrameHeader, _ records: ByteView, at time: Int64, _ apply: () throws(ReplayFailure) -> Void
     ) throws(ReplayFailure) {
-        var (isNamed, isFlushed) = (false, false)
+        var isNamed = false
+        var isFlushed = false
         KeyTouch.forEach(in: records) { touch in
             switch touch {
             case .flush(let database): if database == key.database { isFlushed = true }

@@ -122,7 +122,8 @@ struct KeyspaceHistory {
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
         defer { context.deinitialize(count: 1).deallocate() }
         let state = try loadSnapshot(context)
-        let (stamp, time) = (moment.strongFrames[id], moment.end.unixMilliseconds)
+        let stamp = moment.strongFrames[id]
+        let time = moment.end.unixMilliseconds
         var isReachable = stamp != nil || state.timeMilliseconds < time
         try forEachFrame { (frame) throws(ReplayFailure) in
             guard stamp.map({ frame.header.stamp < $0 }) ?? (frame.unixMilliseconds < time) else {

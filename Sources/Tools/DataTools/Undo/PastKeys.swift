@@ -10,7 +10,8 @@ import A2ToolSupport
 extension PastSnapshot {
     /// The selected keys, as they were at the moment. `body` must not keep their names.
     func forEachKey(in index: Int, _ body: (VisibleKey) throws(ToolFailure) -> Void) throws(ToolFailure) {
-        let (node, time) = (try node(holding: index), moment.end.unixMilliseconds)
+        let node = try node(holding: index)
+        let time = moment.end.unixMilliseconds
         let partition = node.partitions[index]
         let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
@@ -20,7 +21,8 @@ extension PastSnapshot {
         // Strong keys do not depend on the partitions that a node holds.
         for database in try holds(index) ? keys.databases.sorted() : [] {
             // Reading may reclaim expired entries, so the scan is finished first.
-            var (names, ends) = ([UInt8](), [Int]())
+            var names = [UInt8]()
+            var ends = [Int]()
             var position: UInt64? = 0
             while let at = position {
                 position = partition.pointee.visitKeys(database: database, from: at, nowMilliseconds: time) { key in

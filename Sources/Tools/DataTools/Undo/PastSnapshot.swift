@@ -77,7 +77,10 @@ final class PastSnapshot: SnapshotSource {
     )
         throws
     {
-        (self.archive, self.moment, self.keys, self.tool) = (archive, moment, keys, tool)
+        self.archive = archive
+        self.moment = moment
+        self.keys = keys
+        self.tool = tool
         let earlier = archive.starts.prefix { $0.unixMilliseconds < moment.end.unixMilliseconds }
         guard let found = try LogArchive.firstWhole(of: earlier.reversed(), in: keys.partitions, tool) else {
             throw ToolFailure.refused(

@@ -86,7 +86,8 @@ struct UndoMoment {
     private static func findFlush(_ number: Int, in archive: LogArchive, _ histories: [KeyspaceHistory], _ tool: Tool)
         throws -> UndoMoment
     {
-        var (parts, flushes) = ([Flush.Part](), [Flush]())
+        var parts = [Flush.Part]()
+        var flushes = [Flush]()
         let isSpread =
             KeptReplication(archive.identity.members)?.members.contains { $0.placement.copies != nil } == true
         let progress = Progress(tool, "looking for the flush")

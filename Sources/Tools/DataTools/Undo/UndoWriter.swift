@@ -14,7 +14,8 @@ final class UndoWriter {
     private var database = 0
     /// The encoded commands of the next round, their number, and the elements in them.
     private var round = ByteBuffer(capacity: 1 << 16)
-    private var (commands, parts) = (0, 0)
+    private var commands = 0
+    private var parts = 0
     private var payload = ByteBuffer(capacity: 1024)
     private(set) var written = 0
     /// Keys that a client has written since the plan was made.
@@ -90,7 +91,8 @@ final class UndoWriter {
                 }
             }
         } catch { throw ToolFailure(error.exitStatus, error.description) }
-        (commands, parts) = (0, 0)
+        commands = 0
+        parts = 0
         if let lastingError { throw .refused(lastingError) }
     }
 }

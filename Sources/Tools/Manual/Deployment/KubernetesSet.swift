@@ -23,7 +23,8 @@ public struct KubernetesSet {
         guard (regions.count > 1) == (domain != nil) else {
             throw UsageError("--domain and several --regions need each other: nodes find other regions by DNS")
         }
-        (self.place, self.domain) = (place, domain)
+        self.place = place
+        self.domain = domain
     }
 
     public var text: String { instructions + statefulSet + surroundings }

@@ -26,7 +26,8 @@ public enum ServiceUnit {
 
     /// Quotes a word of ExecStart. Specifiers such as %d and %S are preserved.
     private static func quoted(_ word: String) -> String {
-        var (text, needsQuotes) = ("", word.isEmpty)
+        var text = ""
+        var needsQuotes = word.isEmpty
         for character in word {
             switch character {
             case "\\": text += "\\\\"

@@ -30,7 +30,9 @@ struct Comparison {
 
     mutating func receive(_ report: VersionsReport, confirmed: PartitionSet) {
         confirmedAtReport = confirmed
-        (awaitsReport, isPeerComplete, reportedHolding) = (false, report.isComplete, report.holdingNumber)
+        awaitsReport = false
+        isPeerComplete = report.isComplete
+        reportedHolding = report.holdingNumber
         pendingFences = VersionVector(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
     }
 

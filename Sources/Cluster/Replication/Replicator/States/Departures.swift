@@ -26,7 +26,8 @@ struct Departures {
             $0.replica == $1.replica && $0.incarnation == $1.incarnation
         }
         if gone.isEmpty, isUnchanged { return false }
-        (members, awaited) = (present, present.map(\.replica))
+        members = present
+        awaited = present.map(\.replica)
         unfinished = present.isEmpty ? [] : Set(unfinished + gone).sorted()
         return !isEmpty
     }
