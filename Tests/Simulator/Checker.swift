@@ -16,13 +16,13 @@ extension Simulation {
                 for right in nodes.indices where right > left {
                     let versions = nodes[left].partition(partition).pointee.versions
                     guard versions == nodes[right].partition(partition).pointee.versions else { continue }
-                    compare(left, right, partition, moment)
+                    compare(left, with: right, partition: partition, moment: moment)
                 }
             }
         }
     }
 
-    private mutating func compare(_ left: Int, _ right: Int, _ partition: Int, _ moment: String) {
+    private mutating func compare(_ left: Int, with right: Int, partition: Int, moment: String) {
         // A node that runs ahead may have forgotten what has expired for it: look from there on.
         let start = max(nodes[left].moment([partition]), nodes[right].moment([partition]), now) + 10
         for later: Int64 in [0, 12, 45, 100_000] {

@@ -253,13 +253,13 @@ extension Cluster {
                     if [one, other].contains(where: { $0.core.partition(partition).pointee.causal.showsMore }) {
                         continue
                     }
-                    compare(one, other, partition, start + 10, when)
+                    compare(one, with: other, partition: partition, start: start + 10, when: when)
                 }
             }
         }
     }
 
-    private func compare(_ one: ClusterNode, _ other: ClusterNode, _ partition: Int, _ start: Int64, _ when: String) {
+    private func compare(_ one: ClusterNode, with other: ClusterNode, partition: Int, start: Int64, when: String) {
         for key in Workload.keys + Workload.pair + Self.bigKeys + shortLived.names
         where key.withView({ Slots.partition(of: $0) }) == partition {
             for later: Int64 in [0, 12, 45, 100_000] {

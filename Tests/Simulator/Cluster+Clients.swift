@@ -100,7 +100,7 @@ extension Cluster {
         return model
     }
 
-    private func expect(_ model: RedisModel, _ index: Int, _ node: ClusterNode, _ command: String) {
+    private func expect(_ model: RedisModel, index: Int, node: ClusterNode, command: String) {
         for key in Workload.keys + Workload.pair where serves(node, [key]) {
             let shown = node.core.view(key, at: model.now)
             let wanted = model.keys[key] ?? KeyView()
@@ -122,7 +122,7 @@ extension Cluster {
         if reply != expected {
             fail("\(text(command)) at \(slots[index].number) replied \(text(reply)), not \(text(expected))")
         }
-        expect(model, index, node, text(command))
+        expect(model, index: index, node: node, command: text(command))
     }
 
     private func transaction(_ index: Int, _ node: ClusterNode) {
@@ -139,7 +139,7 @@ extension Cluster {
         if reply != .array(expected) {
             fail("\(name) at \(slots[index].number) replied \(text(reply)), not \(text(.array(expected)))")
         }
-        expect(model, index, node, name)
+        expect(model, index: index, node: node, command: name)
     }
 
     /// A value that takes its share of the backlog, or more than a frame may.

@@ -86,7 +86,7 @@ extension Cluster {
             settings: settings, life: slots[index].lives, core: core, recovered: past, random: &random)
         for partition in Self.watchedPartitions { node.recovered[partition] = node.versions(partition) }
         node.isWhole = past.isWhole
-        if !isNew { checkRecovered(index, node, disk, lease) }
+        if !isNew { checkRecovered(index, node: node, disk: disk, lease: lease) }
         if disk.sync != .always { disk.isWhole = false }
         if disk.isCut, let last = disk.batches.popLast() {
             // Only now it shows how much of the batch that the crash cut is there.

@@ -101,7 +101,7 @@ extension Cluster {
         }
         // The acceptor sees a connection of which the dialler knows nothing any more.
         note("\(slots[ends[0].node].number) connects to \(slots[ends[1].node].number) once more")
-        let link = openConnection(ends[0].node, node, ends[1].node, other)
+        let link = openConnection(from: ends[0].node, node: node, to: ends[1].node, other: other)
         let copy = connections.count - 1
         connections[copy].isSilent = chance(50)
         node.removeLink(link)

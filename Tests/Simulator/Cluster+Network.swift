@@ -15,7 +15,7 @@ extension Cluster {
             .connect(node: index, life: node.life, target: target, to: isReachable ? to : nil), at: now + milliseconds)
     }
 
-    func connect(_ index: Int, _ life: Int, _ target: Int, _ to: Int?) {
+    func connect(from index: Int, life: Int, target: Int, to: Int?) {
         guard let node = running(index, life) else { return }
         defer {
             obey(index)
@@ -25,12 +25,12 @@ extension Cluster {
             let reason = to == nil ? "Connection timed out" : "Connection refused"
             return node.network.dialFailed(target: target, reason: reason, moment(index))
         }
-        let link = openConnection(index, node, to, other)
+        let link = openConnection(from: index, node: node, to: to, other: other)
         node.network.dialled(target: target, link: link, moment(index))
     }
 
     /// A connection, accepted at its other end. Returns the dialler's number for it.
-    func openConnection(_ index: Int, _ node: ClusterNode, _ to: Int, _ other: ClusterNode) -> Int {
+    func openConnection(from index: Int, node: ClusterNode, to: Int, other: ClusterNode) -> Int {
         let link = node.addLink(connection: connections.count, end: 0)
         let theirs = other.addLink(connection: connections.count, end: 1)
         connections.append(
@@ -67,7 +67,7 @@ extension Cluster {
         while !output.pointee.isEmpty, connection.pipes[link.end].room > 0 {
             var size = min(output.pointee.count, connection.pipes[link.end].room, 1 << 16)
             if chance(15) { size = 1 + random.below(size) }
-            send(output, size, link.connection, link.end)
+            send(output, size: size, connection: link.connection, end: link.end)
         }
         if before > 0 {
             let now = moment(connection.ends[link.end].node)
@@ -76,7 +76,7 @@ extension Cluster {
         planArrival(link.connection, link.end)
     }
 
-    private func send(_ output: UnsafeMutablePointer<ByteBuffer>, _ size: Int, _ connection: Int, _ end: Int) {
+    private func send(_ output: UnsafeMutablePointer<ByteBuffer>, size: Int, connection: Int, end: Int) {
         var bytes = output.pointee.view.slice(0, size).array
         output.pointee.consume(size)
         counts.bytes += size
@@ -157,7 +157,9 @@ extension Cluster {
         let end = node.links[at].end
         // It is given a second for it; what is not through by then is not said.
         if let output = node.network.output(link: link), !cuts[index][connections[number].ends[1 - end].node] {
-            while !output.pointee.isEmpty { send(output, min(output.pointee.count, 1 << 16), number, end) }
+            while !output.pointee.isEmpty {
+                send(output, size: min(output.pointee.count, 1 << 16), connection: number, end: end)
+            }
         }
         connections[number].pipes[end].isFinished = true
         planArrival(number, end)

@@ -6,7 +6,7 @@ import A2Keyspace
 import A2NodeState
 
 extension Cluster {
-    func checkRecovered(_ index: Int, _ node: ClusterNode, _ disk: ClusterDisk, _ lease: Int64) {
+    func checkRecovered(_ index: Int, node: ClusterNode, disk: ClusterDisk, lease: Int64) {
         counts.recoveries += 1
         let name = "node \(slots[index].number)"
         checkExtent(name, node, disk)
@@ -31,7 +31,7 @@ extension Cluster {
         }
         checkLedger(index, node, "come back")
         checkPair(index, node)
-        if chance(40) { checkAgain(name, node, disk, lease) }
+        if chance(40) { checkAgain(name, node: node, disk: disk, lease: lease) }
         if disk.isWhole { checkWhole(index, node) }
         // It stands where its former life stood.
         for pair in coveredOnDisk where pair.other == index && pair.otherLife == node.life - 1 {
@@ -56,7 +56,7 @@ extension Cluster {
     }
 
     /// Others make the same of the same log.
-    private func checkAgain(_ name: String, _ node: ClusterNode, _ disk: ClusterDisk, _ lease: Int64) {
+    private func checkAgain(_ name: String, node: ClusterNode, disk: ClusterDisk, lease: Int64) {
         let other = SimNode(
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),
             backlogBytes: plan.backlogBytes, keepsLog: true, hasQuotas: plan.hasQuotas, packing: nil)

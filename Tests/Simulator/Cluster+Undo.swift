@@ -44,13 +44,13 @@ extension Cluster {
                 log[$0].shown != nil && log[$0].unixMilliseconds < log[$0 + 1].unixMilliseconds
             }
             for _ in 0..<min(momentsPerDisk, ends.count) {
-                try checkUndo(disk, log, after: pick(ends), "node \(slot.number)", &counts)
+                try checkUndo(disk, log: log, after: pick(ends), name: "node \(slot.number)", counts: &counts)
             }
         }
     }
 
     private func checkUndo(
-        _ disk: ClusterDisk, _ log: [ClusterDisk.Batch], after last: Int, _ name: String, _ counts: inout UndoCounts
+        _ disk: ClusterDisk, log: [ClusterDisk.Batch], after last: Int, name: String, counts: inout UndoCounts
     ) throws {
         guard let shown = log[last].shown else { return }
         let end = log[last].unixMilliseconds + 1

@@ -303,10 +303,11 @@ public final class ForwardingWorld {
                     command, arguments, session, from: .client(protocolVersion: 2, conditions))
                 switch route {
                 case .wait: return user.isSuspended = true
-                case .forward(let placement):
+                case .forward(let slotRoute):
                     user.isSuspended = peer.forwarder.append(
-                        placement, command, arguments, session: session, reply: reply, consistency: .local,
-                        &peer.sim.executor)
+                        slotRoute, command: command, arguments: arguments, session: session, reply: reply,
+                        consistency: .local,
+                        executor: &peer.sim.executor)
                 default:
                     if case .run = route { noteRun(arguments, on: peer) }
                     _ = peer.sim.executor.follow(route, command, arguments, reply: reply, session: session)

@@ -348,7 +348,9 @@ public final class SimDisk: Disk {
         for change in node.pending {
             let survives = mood == 0 ? false : mood == 1 ? true : random.below(2) == 0
             if case .write(let offset, let bytes) = change, mood >= 2 {
-                tear(offset, bytes, isTorn: survives && random.below(2) == 0, survives, &node.durable)
+                tear(
+                    offset, bytes: bytes, isTorn: survives && random.below(2) == 0, survives: survives,
+                    durable: &node.durable)
             } else if survives {
                 Self.apply(change, to: &node.durable)
             }
@@ -358,7 +360,7 @@ public final class SimDisk: Disk {
         node.pending = []
     }
 
-    private func tear(_ offset: Int, _ bytes: [UInt8], isTorn: Bool, _ survives: Bool, _ durable: inout [UInt8]) {
+    private func tear(_ offset: Int, bytes: [UInt8], isTorn: Bool, survives: Bool, durable: inout [UInt8]) {
         guard survives else { return }
         guard isTorn else { return Self.apply(.write(offset: offset, bytes: bytes), to: &durable) }
         var at = 0

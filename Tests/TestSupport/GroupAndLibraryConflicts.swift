@@ -10,7 +10,7 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
 
     /// Commands stand between semicolons. `lib:f=1` is a library whose function f returns 1; `s` is the row's own key.
     private init(
-        _ name: String, _ before: String, _ first: String, _ second: String, _ answers: KeyValuePairs<String, String>
+        _ name: String, before: String, first: String, second: String, answers: KeyValuePairs<String, String>
     ) {
         func commands(_ text: String) -> [[String]] {
             text.split(separator: ";").map { command in
@@ -38,73 +38,96 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
     /// They can all run in one cut; the FLUSH stands first, so that it has seen no later row's write.
     public static let all = [
         Self(
-            "F4", "FUNCTION LOAD old:f0=1", "FUNCTION FLUSH; FUNCTION LOAD two:f2=1", "FUNCTION LOAD new:f4=2",
-            ["FCALL f0 0": "ERR Function not found", "FCALL f4 0": "2"]),
-        Self("F1", "", "FUNCTION LOAD REPLACE one:f1=1", "FUNCTION LOAD REPLACE one:f1=2", ["FCALL f1 0": "2"]),
+            "F4", before: "FUNCTION LOAD old:f0=1", first: "FUNCTION FLUSH; FUNCTION LOAD two:f2=1",
+            second: "FUNCTION LOAD new:f4=2",
+            answers: ["FCALL f0 0": "ERR Function not found", "FCALL f4 0": "2"]),
         Self(
-            "F2", "FUNCTION LOAD two:f2=1", "FUNCTION DELETE two", "FUNCTION LOAD REPLACE two:f2=2", ["FCALL f2 0": "2"]
+            "F1", before: "", first: "FUNCTION LOAD REPLACE one:f1=1", second: "FUNCTION LOAD REPLACE one:f1=2",
+            answers: ["FCALL f1 0": "2"]),
+        Self(
+            "F2", before: "FUNCTION LOAD two:f2=1", first: "FUNCTION DELETE two",
+            second: "FUNCTION LOAD REPLACE two:f2=2", answers: ["FCALL f2 0": "2"]
         ),
         Self(
-            "F3", "", "FUNCTION LOAD z:f3=1", "FUNCTION LOAD y:f3=2",
-            [
+            "F3", before: "", first: "FUNCTION LOAD z:f3=1", second: "FUNCTION LOAD y:f3=2",
+            answers: [
                 "FCALL f3 0": "2",
                 "FUNCTION LIST LIBRARYNAME z":
                     "library_name z engine LUA functions name f3 description flags shadowed_by y",
             ]),
         Self(
-            "loaded", "", "SCRIPT LOAD return('loaded')", "",
-            ["EVALSHA 2a50d6e0371d2970cc44f71a0f6ba0cd2429ec33 0": "loaded"]),
+            "loaded", before: "", first: "SCRIPT LOAD return('loaded')", second: "",
+            answers: ["EVALSHA 2a50d6e0371d2970cc44f71a0f6ba0cd2429ec33 0": "loaded"]),
         Self(
-            "script", "", "EVAL redis.call('incr',KEYS[1]) 1 s", "EVAL redis.call('incr',ARGV[1]) 0 s", ["GET s": "2"]),
-        Self("X1", "", "XADD s 5-* f a", "XADD s 5-* f b", ["XRANGE s - +": "5-1 f a 5-2 f b"]),
-        Self("X2", "XADD s 1 f a", "DEL s", "XADD s 2 f b", ["XRANGE s - +": "2-0 f b"]),
-        Self("X3", "", "XADD s 100-1 f a", "XADD s 100-1 f b", ["XREVRANGE s + -": "100-1 f b 100-1 f a"]),
+            "script", before: "", first: "EVAL redis.call('incr',KEYS[1]) 1 s",
+            second: "EVAL redis.call('incr',ARGV[1]) 0 s", answers: ["GET s": "2"]),
         Self(
-            "X4", "", "XADD s 110 f a; XADD s 120 f b", "XADD s 115 f c",
-            ["XREAD COUNT 2 STREAMS s 0": "X4 110-0 f a 115-0 f c"]),
+            "X1", before: "", first: "XADD s 5-* f a", second: "XADD s 5-* f b",
+            answers: ["XRANGE s - +": "5-1 f a 5-2 f b"]),
         Self(
-            "X5", "XADD s 1 f a", "XGROUP CREATE s g 0", "XGROUP CREATE s h 0",
-            ["XPENDING s g": "0", "XPENDING s h": "0"]),
-        Self("X6", group, "DEL s", "XGROUP CREATE s h 0", ["EXISTS s": "0"]),
+            "X2", before: "XADD s 1 f a", first: "DEL s", second: "XADD s 2 f b", answers: ["XRANGE s - +": "2-0 f b"]),
         Self(
-            "both anew", group, "XGROUP DESTROY s g; XGROUP CREATE s g 0", "XGROUP DESTROY s g; XGROUP CREATE s g 0",
-            ["XPENDING s g": "0"]),
+            "X3", before: "", first: "XADD s 100-1 f a", second: "XADD s 100-1 f b",
+            answers: ["XREVRANGE s + -": "100-1 f b 100-1 f a"]),
         Self(
-            "anew and set", group, "XGROUP DESTROY s g; XGROUP CREATE s g 0", "XGROUP SETID s g 0",
-            ["XPENDING s g": "0"]),
-        Self("replaced", group, "SET s v", read, ["GET s": "v"]),
+            "X4", before: "", first: "XADD s 110 f a; XADD s 120 f b", second: "XADD s 115 f c",
+            answers: ["XREAD COUNT 2 STREAMS s 0": "X4 110-0 f a 115-0 f c"]),
         Self(
-            "anew", group, "DEL s; \(group)", read,
-            ["XINFO GROUPS s": state(consumers: 0, pending: 0, last: "0-0", read: "", lag: 1)]),
+            "X5", before: "XADD s 1 f a", first: "XGROUP CREATE s g 0", second: "XGROUP CREATE s h 0",
+            answers: ["XPENDING s g": "0", "XPENDING s h": "0"]),
+        Self("X6", before: group, first: "DEL s", second: "XGROUP CREATE s h 0", answers: ["EXISTS s": "0"]),
         Self(
-            "X7 with CREATE", "XADD s 1 f a", "XGROUP CREATE s g 0; XGROUP DESTROY s g", "XGROUP CREATE s g 0",
-            ["XINFO GROUPS s": ""]),
+            "both anew", before: group, first: "XGROUP DESTROY s g; XGROUP CREATE s g 0",
+            second: "XGROUP DESTROY s g; XGROUP CREATE s g 0",
+            answers: ["XPENDING s g": "0"]),
         Self(
-            "made twice", "", "XGROUP CREATE s g 0 MKSTREAM", "XGROUP CREATE s h 0 MKSTREAM",
-            ["XPENDING s g": "0", "XPENDING s h": "0"]),
-        Self("X7", group, "XGROUP DESTROY s g", read, ["XINFO GROUPS s": "", "EXISTS s": "1"]),
-        Self("X8", group, read, "", ["XPENDING s g": "1 1-0 1-0 c 1"]),
-        Self("X9", group, "XADD s 2 f b; XADD s 3 f c; \(read); XACK s g 1 3", "", ["XPENDING s g": "1 2-0 2-0 c 1"]),
-        Self("G1", "\(group); \(read)", "XACK s g 1", "XCLAIM s g d 0 1", ["XPENDING s g": "0"]),
+            "anew and set", before: group, first: "XGROUP DESTROY s g; XGROUP CREATE s g 0",
+            second: "XGROUP SETID s g 0",
+            answers: ["XPENDING s g": "0"]),
+        Self("replaced", before: group, first: "SET s v", second: read, answers: ["GET s": "v"]),
         Self(
-            "G2", group, "XGROUP SETID s g 0", "\(read); XACK s g 1",
-            ["XINFO GROUPS s": state(consumers: 1, pending: 0, last: "0-0", read: "", lag: 1)]),
+            "anew", before: group, first: "DEL s; \(group)", second: read,
+            answers: ["XINFO GROUPS s": state(consumers: 0, pending: 0, last: "0-0", read: "", lag: 1)]),
         Self(
-            "G3", "XADD s 1 f a; XADD s 3 f b", "XTRIM s MAXLEN 1", "XADD s 4 f c", ["XRANGE s - +": "3-0 f b 4-0 f c"]),
+            "X7 with CREATE", before: "XADD s 1 f a", first: "XGROUP CREATE s g 0; XGROUP DESTROY s g",
+            second: "XGROUP CREATE s g 0",
+            answers: ["XINFO GROUPS s": ""]),
         Self(
-            "G4", "XGROUP CREATE s g 0 MKSTREAM", "XADD s 2 f a; \(read)", "XADD s 1 f b; \(read)",
-            [
+            "made twice", before: "", first: "XGROUP CREATE s g 0 MKSTREAM", second: "XGROUP CREATE s h 0 MKSTREAM",
+            answers: ["XPENDING s g": "0", "XPENDING s h": "0"]),
+        Self(
+            "X7", before: group, first: "XGROUP DESTROY s g", second: read,
+            answers: ["XINFO GROUPS s": "", "EXISTS s": "1"]),
+        Self("X8", before: group, first: read, second: "", answers: ["XPENDING s g": "1 1-0 1-0 c 1"]),
+        Self(
+            "X9", before: group, first: "XADD s 2 f b; XADD s 3 f c; \(read); XACK s g 1 3", second: "",
+            answers: ["XPENDING s g": "1 2-0 2-0 c 1"]),
+        Self(
+            "G1", before: "\(group); \(read)", first: "XACK s g 1", second: "XCLAIM s g d 0 1",
+            answers: ["XPENDING s g": "0"]),
+        Self(
+            "G2", before: group, first: "XGROUP SETID s g 0", second: "\(read); XACK s g 1",
+            answers: ["XINFO GROUPS s": state(consumers: 1, pending: 0, last: "0-0", read: "", lag: 1)]),
+        Self(
+            "G3", before: "XADD s 1 f a; XADD s 3 f b", first: "XTRIM s MAXLEN 1", second: "XADD s 4 f c",
+            answers: ["XRANGE s - +": "3-0 f b 4-0 f c"]),
+        Self(
+            "G4", before: "XGROUP CREATE s g 0 MKSTREAM", first: "XADD s 2 f a; \(read)",
+            second: "XADD s 1 f b; \(read)",
+            answers: [
                 "XINFO GROUPS s": state(consumers: 1, pending: 2, last: "2-0", read: "2 ", lag: 0)
             ]),
         Self(
-            "late", "XGROUP CREATE s g 0 MKSTREAM", "XADD s 9 f a; \(read)", "XADD s 1 f b",
-            [
+            "late", before: "XGROUP CREATE s g 0 MKSTREAM", first: "XADD s 9 f a; \(read)", second: "XADD s 1 f b",
+            answers: [
                 "XINFO GROUPS s": state(consumers: 1, pending: 1, last: "9-0", read: "1 ", lag: 1)
             ]),
-        Self("G5", "\(group); \(read)", "", "XAUTOCLAIM s g d 0 0", ["XPENDING s g": "1 1-0 1-0 d 1"]),
         Self(
-            "G6", "\(group); XGROUP CREATECONSUMER s g c", "XGROUP DELCONSUMER s g c", read,
-            ["XPENDING s g": "1 1-0 1-0 c 1"]),
+            "G5", before: "\(group); \(read)", first: "", second: "XAUTOCLAIM s g d 0 0",
+            answers: ["XPENDING s g": "1 1-0 1-0 d 1"]),
+        Self(
+            "G6", before: "\(group); XGROUP CREATECONSUMER s g c", first: "XGROUP DELCONSUMER s g c", second: read,
+            answers: ["XPENDING s g": "1 1-0 1-0 c 1"]),
     ]
 
     /// Runs the table; returns what came out otherwise. `call` gives the texts of a reply, `setLinks` returns when all is across.

@@ -66,11 +66,11 @@ private struct ReplyCursor {
         case UInt8(ascii: "$"): return try string(line) { .bulk($0) }
         case UInt8(ascii: "="): return try string(line) { .verbatim($0) }
         case UInt8(ascii: "!"): return try string(line) { .blobError($0) }
-        case UInt8(ascii: "*"): return try aggregate(line, 1, depth) { .array($0) }
-        case UInt8(ascii: "~"): return try aggregate(line, 1, depth) { .set($0) }
-        case UInt8(ascii: ">"): return try aggregate(line, 1, depth) { .push($0) }
-        case UInt8(ascii: "%"): return try aggregate(line, 2, depth) { .map($0) }
-        case UInt8(ascii: "|"): return try aggregate(line, 2, depth) { .attribute($0) }
+        case UInt8(ascii: "*"): return try aggregate(line, width: 1, depth: depth) { .array($0) }
+        case UInt8(ascii: "~"): return try aggregate(line, width: 1, depth: depth) { .set($0) }
+        case UInt8(ascii: ">"): return try aggregate(line, width: 1, depth: depth) { .push($0) }
+        case UInt8(ascii: "%"): return try aggregate(line, width: 2, depth: depth) { .map($0) }
+        case UInt8(ascii: "|"): return try aggregate(line, width: 2, depth: depth) { .attribute($0) }
         default: throw TestSupportError("reply of unknown type \(escaped([type])): \(escaped(Array(bytes[line])))")
         }
     }
@@ -105,7 +105,7 @@ private struct ReplyCursor {
     }
 
     private mutating func aggregate(
-        _ line: Range<Int>, _ width: Int, _ depth: Int, _ make: ([Reply]) -> Reply
+        _ line: Range<Int>, width: Int, depth: Int, make: ([Reply]) -> Reply
     ) throws -> Reply? {
         let type = bytes[line.lowerBound - 1]
         let count = Int(try integer(line))

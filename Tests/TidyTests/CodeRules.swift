@@ -134,6 +134,22 @@ enum CodeRules {
         .map { Violation(file, tokens[$0].line, "a tuple assignment: write one assignment per line") }
     }
 
+    static let unlabelledParametersMax = 3
+
+    static func unlabelledParameters(_ file: SourceFile) -> [Violation] {
+        let tokens = file.tokens
+        return tokens.indices.compactMap { keyword in
+            guard tokens[keyword].isWord("func") || tokens[keyword].isWord("init"),
+                let start = tokens[keyword...].firstIndex(where: { $0.isSign("(") }),
+                let parameters = list(at: start, in: tokens)?.elements
+            else { return nil }
+            let count = parameters.count { $0.count > 2 && $0.first?.isWord("_") == true }
+            guard count > unlabelledParametersMax else { return nil }
+            return Violation(
+                file, tokens[keyword].line, "\(count) parameters without a label; at most \(unlabelledParametersMax)")
+        }
+    }
+
     // MARK: Around the compiler
 
     /// `x!`, `as!`, `try!` and `Type!`.

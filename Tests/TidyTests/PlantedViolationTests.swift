@@ -37,6 +37,17 @@ import Testing
         #expect(lines(CodeRules.tupleAssignments(source("start()\n" + text))) == (isFound ? [2] : []))
     }
 
+    @Test(
+        "Parameters without a label",
+        arguments: [
+            ("func f<T>(_ a: T, _ b: (T, T), c: T,\n_ d: T, _ e: T) {}", true),
+            ("init?(_ a: T, _ b: T, _ c: T, _ d: T) {}", true), ("func f(_ a: T, _ b: T, _ c: T, d: T) {}", false),
+            ("func f(_ body: (_ a: T, _ b: T, _ c: T, _ d: T) -> T) {}", false),
+        ])
+    func unlabelledParameters(text: String, isFound: Bool) {
+        #expect(lines(CodeRules.unlabelledParameters(source(text))) == (isFound ? [1] : []))
+    }
+
     @Test("A package whose rows keep the layers passes")
     func goodPackage() { #expect(LayerRules(layout: layout).checkPackage() == []) }
 

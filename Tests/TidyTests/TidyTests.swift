@@ -18,6 +18,10 @@ import Testing
         check(SourceTree.swift, CodeRules.tupleAssignments)
     }
 
+    @Test("Long argument lists have labels") func unlabelledParameters() {
+        check(SourceTree.swift, CodeRules.unlabelledParameters)
+    }
+
     @Test("Every file begins with what it is") func opening() { check(SourceTree.code, TextRules.opening) }
 
     @Test("Nothing is left unfinished") func unfinishedWork() { check(SourceTree.all, TextRules.unfinishedWork) }

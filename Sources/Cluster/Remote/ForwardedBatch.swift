@@ -126,9 +126,9 @@ final class ForwardedBatch {
 
     /// Appends a command. For EXEC it ends the session's transaction and its watch.
     func append(
-        _ slotRoute: SlotRoute, _ command: Command.Reference, _ arguments: Arguments,
-        _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>,
-        _ code: inout CodeLookup, _ executor: inout Executor<some PartitionLocking>
+        _ slotRoute: SlotRoute, command: Command.Reference, arguments: Arguments,
+        session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>,
+        code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
     ) {
         var item = Item(firstPiece: pieces.count, merge: .single)
         let flags: ItemFlags = session.pointee.tracking?.remembersReads == true ? .isTracked : []
@@ -139,8 +139,14 @@ final class ForwardedBatch {
             isComplete = true
         }
         switch slotRoute {
-        case .slot(let slot): appendKeyed(.slot(slot), command, arguments, flags, session, &code, &executor)
-        case .shared(let slot): appendKeyed(.shared(slot: slot), command, arguments, flags, session, &code, &executor)
+        case .slot(let slot):
+            appendKeyed(
+                .slot(slot), command: command, arguments: arguments, flags: flags, session: session, code: &code,
+                executor: &executor)
+        case .shared(let slot):
+            appendKeyed(
+                .shared(slot: slot), command: command, arguments: arguments, flags: flags, session: session,
+                code: &code, executor: &executor)
         case .split(let merge, let step):
             item.merge = ReplyMerge(merge, order: appendSplit(arguments, step: step, flags, mayWrite: mayWrite))
         case .everyHome(let merge):
@@ -197,9 +203,9 @@ final class ForwardedBatch {
     }
 
     private func appendKeyed(
-        _ target: Target, _ command: Command.Reference, _ arguments: Arguments, _ flags: ItemFlags,
-        _ session: UnsafeMutablePointer<Session>, _ code: inout CodeLookup,
-        _ executor: inout Executor<some PartitionLocking>
+        _ target: Target, command: Command.Reference, arguments: Arguments, flags: ItemFlags,
+        session: UnsafeMutablePointer<Session>, code: inout CodeLookup,
+        executor: inout Executor<some PartitionLocking>
     ) {
         var piece = Piece(bytes: body.count..<body.count, target: target, mayWrite: command.pointee.flags.mayWrite)
         let isWatching = session.pointee.spread.watch != nil || session.pointee.isWatching
@@ -209,7 +215,7 @@ final class ForwardedBatch {
             body.append(varint: transaction.queue.count)
             transaction.forEach { command, arguments in
                 if CommandReach(command) == .select { isComplete = true }
-                appendCommand(command, arguments, &code, &executor)
+                appendCommand(command, arguments: arguments, code: &code, executor: &executor)
             }
             piece.mayWrite = transaction.hasWrites
             // A later WATCH in this batch could be taken for the one that this transaction depends on.
@@ -225,7 +231,7 @@ final class ForwardedBatch {
             if case .shared(let slot) = target { session.pointee.spread.watch = (slot, true) }
         } else {
             body.append(flags.rawValue)
-            appendCommand(command, arguments, &code, &executor)
+            appendCommand(command, arguments: arguments, code: &code, executor: &executor)
             if CommandReach.mayBlock(command, arguments) {
                 plan.blockingCommand = Transaction(keeping: command, arguments)
                 mayBlock = true
@@ -237,8 +243,8 @@ final class ForwardedBatch {
     }
 
     private func appendCommand(
-        _ command: Command.Reference, _ arguments: Arguments, _ code: inout CodeLookup,
-        _ executor: inout Executor<some PartitionLocking>
+        _ command: Command.Reference, arguments: Arguments, code: inout CodeLookup,
+        executor: inout Executor<some PartitionLocking>
     ) {
         guard command.pointee.flags.contains(.runsScript), let call = try? ScriptCall(command, arguments) else {
             return body.append(command: arguments)

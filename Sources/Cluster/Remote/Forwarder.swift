@@ -67,9 +67,9 @@ public final class Forwarder {
 
     /// Appends a command that `Admission` has forwarded. Returns whether `send` has to follow at once.
     public func append(
-        _ slotRoute: SlotRoute, _ command: Command.Reference, _ arguments: Arguments,
+        _ slotRoute: SlotRoute, command: Command.Reference, arguments: Arguments,
         session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, consistency: Consistency,
-        _ executor: inout Executor<some PartitionLocking>
+        executor: inout Executor<some PartitionLocking>
     ) -> Bool {
         precondition((openBatch != nil) == session.pointee.spread.isBatchOpen, "two batches are open")
         let batch = openBatch ?? ForwardedBatch(session.pointee, user: rules(of: session), consistency, reply)
@@ -80,7 +80,9 @@ public final class Forwarder {
         }
         // It began to watch before the data was spread.
         if session.pointee.isWatching { client(of: session).watchLink = nil }
-        batch.append(slotRoute, command, arguments, session, reply, &code, &executor)
+        batch.append(
+            slotRoute, command: command, arguments: arguments, session: session, reply: reply, code: &code,
+            executor: &executor)
         if case .writtenHomes = slotRoute {
             client(of: session).aimWait(
                 batch, writtenHere: exchange(&session.pointee.spread.written, with: PartitionSet()))

@@ -69,7 +69,7 @@ final class HostedKeyspace {
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             state.partition.pointee.endSweepPause()
             isUpkeepBehind = maintainAsFollower()
-            role = .owner(KeyspaceOwner(ballot, state, scope, runner))
+            role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, runner: runner))
             reportedSummary = nil
         case .stop:
             owner?.dropClients()

@@ -47,7 +47,7 @@ final class KeyspaceOwner {
     private static let readTimeMillisecondsMax: Int64 = 10
     private static let batchBytesMax = 4 << 20
 
-    init(_ ballot: Ballot, _ state: KeyspaceState, _ scope: KeyspaceScope, _ runner: RequestExecutor) {
+    init(ballot: Ballot, state: KeyspaceState, scope: KeyspaceScope, runner: RequestExecutor) {
         invalidations = CacheInvalidations(of: scope.writes)
         self.ballot = ballot
         self.state = state

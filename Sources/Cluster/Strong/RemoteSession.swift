@@ -115,7 +115,8 @@ public final class RemoteSession {
             session.pointee.strong.openKeyspace = keyspace.id
             session.pointee.refreshNeedsSlowPath()
         }
-        builder.append(command, arguments, session, reply, isAnswered: isAnswered, &executor)
+        builder.append(
+            command, arguments: arguments, session: session, reply: reply, isAnswered: isAnswered, executor: &executor)
         return builder.isComplete
     }
 
@@ -139,7 +140,7 @@ public final class RemoteSession {
         client.database = request.database
         guard request.body.count <= BodyReader.bytesMax else {
             let error = Array("ERR the request is too large for a strong keyspace".utf8)
-            return complete(client, request.keyspace, .refused(error))
+            return complete(client, id: request.keyspace, outcome: .refused(error))
         }
         request.maySplit = maySplit && builder.plan.items.count > 1
         client.unfinished = (request, mode, builder.scripts, builder.scriptMilliseconds)
@@ -365,7 +366,7 @@ public final class RemoteSession {
         if case .subscribing = client.task { return continueSubscribing(client, now: now) }
         if case .gathering = client.task { return continueGathering(client, after: outcome, now: now) }
         guard client.address == nil, case .done(_, _, let restitution) = outcome, !restitution.isEmpty else {
-            return complete(client, id, outcome, details)
+            return complete(client, id: id, outcome: outcome, details: details)
         }
         var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: client.requestSlot))
         var body = ByteBuffer()
@@ -401,12 +402,12 @@ public final class RemoteSession {
             assignSlot(to: client)
             tracker.keepCancelling(sent, now: now)
         }
-        complete(client, id, .refused(error), readError: CommandError.noQuorum.text)
+        complete(client, id: id, outcome: .refused(error), readError: CommandError.noQuorum.text)
     }
 
     /// `readError` replaces the error of a refusal for the items that only read.
     private func complete(
-        _ client: Client, _ id: KeyspaceID, _ outcome: Outcome, _ details: RunDetails = RunDetails(),
+        _ client: Client, id: KeyspaceID, outcome: Outcome, details: RunDetails = RunDetails(),
         readError: [UInt8]? = nil
     ) {
         guard case .commands(var plan, let version, let unblocked) = exchange(&client.task, with: .none),

@@ -106,15 +106,15 @@ final class RequestBuilder {
 
     /// Appends a command. For EXEC it ends the session's transaction and its watch.
     func append(
-        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
-        _ reply: UnsafeMutablePointer<ReplyWriter>, isAnswered: Bool, _ executor: inout Executor<some PartitionLocking>
+        _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>,
+        reply: UnsafeMutablePointer<ReplyWriter>, isAnswered: Bool, executor: inout Executor<some PartitionLocking>
     ) {
         let watchFlag: ItemFlags = session.pointee.strong.watch == nil ? [] : .usesWatch
         var mayWrite = command.pointee.flags.mayWrite
         if command.pointee.flags.contains(.runsTransaction), let transaction = session.pointee.endTransaction() {
             body.append(watchFlag.union(.isTransaction).rawValue)
             body.append(varint: transaction.queue.count)
-            transaction.forEach { appendCommand($0, $1, session, &executor) }
+            transaction.forEach { appendCommand($0, arguments: $1, session: session, executor: &executor) }
             // The owner checks the permissions again, which may have changed since the commands were queued.
             mayWrite = transaction.hasWrites
             needsUser = true
@@ -133,7 +133,7 @@ final class RequestBuilder {
             }
             if plan.endsWithWatch || plan.blockingCommand != nil { needsOwner = true }
             body.append(plan.endsWithWatch ? watchFlag.rawValue : 0)
-            appendCommand(command, arguments, session, &executor)
+            appendCommand(command, arguments: arguments, session: session, executor: &executor)
         }
         if mayWrite { request?.mayWrite = true }
         // CLIENT CACHING applies to one command or transaction.
@@ -144,12 +144,14 @@ final class RequestBuilder {
     }
 
     private func appendCommand(
-        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
-        _ executor: inout Executor<some PartitionLocking>
+        _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>,
+        executor: inout Executor<some PartitionLocking>
     ) {
         let flags = command.pointee.flags
         if !command.pointee.hasKeys || flags.contains(.runsScript) { needsUser = true }
-        if session.pointee.tracking != nil { trackReads(command, arguments, session, executor.node) }
+        if session.pointee.tracking != nil {
+            trackReads(command, arguments: arguments, session: session, node: executor.node)
+        }
         if flags.contains(.runsScript) {
             scriptMilliseconds = executor.context.pointee.nowMilliseconds
             request?.reportsCalls = executor.monitoredCalls != nil
@@ -173,7 +175,7 @@ final class RequestBuilder {
     /// and its invalidation then follows the reply. That is not so for a blocked client, and a stale read can be older
     /// than an invalidation that has been delivered. Only the owner knows the keys that a script reads.
     private func trackReads(
-        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, _ node: Node
+        _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>, node: Node
     ) {
         guard let tracking = session.pointee.tracking else { return }
         if tracking.skipsOwnWrites { request?.quietClient = session.pointee.id }

@@ -98,9 +98,9 @@ final class RequestExecutor {
             body.begin(bytes)
             while run.waiter == nil, let item = body.nextItem() {
                 if item.flags.contains(.isTransaction) {
-                    runTransaction(item.commandCount, item.flags, &run, &watch)
+                    runTransaction(count: item.commandCount, flags: item.flags, run: &run, watch: &watch)
                 } else {
-                    body.withNextCommand { runCommand($0, $1, item.flags, &run, &watch) }
+                    body.withNextCommand { runCommand($0, arguments: $1, flags: item.flags, run: &run, watch: &watch) }
                 }
                 collectReply()
                 if request.maySplit, replies.count >= Self.splitBytes { break }
@@ -164,8 +164,8 @@ final class RequestExecutor {
     }
 
     private func runCommand(
-        _ command: Command.Reference?, _ arguments: Arguments, _ flags: ItemFlags, _ run: inout ItemRun,
-        _ watch: inout WatchToken?
+        _ command: Command.Reference?, arguments: Arguments, flags: ItemFlags, run: inout ItemRun,
+        watch: inout WatchToken?
     ) {
         let session = client.session
         let reply = client.reply
@@ -200,7 +200,7 @@ final class RequestExecutor {
         serveChangedKeys()
     }
 
-    private func runTransaction(_ count: Int, _ flags: ItemFlags, _ run: inout ItemRun, _ watch: inout WatchToken?) {
+    private func runTransaction(count: Int, flags: ItemFlags, run: inout ItemRun, watch: inout WatchToken?) {
         let session = client.session
         let reply = client.reply
         session.pointee.beginTransaction()

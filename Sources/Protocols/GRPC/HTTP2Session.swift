@@ -227,14 +227,14 @@ public final class HTTP2Session {
             handle, _, target, capacity, flags, source, _ in
             guard let target, let flags, let address = source?.pointee.ptr else { return 0 }
             return Unmanaged<HTTP2Stream>.fromOpaque(address)._withUnsafeGuaranteedRef {
-                HTTP2Session.read($0, handle, into: target, capacity, &flags.pointee)
+                HTTP2Session.read($0, handle: handle, into: target, capacity: capacity, flags: &flags.pointee)
             }
         }
     }
 
     private static func read(
-        _ stream: HTTP2Stream, _ handle: OpaquePointer?, into target: UnsafeMutablePointer<UInt8>, _ capacity: Int,
-        _ flags: inout UInt32
+        _ stream: HTTP2Stream, handle: OpaquePointer?, into target: UnsafeMutablePointer<UInt8>, capacity: Int,
+        flags: inout UInt32
     ) -> Int {
         let count = min(capacity, stream.outgoing.count)
         target.update(from: stream.outgoing.view.start, count: count)

@@ -123,7 +123,9 @@ public struct RDBCollectionForm: Sendable {
         string: (inout ByteBuffer) throws(Failure) -> Void,
         bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     ) throws(Failure) -> Bool {
-        guard case .stream(let typeByte) = layout else { return try readElements(&parts, length, string, bytes) }
+        guard case .stream(let typeByte) = layout else {
+            return try readElements(&parts, length: length, string: string, bytes: bytes)
+        }
         return try withoutActuallyEscaping(string) { (string) throws(Failure) in
             try withoutActuallyEscaping(bytes) { (bytes) throws(Failure) in
                 var reader = RDBStreamReader(type: typeByte, string: string, bytes: bytes)
@@ -133,9 +135,9 @@ public struct RDBCollectionForm: Sendable {
     }
 
     private func readElements<Failure: Error>(
-        _ parts: inout NameList, _ length: () throws(Failure) -> Int,
-        _ string: (inout ByteBuffer) throws(Failure) -> Void,
-        _ bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
+        _ parts: inout NameList, length: () throws(Failure) -> Int,
+        string: (inout ByteBuffer) throws(Failure) -> Void,
+        bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     ) throws(Failure) -> Bool {
         var part = ByteBuffer(capacity: 256)
         if case .packed(let format) = layout {

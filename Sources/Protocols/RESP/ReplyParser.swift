@@ -96,13 +96,14 @@ public struct ReplyParser {
             guard let number = double(line) else { return fail(.malformedNumber) }
             return (size, .double(number))
         case UInt8(ascii: "("): return isBigNumber(line) ? (size, .bigNumber(line.array)) : fail(.malformedNumber)
-        case UInt8(ascii: "$"), UInt8(ascii: "!"), UInt8(ascii: "="): return blob(view, type, line, size)
+        case UInt8(ascii: "$"), UInt8(ascii: "!"), UInt8(ascii: "="):
+            return blob(in: view, type: type, line: line, headerSize: size)
         default: return begin(type, line, size)
         }
     }
 
     private mutating func blob(
-        _ view: ByteView, _ type: UInt8, _ line: ByteView, _ headerSize: Int
+        in view: ByteView, type: UInt8, line: ByteView, headerSize: Int
     ) -> (size: Int, value: ReplyValue?)? {
         guard let length = line.canonicalInteger else { return fail(.malformedNumber) }
         if length == -1, type == UInt8(ascii: "$") { return (headerSize, .null) }

@@ -37,7 +37,7 @@ struct ReplyScanner {
     ) -> Outcome {
         while true {
             if bulkBytesLeft > 0 {
-                guard takeBulk(bytes, &at, end, expected) else { return .incomplete }
+                guard takeBulk(bytes, at: &at, end: end, expected: expected) else { return .incomplete }
                 elementsLeft -= 1
             } else {
                 guard at < end else { return .incomplete }
@@ -56,7 +56,7 @@ struct ReplyScanner {
 
     @inline(__always)
     private mutating func takeBulk(
-        _ bytes: UnsafePointer<UInt8>, _ at: inout Int, _ end: Int, _ expected: UnsafePointer<UInt8>?
+        _ bytes: UnsafePointer<UInt8>, at: inout Int, end: Int, expected: UnsafePointer<UInt8>?
     ) -> Bool {
         let taken = min(bulkBytesLeft, end - at)
         if let expected, type == UInt8(ascii: "$") {
@@ -90,12 +90,12 @@ struct ReplyScanner {
         case UInt8(ascii: "_"):
             elementsLeft -= 1
             isNull = true
-        default: return takeLength(type, bytes, start + 1, end)
+        default: return takeLength(type, bytes: bytes, start: start + 1, end: end)
         }
         return true
     }
 
-    private mutating func takeLength(_ type: UInt8, _ bytes: UnsafePointer<UInt8>, _ start: Int, _ end: Int) -> Bool {
+    private mutating func takeLength(_ type: UInt8, bytes: UnsafePointer<UInt8>, start: Int, end: Int) -> Bool {
         let digits = ByteView(start: bytes + start, count: end - start)
         guard let length = digits.canonicalInteger, length >= -1, length < 1 << 40 else { return false }
         if length < 0 {

@@ -14,7 +14,7 @@ import Testing
             ("[FE80::1%Eth0]:65535", "fe80::1%Eth0", 65535, "[fe80::1%Eth0]:65535"),
             ("[::ffff:10.0.0.1]:16380", "::ffff:10.0.0.1", 16380, "[::ffff:10.0.0.1]:16380"),
         ])
-    func parse(_ text: String, _ host: String, _ port: Int, _ description: String) throws {
+    func parse(_ text: String, host: String, port: Int, description: String) throws {
         let address = try PeerAddress(text)
         #expect(address.host == host)
         #expect(address.port == port)

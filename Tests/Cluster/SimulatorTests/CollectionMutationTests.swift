@@ -17,7 +17,7 @@
             let question: String
             let answer: String
 
-            init(_ name: String, _ faults: Faults, _ steps: String, _ question: String, _ answer: String) {
+            init(_ name: String, faults: Faults, steps: String, question: String, answer: String) {
                 description = name
                 self.faults = faults
                 self.question = question
@@ -28,46 +28,55 @@
 
         static let rules = [
             Rule(
-                "a DEL that comes early is remembered", .noPendingClear, "0 HSET k f v; 0>1; 1 DEL k; 1>2", "EXISTS k",
-                "0"),
+                "a DEL that comes early is remembered", faults: .noPendingClear,
+                steps: "0 HSET k f v; 0>1; 1 DEL k; 1>2", question: "EXISTS k",
+                answer: "0"),
             Rule(
-                "an SREM that comes early is remembered", .noPendingClear, "0 SADD k a b; 0>1; 1 SREM k a; 1>2",
-                "SMEMBERS k", "b"),
+                "an SREM that comes early is remembered", faults: .noPendingClear,
+                steps: "0 SADD k a b; 0>1; 1 SREM k a; 1>2",
+                question: "SMEMBERS k", answer: "b"),
             Rule(
-                "an LTRIM waits for the pushes it saw", .noPendingClear, "0 RPUSH k a b c; 0>1; 1 LTRIM k 2 2; 1>2",
-                "LRANGE k 0 -1", "c"),
+                "an LTRIM waits for the pushes it saw", faults: .noPendingClear,
+                steps: "0 RPUSH k a b c; 0>1; 1 LTRIM k 2 2; 1>2",
+                question: "LRANGE k 0 -1", answer: "c"),
             Rule(
-                "an LSET waits for the push it changes", .noPendingClear,
-                "0 RPUSH k a b; 0>1; 1 LSET k 0 x; 1 LPOP k; 1>2", "LRANGE k 0 -1", "b"),
+                "an LSET waits for the push it changes", faults: .noPendingClear,
+                steps: "0 RPUSH k a b; 0>1; 1 LSET k 0 x; 1 LPOP k; 1>2", question: "LRANGE k 0 -1", answer: "b"),
             Rule(
-                "a deadline without its field stays", .dropsOrphanDeadlines,
-                "0 HSET k f v; 0>1; 1 HEXPIRE k 900 FIELDS 1 f; 1>2", "HPERSIST k FIELDS 1 f", "1"),
+                "a deadline without its field stays", faults: .dropsOrphanDeadlines,
+                steps: "0 HSET k f v; 0>1; 1 HEXPIRE k 900 FIELDS 1 f; 1>2", question: "HPERSIST k FIELDS 1 f",
+                answer: "1"),
             Rule(
-                "a write to one type removes the other", .keepsOtherTypes, "1 SADD k a; 0 HSET k f v; sync; 0 HDEL k f",
-                "EXISTS k", "0"),
+                "a write to one type removes the other", faults: .keepsOtherTypes,
+                steps: "1 SADD k a; 0 HSET k f v; sync; 0 HDEL k f",
+                question: "EXISTS k", answer: "0"),
             Rule(
-                "settling does not change which type shows", .settlesContested,
-                "0 SET k v; 1 SADD k a; 0 EXPIRE k 9000; sync; settle", "TYPE k", "set"),
+                "settling does not change which type shows", faults: .settlesContested,
+                steps: "0 SET k v; 1 SADD k a; 0 EXPIRE k 9000; sync; settle", question: "TYPE k", answer: "set"),
             Rule(
-                "an expired value stays while it hides another type", .reclaimsContested,
-                "1 SADD k a; 0 SET k v PX 500; sync; sweep; settle; sweep", "EXISTS k", "0"),
+                "an expired value stays while it hides another type", faults: .reclaimsContested,
+                steps: "1 SADD k a; 0 SET k v PX 500; sync; sweep; settle; sweep", question: "EXISTS k", answer: "0"),
             Rule(
-                "a deleted HyperLogLog keeps its epoch", .noEpoch,
-                "0 PFADD k a; sync; settle; 0 DEL k; 0 PFADD k b; 1 PFADD k c d", "PFCOUNT k", "1"),
+                "a deleted HyperLogLog keeps its epoch", faults: .noEpoch,
+                steps: "0 PFADD k a; sync; settle; 0 DEL k; 0 PFADD k b; 1 PFADD k c d", question: "PFCOUNT k",
+                answer: "1"),
             Rule(
-                "an epoch that the author has forgotten ends no PFADD", .comparesForgottenEpochs,
-                "0 PFADD k a; 0 DEL k; beat; sync; beat; sync; beat; 1>0; 2>0; sweep; 0 PFADD k b", "PFCOUNT k", "1"),
+                "an epoch that the author has forgotten ends no PFADD", faults: .comparesForgottenEpochs,
+                steps: "0 PFADD k a; 0 DEL k; beat; sync; beat; sync; beat; 1>0; 2>0; sweep; 0 PFADD k b",
+                question: "PFCOUNT k", answer: "1"),
             Rule(
-                "an expired field stays until the settle cut has passed", .reclaimsByClock,
-                "0 HSET k g v; 0 HSETEX k PX 500 FIELDS 1 f v; sync; 1 HPERSIST k FIELDS 1 f; sweep", "HLEN k", "2"),
+                "an expired field stays until the settle cut has passed", faults: .reclaimsByClock,
+                steps: "0 HSET k g v; 0 HSETEX k PX 500 FIELDS 1 f v; sync; 1 HPERSIST k FIELDS 1 f; sweep",
+                question: "HLEN k", answer: "2"),
             Rule(
-                "a group passes over no id that may still come", .spansCoverUnseen,
-                "1 XADD k 1 f a; 1 XGROUP CREATE k g 0; sync; 1 XADD k 2 f b; 0 XADD k 3 f c; 0 XREADGROUP GROUP g c STREAMS k >",
-                "XREADGROUP GROUP g c STREAMS k >", "{a}c 2-0 f b"),
+                "a group passes over no id that may still come", faults: .spansCoverUnseen,
+                steps:
+                    "1 XADD k 1 f a; 1 XGROUP CREATE k g 0; sync; 1 XADD k 2 f b; 0 XADD k 3 f c; 0 XREADGROUP GROUP g c STREAMS k >",
+                question: "XREADGROUP GROUP g c STREAMS k >", answer: "{a}c 2-0 f b"),
             Rule(
-                "a consumer keeps no deleted stream", .keepsOvertakenGroups,
-                "0 XADD k 1 f a; 0 XGROUP CREATE k g 0; sync; 0 DEL k; 1 XREADGROUP GROUP g c STREAMS k >; sync",
-                "EXISTS k", "0"),
+                "a consumer keeps no deleted stream", faults: .keepsOvertakenGroups,
+                steps: "0 XADD k 1 f a; 0 XGROUP CREATE k g 0; sync; 0 DEL k; 1 XREADGROUP GROUP g c STREAMS k >; sync",
+                question: "EXISTS k", answer: "0"),
         ]
 
         @Test("A rule left out is caught", arguments: rules, [true, false])

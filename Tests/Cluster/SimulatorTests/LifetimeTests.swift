@@ -24,7 +24,7 @@ struct LifetimeStory: CustomTestStringConvertible, Sendable {
     /// The rule without which the story ends otherwise.
     var rule: Faults = []
 
-    init(_ name: String, _ steps: String, _ value: String, _ milliseconds: Int64?, without rule: Faults = []) {
+    init(_ name: String, steps: String, value: String, milliseconds: Int64?, without rule: Faults = []) {
         self.name = name
         self.steps = steps
         self.value = value

@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct ListSetConflictTests {
     private static func story(_ name: String, _ steps: String, _ list: String) -> Story {
-        Story(name, "0 RPUSH k a b; start; " + steps, "LRANGE k 0 -1", list)
+        Story(name, steps: "0 RPUSH k a b; start; " + steps, question: "LRANGE k 0 -1", answer: list)
     }
 
     static let stories = [

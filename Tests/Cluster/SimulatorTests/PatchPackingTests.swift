@@ -17,8 +17,8 @@
             let sizes: [Int]
             var description: String { story.description }
 
-            init(_ name: String, _ without: Faults, _ steps: String, _ answer: String, sizes: [Int] = [2, 3]) {
-                story = Story(name, steps, "GET k", answer)
+            init(_ name: String, without: Faults, steps: String, answer: String, sizes: [Int] = [2, 3]) {
+                story = Story(name, steps: steps, question: "GET k", answer: answer)
                 self.without = without
                 self.sizes = sizes
             }
@@ -28,37 +28,42 @@
         /// "pack 0 1" lets these nodes take each other for linked, and exchange frames and heartbeats.
         static let rules = [
             Rule(
-                "a pack leaves out what others have overwritten", .packsOverwritten,
-                "away; 0 SETRANGE k 1 aa; 1 SETRANGE k 1 b; 0 fill; pack 0 1", "-ba", sizes: [3]),
+                "a pack leaves out what others have overwritten", without: .packsOverwritten,
+                steps: "away; 0 SETRANGE k 1 aa; 1 SETRANGE k 1 b; 0 fill; pack 0 1", answer: "-ba", sizes: [3]),
             Rule(
-                "a pack adds nothing where a DEL has removed its range", .packsWithoutLast,
-                "away; 0 SETRANGE k 1 a; 0 fill; 0>1; 1 DEL k; pack 0", ""),
+                "a pack adds nothing where a DEL has removed its range", without: .packsWithoutLast,
+                steps: "away; 0 SETRANGE k 1 a; 0 fill; 0>1; 1 DEL k; pack 0", answer: ""),
             Rule(
-                "patches that the absent member may have are not packed", .packsOldPatches,
-                "0 SETRANGE k 0 old; 0>1; away; 1 DEL k; 0 fill; pack 0", "-"),
+                "patches that the absent member may have are not packed", without: .packsOldPatches,
+                steps: "0 SETRANGE k 0 old; 0>1; away; 1 DEL k; 0 fill; pack 0", answer: "-"),
             Rule(
-                "patches that a linked member lacks are not packed", .packsUnshared,
-                "away; 0 SETRANGE k 0 old; 0>1; 1 DEL k; 0 fill; linked 0 1", "-"),
+                "patches that a linked member lacks are not packed", without: .packsUnshared,
+                steps: "away; 0 SETRANGE k 0 old; 0>1; 1 DEL k; 0 fill; linked 0 1", answer: "-"),
             Rule(
-                "APPENDs keep their order", .packsAppendsAcross,
-                "away; 0 APPEND k -a; 0 APPEND k b; 1 APPEND k c; 0 APPEND k d; 0 fill; pack 0 1", "-abcd", sizes: [3]),
+                "APPENDs keep their order", without: .packsAppendsAcross,
+                steps: "away; 0 APPEND k -a; 0 APPEND k b; 1 APPEND k c; 0 APPEND k d; 0 fill; pack 0 1",
+                answer: "-abcd", sizes: [3]),
             Rule(
-                "the absent member's patch stands before a pack", .neverPacks,
-                "away; 0 APPEND k a; 1 APPEND k x; 0 APPEND k b; 0 fill; pack 0", "-ab"),
+                "the absent member's patch stands before a pack", without: .neverPacks,
+                steps: "away; 0 APPEND k a; 1 APPEND k x; 0 APPEND k b; 0 fill; pack 0", answer: "-ab"),
             Rule(
-                "a DEL of a part of a pack removes none of it", .neverPacks,
-                "away; 0 SETRANGE k 1 a; 0>1; 1 DEL k; 0 fill; pack 0", "-a"),
+                "a DEL of a part of a pack removes none of it", without: .neverPacks,
+                steps: "away; 0 SETRANGE k 1 a; 0>1; 1 DEL k; 0 fill; pack 0", answer: "-a"),
         ]
 
         @Test("A rule holds by frames and by states, and is needed", arguments: rules, [false, true])
         func rule(rule: Rule, byStates: Bool) {
             for members in rule.sizes {
-                #expect(outcome(rule.story, members, [], byStates) == [rule.story.answer], "\(members) members")
-                #expect(outcome(rule.story, members, rule.without, false) != [rule.story.answer], "\(members) members")
+                #expect(
+                    outcome(rule.story, members: members, faults: [], byStates: byStates) == [rule.story.answer],
+                    "\(members) members")
+                #expect(
+                    outcome(rule.story, members: members, faults: rule.without, byStates: false) != [rule.story.answer],
+                    "\(members) members")
             }
         }
 
-        private func outcome(_ story: Story, _ members: Int, _ faults: Faults, _ byStates: Bool) -> Set<String> {
+        private func outcome(_ story: Story, members: Int, faults: Faults, byStates: Bool) -> Set<String> {
             var regions = Regions(members, without: faults)
             for step in story.steps { regions.playPacking(step) }
             if byStates { regions.exchangeStates() } else { regions.synchronize() }

@@ -77,8 +77,8 @@ import Testing
             let schedule: @Sendable (QuotaWorld, QuotaWorld.Quota) -> Void
 
             init(
-                _ name: String, _ fault: QuotaFaults, _ quota: String,
-                _ schedule: @escaping @Sendable (QuotaWorld, QuotaWorld.Quota) -> Void
+                _ name: String, fault: QuotaFaults, quota: String,
+                schedule: @escaping @Sendable (QuotaWorld, QuotaWorld.Quota) -> Void
             ) {
                 description = name
                 self.fault = fault
@@ -113,12 +113,14 @@ import Testing
         }
 
         static let rules = [
-            Rule("only free tokens are given", [.givesSpentTokens, .ignoresDebts], brief) { world, quota in
+            Rule("only free tokens are given", fault: [.givesSpentTokens, .ignoresDebts], quota: brief) {
+                world, quota in
                 world.take(0, quota, 10)
                 world.take(1, quota, 10)
                 world.drain(quota, on: 2, for: 2000)
             },
-            Rule("a gift is on the disk before it leaves", .sendsTransfersUnsynced, budget) { world, quota in
+            Rule("a gift is on the disk before it leaves", fault: .sendsTransfersUnsynced, quota: budget) {
+                world, quota in
                 world.drain(quota, on: 2)
                 world.scenario.part(1, 2)
                 world.drain(quota, on: 0, for: 400, every: 20)
@@ -126,12 +128,19 @@ import Testing
                 world.crashAndStart(1)
                 world.drain(quota, on: 0, 1, 2, for: 4000)
             },
-            Rule("short windows rest after a crash", .noRestAfterCrash, brief, crashAfterAll),
-            Rule("long windows are booked before the reply", .repliesUnsynced, long, crashAfterAll),
-            Rule("a sale is on the disk before the reply", .repliesUnsynced, budget, crashAfterAll),
-            Rule("a node that lost its disk rests", .trustsEmptyDisk, long, wipeAfterAll),
-            Rule("a node that lost its disk has lost its stock", .trustsEmptyDisk, budget, wipeAfterAll),
-            Rule("a deleted budget is marked before it is forgotten", .forgetsBudgetsAtOnce, budget) { world, quota in
+            Rule("short windows rest after a crash", fault: .noRestAfterCrash, quota: brief, schedule: crashAfterAll),
+            Rule(
+                "long windows are booked before the reply", fault: .repliesUnsynced, quota: long,
+                schedule: crashAfterAll),
+            Rule(
+                "a sale is on the disk before the reply", fault: .repliesUnsynced, quota: budget,
+                schedule: crashAfterAll),
+            Rule("a node that lost its disk rests", fault: .trustsEmptyDisk, quota: long, schedule: wipeAfterAll),
+            Rule(
+                "a node that lost its disk has lost its stock", fault: .trustsEmptyDisk, quota: budget,
+                schedule: wipeAfterAll),
+            Rule("a deleted budget is marked before it is forgotten", fault: .forgetsBudgetsAtOnce, quota: budget) {
+                world, quota in
                 for index in 0..<3 { world.call(index, "DECRBY \(quota.name) 10") }
                 world.call(0, "INCRBY \(quota.name) 30")
                 world.pass(100)
@@ -153,33 +162,38 @@ import Testing
                     world.drain(quota, on: index)
                 }
             },
-            Rule("clocks drift", .noDriftMargin, brief) { world, quota in
+            Rule("clocks drift", fault: .noDriftMargin, quota: brief) { world, quota in
                 for index in 0..<3 { world.take(index, quota, 10) }
                 world.pass(8990)
                 world.drain(quota, on: 0, for: 20, every: 1)
             },
-            Rule("fixed windows go by the stamps' clock", .cutsWindowsByWall, "fixed 30 4000 0") { world, quota in
+            Rule("fixed windows go by the stamps' clock", fault: .cutsWindowsByWall, quota: "fixed 30 4000 0") {
+                world, quota in
                 world.cluster.slots[1].clock.skewMilliseconds -= 2500
                 world.pass(4000 - world.cluster.now % 4000 + 3500)
                 for index in [0, 2] { world.take(index, quota, 10) }
                 world.pass(1000)
                 world.drain(quota, on: 1, for: 1500)
             },
-            Rule("a newcomer waits for all members", .admitsNewcomerAtOnce, long) { world, quota in
+            Rule("a newcomer waits for all members", fault: .admitsNewcomerAtOnce, quota: long) { world, quota in
                 world.isolate(2)
                 world.drain(quota, on: 2)
                 world.cluster.start(3, seeds: [0])
                 world.pass(5000)
                 world.drain(quota, on: 0, 1, 3, for: 2000)
             },
-            Rule("a newcomer leaves unused what was spent before", .ignoresDebts, long) { world, quota in
+            Rule("a newcomer leaves unused what was spent before", fault: .ignoresDebts, quota: long) { world, quota in
                 world.drain(quota, on: 0, 1, 2)
                 world.cluster.start(3, seeds: [0])
                 world.drain(quota, on: 3, for: 4000)
             },
-            Rule("a node without a majority stops", .noIsolation, "sliding 30 500 0", expelLiving),
-            Rule("the members wait until it has", .retiresAtOnce, "sliding 30 500 0", expelLiving),
-            Rule("an inherited share rests", .inheritsUnrested, brief, expelLiving),
+            Rule(
+                "a node without a majority stops", fault: .noIsolation, quota: "sliding 30 500 0", schedule: expelLiving
+            ),
+            Rule(
+                "the members wait until it has", fault: .retiresAtOnce, quota: "sliding 30 500 0", schedule: expelLiving
+            ),
+            Rule("an inherited share rests", fault: .inheritsUnrested, quota: brief, schedule: expelLiving),
         ]
 
         @Test("A rule left out is caught", arguments: rules, [true, false])

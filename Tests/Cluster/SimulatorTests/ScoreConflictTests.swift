@@ -3,7 +3,7 @@ import Testing
 
 @Suite struct ScoreConflictTests {
     private static func story(_ name: String, _ steps: String, _ score: String) -> Story {
-        Story(name, "0 ZADD k 10 m 1 other; start; " + steps, "ZSCORE k m", score)
+        Story(name, steps: "0 ZADD k 10 m 1 other; start; " + steps, question: "ZSCORE k m", answer: score)
     }
 
     static let stories = [
@@ -22,7 +22,9 @@ import Testing
             "the last ZADD of a MULTI decides", "0 ZADD k GT 900 m; 1 MULTI; 1 ZADD k GT 20 m; 1 ZADD k 15 m; 1 EXEC",
             "15"),
         story("in a script", "0 ZADD k GT 900 m; 1 EVAL redis.call('ZADD',KEYS[1],'GT',20,'m') 1 k", "900"),
-        Story("both make the key", "0 ZADD k GT 900 m; 1 ZADD k GT 20 m 50 n", "ZRANGE k 0 -1", "n m"),
+        Story(
+            "both make the key", steps: "0 ZADD k GT 900 m; 1 ZADD k GT 20 m 50 n", question: "ZRANGE k 0 -1",
+            answer: "n m"),
     ]
 
     @Test("All members show the same score", arguments: stories, ConflictTableTests.sizes)

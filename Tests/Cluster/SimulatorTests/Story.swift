@@ -15,7 +15,7 @@ struct Story: Sendable, CustomStringConvertible {
     let question: String
     let answer: String
 
-    init(_ name: String, _ steps: String, _ question: String, _ answer: String) {
+    init(_ name: String, steps: String, question: String, answer: String) {
         description = name
         self.question = question
         self.answer = answer

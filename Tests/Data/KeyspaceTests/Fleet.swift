@@ -380,11 +380,11 @@ struct Fleet {
         shown[origin] = nodes[origin].partition.pointee.latestOwnStamp
         hasBusyStates = hasBusyStates || isBusy
         if isBusy, chance(30) { write(node) }
-        take(state.array, fences, origin, node, adoptsOwnWrites)
+        take(state.array, fences: fences, origin: origin, node: node, adoptsOwnWrites: adoptsOwnWrites)
     }
 
     private mutating func take(
-        _ state: [UInt8], _ fences: VersionVector, _ origin: Int, _ node: Int, _ adoptsOwnWrites: Bool
+        _ state: [UInt8], fences: VersionVector, origin: Int, node: Int, adoptsOwnWrites: Bool
     ) {
         nodes[node].bench.now = now + skew[node]
         let receiver = nodes[node]

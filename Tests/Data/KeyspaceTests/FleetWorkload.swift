@@ -67,11 +67,11 @@ extension Fleet {
             return "\(key) element \(String(decoding: element, as: UTF8.self))"
         }
         if handle.type == .set { return "-" }
-        return actOnString(handle, key, die, time, &random)
+        return actOnString(handle, key: key, die: die, time: time, random: &random)
     }
 
     private static func actOnString(
-        _ handle: KeyHandle, _ key: String, _ die: Int, _ time: Int64, _ random: inout SeededRandom
+        _ handle: KeyHandle, key: String, die: Int, time: Int64, random: inout SeededRandom
     ) -> String {
         if die < 40 {
             let value = random.below(100) < 70 ? "\(100 + random.below(6))" : ["txt", "", "1.50"][random.below(3)]

@@ -51,7 +51,9 @@ import Testing
                     let wasThere = tree.remove(expected.remove(at: index))
                     #expect(wasThere, "seed \(seed)")
                 }
-                if step % (countMax / 8 + 1) == 0 { check(tree, expected, &random, "seed \(seed), step \(step)") }
+                if step % (countMax / 8 + 1) == 0 {
+                    check(tree, expected: expected, random: &random, moment: "seed \(seed), step \(step)")
+                }
             }
             while let item = expected.popLast() { _ = tree.remove(item) }
             let rest = (tree.count, tree.footprintBytes)
@@ -60,7 +62,7 @@ import Testing
     }
 
     private func check(
-        _ tree: borrowing OrderedTree, _ expected: [OrderedItem], _ random: inout SeededRandom, _ moment: Comment
+        _ tree: borrowing OrderedTree, expected: [OrderedItem], random: inout SeededRandom, moment: Comment
     ) {
         let count = tree.count
         #expect(count == expected.count, moment)
@@ -103,7 +105,7 @@ extension [OrderedItem] {
                 let place = seed % 2 == 0 ? random.below(names.count + 1) : names.count / 2
                 let left = place > 0 ? names[place - 1] : nil
                 let right = place < names.count ? names[place] : nil
-                write(&name, left, right, stamp, UInt64(step % 5) * 100)
+                write(&name, left: left, right: right, stamp: stamp, number: UInt64(step % 5) * 100)
                 names.insert(name.array, at: place)
             }
             let sorted = names.sorted { $0.lexicographicallyPrecedes($1) }
@@ -113,7 +115,7 @@ extension [OrderedItem] {
     }
 
     private func write(
-        _ name: inout ByteBuffer, _ left: [UInt8]?, _ right: [UInt8]?, _ stamp: Stamp, _ number: UInt64
+        _ name: inout ByteBuffer, left: [UInt8]?, right: [UInt8]?, stamp: Stamp, number: UInt64
     ) {
         (left ?? []).withView { first in
             (right ?? []).withView { second in

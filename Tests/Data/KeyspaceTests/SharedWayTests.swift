@@ -203,7 +203,7 @@ extension Partition {
                 }
             }
             for other in clusters.dropFirst() {
-                if let difference = compare([clusters[0], other], names, now, settles) {
+                if let difference = compare([clusters[0], other], names: names, now: now, exactly: settles) {
                     return "step \(step), \(what): \(difference)"
                 }
             }
@@ -217,7 +217,7 @@ extension Partition {
         return "records \(left.records) in place, \(right.records) \(members[1].way)"
     }
 
-    private func compare(_ clusters: [Cluster], _ names: [[UInt8]], _ now: Int64, _ exactly: Bool) -> String? {
+    private func compare(_ clusters: [Cluster], names: [[UInt8]], now: Int64, exactly: Bool) -> String? {
         for (index, (left, right)) in zip(clusters[0].members, clusters[1].members).enumerated() {
             if left.partition.pointee.versions != right.partition.pointee.versions { return "versions of \(index)" }
             for name in names {

@@ -22,7 +22,7 @@ private struct Keys: ~Copyable {
             entry.initialize(
                 kind: .integer, key: name, valueLength: 8, deadline: nil, stamp: .zero, access: 0)
             entry.integer = Int64(number)
-            table.insert(entry, keyHash(name, seed: table.hashSeed), &arena, .heap)
+            table.insert(entry, hash: keyHash(name, seed: table.hashSeed), arena: &arena, pages: .heap)
             model[number] = entry.address
         }
     }

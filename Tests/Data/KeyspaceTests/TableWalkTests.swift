@@ -23,7 +23,7 @@ private struct Bench: ~Copyable {
             let bytes = Entry.bytesNeeded(key: name.count, value: 0, deadline: false)
             let entry = Entry(address: arena.allocate(bytes))
             entry.initialize(kind: .bytes, key: name, valueLength: 0, deadline: nil, stamp: .zero, access: 0)
-            table.insert(entry, keyHash(name, seed: seed), &arena, .heap)
+            table.insert(entry, hash: keyHash(name, seed: seed), arena: &arena, pages: .heap)
         }
     }
 

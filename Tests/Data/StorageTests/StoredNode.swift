@@ -74,7 +74,7 @@ struct StoredLife {
         writer.writesAhead = random.below(2) == 0
         if writer.durablePosition != log.end { throw Broken("not durable after recovery") }
         model.durable = max(model.durable, log.end)
-        for _ in 0..<steps { try step(directory, &identity, &manifest, &writer) }
+        for _ in 0..<steps { try step(directory, identity: &identity, manifest: &manifest, writer: &writer) }
         if random.below(4) == 0 {
             let end = try writer.finishCleanly()
             model.durable = end
@@ -108,8 +108,8 @@ struct StoredLife {
     }
 
     private mutating func step(
-        _ directory: borrowing DataDirectory<SimDisk>, _ identity: inout IdentityFile<SimDisk>,
-        _ manifest: inout Manifest, _ writer: inout LogWriter<SimDisk>
+        _ directory: borrowing DataDirectory<SimDisk>, identity: inout IdentityFile<SimDisk>,
+        manifest: inout Manifest, writer: inout LogWriter<SimDisk>
     ) throws {
         switch random.below(20) {
         case 0..<12: try append(&writer)

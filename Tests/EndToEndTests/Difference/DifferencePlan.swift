@@ -120,7 +120,7 @@ extension DifferenceRun {
                 let found = try play(batch, offset: history.count)
                 history += batch
                 if let found {
-                    try record(found, history, seed, played, into: &summary)
+                    try record(found, history: history, seed: seed, played: played, into: &summary)
                     break
                 }
                 // The values may differ in a digit now, which later commands would show as something else.
@@ -133,7 +133,7 @@ extension DifferenceRun {
     }
 
     private func record(
-        _ mismatch: Mismatch, _ history: [Step], _ seed: UInt64, _ played: Int, into summary: inout DifferenceSummary
+        _ mismatch: Mismatch, history: [Step], seed: UInt64, played: Int, into summary: inout DifferenceSummary
     ) throws {
         let keys = Set(mismatch.step.keys)
         let related = history.prefix(mismatch.index).filter { !keys.isDisjoint(with: $0.keys) }.suffix(12)

@@ -222,7 +222,9 @@ final class DifferenceRun {
         case .silenced(let commands, let replies):
             // A marker shows how many replies came before it.
             let marker: Command = [Array("ECHO".utf8), Array("end of the silenced commands".utf8)]
-            let (expected, actual) = try both { try self.replies($0, commands + [marker], replies + 1, connection) }
+            let (expected, actual) = try both {
+                try self.replies($0, commands: commands + [marker], count: replies + 1, connection: connection)
+            }
             let found = try? actual.get()
             return found == expected ? nil : mismatch("\(expected)", "\(actual)", "different replies")
         case .closing(let commands):
@@ -267,7 +269,7 @@ final class DifferenceRun {
     }
 
     private func replies(
-        _ endpoint: Endpoint, _ commands: [Command], _ count: Int, _ connection: Int
+        _ endpoint: Endpoint, commands: [Command], count: Int, connection: Int
     ) throws -> [Reply] {
         try endpoint.send(commands, on: connection)
         var all: [Reply] = []

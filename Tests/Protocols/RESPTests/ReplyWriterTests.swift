@@ -11,8 +11,8 @@ private func written(_ version: UInt8, _ body: (inout ReplyWriter) -> Void) -> [
 }
 
 private func expect(
-    _ two: String, _ three: String? = nil, _ comment: Comment? = nil,
-    at location: SourceLocation = #_sourceLocation, _ body: (inout ReplyWriter) -> Void
+    _ two: String, resp3 three: String? = nil, _ comment: Comment? = nil,
+    at location: SourceLocation = #_sourceLocation, body: (inout ReplyWriter) -> Void
 ) {
     #expect(written(2, body) == bytes(two), comment, sourceLocation: location)
     #expect(written(3, body) == bytes(three ?? two), comment, sourceLocation: location)
@@ -40,15 +40,15 @@ private func expect(
             $0.bulk(-7 as Int64)
             $0.bulk("" as String)
         }
-        expect("$-1\r\n", "_\r\n") { $0.null() }
-        expect("*-1\r\n", "_\r\n") { $0.nullArray() }
-        expect(":1\r\n:0\r\n", "#t\r\n#f\r\n") {
+        expect("$-1\r\n", resp3: "_\r\n") { $0.null() }
+        expect("*-1\r\n", resp3: "_\r\n") { $0.nullArray() }
+        expect(":1\r\n:0\r\n", resp3: "#t\r\n#f\r\n") {
             $0.boolean(true)
             $0.boolean(false)
         }
         let digits = "1234567999999999999999999999999999999" as StaticString
-        expect("$37\r\n\(digits)\r\n", "(\(digits)\r\n") { $0.bigNumber(ByteView(digits)) }
-        expect("$25\r\nThis is a verbatim\nstring\r\n", "=29\r\ntxt:This is a verbatim\nstring\r\n") {
+        expect("$37\r\n\(digits)\r\n", resp3: "(\(digits)\r\n") { $0.bigNumber(ByteView(digits)) }
+        expect("$25\r\nThis is a verbatim\nstring\r\n", resp3: "=29\r\ntxt:This is a verbatim\nstring\r\n") {
             $0.verbatim("txt", ByteView("This is a verbatim\nstring"))
         }
     }
@@ -66,7 +66,7 @@ private func expect(
 
     @Test("Aggregates")
     func aggregates() {
-        expect("*3\r\n*6\r\n*3\r\n*2\r\n", "*3\r\n%3\r\n~3\r\n>2\r\n") {
+        expect("*3\r\n*6\r\n*3\r\n*2\r\n", resp3: "*3\r\n%3\r\n~3\r\n>2\r\n") {
             $0.array(3)
             $0.map(3)
             $0.set(3)
@@ -87,7 +87,7 @@ private func expect(
             (-1.7976931348623157e308, "-1.7976931348623157e+308"), (0.30000000000000004, "0.30000000000000004"),
         ])
     func doubles(_ value: Double, _ text: String) {
-        expect("$\(text.utf8.count)\r\n\(text)\r\n", ",\(text)\r\n", "\(value)") { $0.double(value) }
+        expect("$\(text.utf8.count)\r\n\(text)\r\n", resp3: ",\(text)\r\n", "\(value)") { $0.double(value) }
     }
 
     @Test("A length said afterwards moves what was written only as far as its digits need")

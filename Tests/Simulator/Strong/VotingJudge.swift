@@ -103,7 +103,9 @@ public final class VotingJudge {
         }
         if log.commit > seen.commit {
             let isFirst = log.position(at: seen.commit)?.ballot != log.promised
-            for index in seen.commit + 1...log.commit { noteCommit(index, log, keyspace, history) }
+            for index in seen.commit + 1...log.commit {
+                noteCommit(index, log: log, keyspace: keyspace, history: history)
+            }
             seen.commit = log.commit
             if log.isOwner { world.faults.tempt(.committed, machine, oneIn: isFirst ? 1 : 10) }
         }
@@ -126,7 +128,7 @@ public final class VotingJudge {
         history.takeovers.append((log.promised, first, ballots))
     }
 
-    private func noteCommit(_ index: Int, _ log: LogInspection, _ keyspace: KeyspaceID, _ history: History) {
+    private func noteCommit(_ index: Int, log: LogInspection, keyspace: KeyspaceID, history: History) {
         guard let ballot = log.position(at: index)?.ballot else { return }
         if index <= history.chosen.count {
             if history.chosen[index - 1].item.ballot != ballot {

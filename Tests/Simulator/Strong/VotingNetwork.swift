@@ -36,7 +36,7 @@ final class VotingNetwork {
 
     /// Runs `body` at the receiver, after everything sent before on this connection.
     private func transmit(
-        _ connection: Connection, _ from: VotingMachine, _ to: VotingMachine, _ body: @escaping () -> Void
+        _ connection: Connection, from: VotingMachine, to: VotingMachine, body: @escaping () -> Void
     ) {
         let direction = from.node < to.node ? 0 : 1
         connection.arrivals[direction] = max(connection.arrivals[direction], world.now + latency(from, to))
@@ -56,7 +56,7 @@ final class VotingNetwork {
         let connection = Connection(number: connectionCount)
         connections[pair(one.node, other.node)] = connection
         for (from, to) in [(one, other), (other, one)] {
-            transmit(connection, from, to) { [unowned self] in
+            transmit(connection, from: from, to: to) { [unowned self] in
                 guard connection.isOpen else { return }
                 adopted[Self.key(to.node, from.node)] = connection
                 to.drive { $0.linkOpened(LinkEnd(node: from.node, link: connection.number)) }
@@ -111,7 +111,7 @@ final class VotingNetwork {
             return world.fail("unreadable: \(message)")
         }
         let isSplit = world.random.below(50) == 0
-        transmit(connection, from, to) { [unowned self] in
+        transmit(connection, from: from, to: to) { [unowned self] in
             guard adopted[Self.key(node, from.node)] === connection else { return }
             world.trace("\(from.node) → \(node): \(decoded)", level: 2)
             to.drive {

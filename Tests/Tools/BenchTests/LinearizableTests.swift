@@ -6,7 +6,7 @@ import Testing
 @testable import A2Bench
 @testable import A2Linearizability
 
-private func call(_ client: Int, _ operation: Operation, _ start: Int64, _ end: Int64, _ reply: Int64...) -> Call {
+private func call(_ client: Int, _ operation: Operation, start: Int64, end: Int64, reply: Int64...) -> Call {
     Call(client: client, operation: operation, startNanoseconds: start, outcome: .replied(reply, atNanoseconds: end))
 }
 
@@ -25,45 +25,70 @@ private func isLinearizable(_ kind: ObjectKind, _ calls: [Call]) -> Bool? {
 struct OrderSearchTests {
     @Test("A read may miss a write that overlaps it, but not one that has ended")
     func staleRead() {
-        #expect(isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, 5, 20, 0)]) == true)
-        #expect(isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, 11, 20, 0)]) == false)
-        let goesBack = [call(0, .write(1), 0, 100), call(1, .read, 5, 10, 1), call(2, .read, 11, 20, 0)]
+        #expect(
+            isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, start: 5, end: 20, reply: 0)]) == true)
+        #expect(
+            isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, start: 11, end: 20, reply: 0)])
+                == false)
+        let goesBack = [
+            call(0, .write(1), 0, 100), call(1, .read, start: 5, end: 10, reply: 1),
+            call(2, .read, start: 11, end: 20, reply: 0),
+        ]
         #expect(isLinearizable(.register, goesBack) == false)
     }
 
     @Test("A call with an unknown outcome takes effect at most once, and not before its start")
     func unknownOutcome() {
         let open = unknown(0, .increment, 10)
-        #expect(isLinearizable(.counter, [open, call(1, .read, 20, 30, 0), call(1, .read, 40, 50, 1)]) == true)
-        #expect(isLinearizable(.counter, [open, call(1, .read, 20, 30, 2)]) == false)
-        #expect(isLinearizable(.counter, [open, call(1, .read, 0, 5, 1)]) == false)
+        #expect(
+            isLinearizable(
+                .counter,
+                [open, call(1, .read, start: 20, end: 30, reply: 0), call(1, .read, start: 40, end: 50, reply: 1)])
+                == true)
+        #expect(isLinearizable(.counter, [open, call(1, .read, start: 20, end: 30, reply: 2)]) == false)
+        #expect(isLinearizable(.counter, [open, call(1, .read, start: 0, end: 5, reply: 1)]) == false)
     }
 
     @Test("Two holders of a lock, a job delivered twice, a lost job and half a transfer are found")
     func anomalies() {
         let holders = [
-            call(0, .compareAndSwap(from: 0, to: 1), 0, 9, 1), call(1, .compareAndSwap(from: 0, to: 2), 0, 9, 1),
+            call(0, .compareAndSwap(from: 0, to: 1), start: 0, end: 9, reply: 1),
+            call(1, .compareAndSwap(from: 0, to: 2), start: 0, end: 9, reply: 1),
         ]
         #expect(isLinearizable(.lock, holders) == false)
-        let push = call(0, .push(7), 0, 1, 7)
-        #expect(isLinearizable(.queue, [push, call(0, .pop, 2, 9, 7), call(1, .pop, 2, 9, 7)]) == false)
+        let push = call(0, .push(7), start: 0, end: 1, reply: 7)
+        #expect(
+            isLinearizable(
+                .queue, [push, call(0, .pop, start: 2, end: 9, reply: 7), call(1, .pop, start: 2, end: 9, reply: 7)])
+                == false)
         #expect(isLinearizable(.queue, [push, call(1, .pop, 2, 9)]) == false)
-        let transfer = call(0, .transfer(from: 0, to: 1, amount: 5, allowsDebt: true), 0, 9, -5, 5, 0)
-        #expect(isLinearizable(.accounts, [transfer, call(1, .read, 1, 8, -5, 0, 0)]) == false)
+        let transfer = call(
+            0, .transfer(from: 0, to: 1, amount: 5, allowsDebt: true), start: 0, end: 9, reply: -5, reply: 5, reply: 0)
+        #expect(
+            isLinearizable(.accounts, [transfer, call(1, .read, start: 1, end: 8, reply: -5, reply: 0, reply: 0)])
+                == false)
     }
 
     @Test("A job that was popped for a disconnected client may return, once")
     func putBack() {
-        let calls = [call(0, .push(7), 0, 1, 7), unknown(1, .pop, 2), call(0, .pop, 3, 4), call(0, .pop, 5, 6, 7)]
+        let calls = [
+            call(0, .push(7), start: 0, end: 1, reply: 7), unknown(1, .pop, 2), call(0, .pop, 3, 4),
+            call(0, .pop, start: 5, end: 6, reply: 7),
+        ]
         #expect(isLinearizable(.queue, calls) == false)
         #expect(isLinearizable(.queue, calls + [unknown(1, .putBack, 2)]) == true)
-        #expect(isLinearizable(.queue, calls + [unknown(1, .putBack, 2), call(0, .pop, 7, 8, 7)]) == false)
+        #expect(
+            isLinearizable(.queue, calls + [unknown(1, .putBack, 2), call(0, .pop, start: 7, end: 8, reply: 7)])
+                == false)
     }
 
     @Test("A push with an unknown outcome explains an element, once") func unknownPush() {
-        let calls = [unknown(0, .push(7), 0), unknown(1, .push(8), 0), call(2, .push(9), 1, 2, 7, 9)]
+        let calls = [
+            unknown(0, .push(7), 0), unknown(1, .push(8), 0), call(2, .push(9), start: 1, end: 2, reply: 7, reply: 9),
+        ]
         #expect(isLinearizable(.queue, calls) == true)
-        #expect(isLinearizable(.queue, calls + [call(2, .read, 3, 4, 7, 9, 7)]) == false)
+        #expect(
+            isLinearizable(.queue, calls + [call(2, .read, start: 3, end: 4, reply: 7, reply: 9, reply: 7)]) == false)
     }
 
     @Test("Many clients with many unknown outcomes get a verdict", arguments: [ObjectKind.queue, .accounts, .register])
@@ -99,7 +124,8 @@ struct OrderSearchTests {
         for (object, call) in running.values { recorder.record(call, on: object) }
         for (object, calls) in recorder.contents.calls {
             #expect(isLinearizable(kind, calls) == true, "\(object)")
-            #expect(isLinearizable(kind, calls + [call(0, .read, 2000, 2001, -1)]) == false, "\(object)")
+            #expect(
+                isLinearizable(kind, calls + [call(0, .read, start: 2000, end: 2001, reply: -1)]) == false, "\(object)")
         }
     }
 
@@ -114,11 +140,13 @@ struct OrderSearchTests {
                 preconditionFailure("a call lasts for at most four others")
             }
             let end = number * 100 + Int64(random.below(400))
-            calls.append(call(client, .increment, freeAt[client] + 1, end, number))
+            calls.append(call(client, .increment, start: freeAt[client] + 1, end: end, reply: number))
             freeAt[client] = end
         }
         #expect(isLinearizable(.counter, calls) == true)
-        calls[300] = call(calls[300].client, .increment, calls[300].startNanoseconds, calls[300].endNanoseconds, 300)
+        calls[300] = call(
+            calls[300].client, .increment, start: calls[300].startNanoseconds, end: calls[300].endNanoseconds,
+            reply: 300)
         #expect(isLinearizable(.counter, calls) == false)
     }
 }

@@ -119,14 +119,14 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         let path = directory.file("dump.rdb")
         let writer = try RDBWriter(
             ByteTarget(path: path, keepsChecksum: true), version: version, nowMilliseconds: 1_800_000_000_000)
-        func write(_ name: String, _ value: String, _ database: Int, _ deadline: Int64?) throws {
+        func write(_ name: String, value: String, database: Int, deadline: Int64?) throws {
             try bytes(name).withView { name in
                 try bytes(value).withView { try writer.string(name, $0, database: database, deadline: deadline) }
             }
         }
-        try write("a", "12", 0, nil)
-        try write("b", String(repeating: "xyz", count: 300), 3, 1_900_000_000_000)
-        try write("", "", 3, nil)
+        try write("a", value: "12", database: 0, deadline: nil)
+        try write("b", value: String(repeating: "xyz", count: 300), database: 3, deadline: 1_900_000_000_000)
+        try write("", value: "", database: 3, deadline: nil)
         try writer.finish()
         let good = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
         let expected = ["0 a=12 -1", "3 b=\(String(repeating: "xyz", count: 300)) 1900000000000", "3 = -1"]

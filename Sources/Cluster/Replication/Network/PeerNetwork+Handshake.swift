@@ -55,7 +55,7 @@ extension PeerNetwork {
     }
 
     /// Handles input until both ends have authenticated.
-    func open(_ link: PeerLink, _ sealed: SealedConnection, _ bytes: inout ByteBuffer, _ now: Moment) {
+    func open(_ link: PeerLink, sealed: SealedConnection, bytes: inout ByteBuffer, now: Moment) {
         while !link.isClosing, let step = sealed.takeOpening(&bytes) {
             switch step {
             case .send: continue
@@ -115,7 +115,7 @@ extension PeerNetwork {
         case .send(let answer): link.send(answer)
         case .unrelated: introduce(link)
         case .introduced(let theirs): receive(theirs, link, now)
-        case .established(let peer, let welcome): establish(link, peer, welcome, now)
+        case .established(let peer, let welcome): establish(link, peer: peer, welcome: welcome, now: now)
         case .refused(let refusal, let isTheirs, let answer):
             if let answer { link.send(answer) }
             if !isTheirs, refusal.code == .oneself, case .hello(let hello) = message {
@@ -165,7 +165,7 @@ extension PeerNetwork {
         complain(target, isTheirs ? "a peer refused the link: \(text)" : text)
     }
 
-    private func establish(_ link: PeerLink, _ peer: EstablishedPeer, _ welcome: LinkMessage?, _ now: Moment) {
+    private func establish(_ link: PeerLink, peer: EstablishedPeer, welcome: LinkMessage?, now: Moment) {
         let replica = peer.identity.replica
         if let reason = reasonAgainst(peer, link, now) {
             link.send(.refuse(Refusal(.busy, reason)))

@@ -19,7 +19,8 @@ extension PeerNetwork {
             case .probe(let helper, let sequence, let about):
                 let link = links.first { $0.isEstablished && $0.peer?.replica == helper }
                 link?.send(.probe(sequence: sequence, about: about))
-            case .changed(let peer, let former, let condition): noteCondition(peer, former, condition, now)
+            case .changed(let peer, let former, let condition):
+                noteCondition(of: peer, from: former, to: condition, now: now)
             case .refuted:
                 notify(.wasAbsent)
                 log(
@@ -32,7 +33,7 @@ extension PeerNetwork {
         closeFormerGenerations(now)
     }
 
-    private func noteCondition(_ peer: Replica, _ former: PeerCondition, _ condition: PeerCondition, _ now: Moment) {
+    private func noteCondition(of peer: Replica, from former: PeerCondition, to condition: PeerCondition, now: Moment) {
         let name = members.current(peer)?.label ?? "node \(peer)"
         // Silence does not prove that a node has stopped, and an operator who reads "dead" expels it.
         func phrase(_ state: PeerCondition) -> String { state == .dead ? "unreachable" : state.name }

@@ -231,7 +231,7 @@ extension PeerNetwork {
         setClock(now)
         noteLife(of: link, now)
         guard let sealed = link.sealed else { return takeMessages(&bytes, link, now) }
-        open(link, sealed, &bytes, now)
+        open(link, sealed: sealed, bytes: &bytes, now: now)
         do { try sealed.open(&bytes) } catch { return fail(link, "\(error)") }
         takeMessages(&sealed.incoming.pointee, link, now)
     }

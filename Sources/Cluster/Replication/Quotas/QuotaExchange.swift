@@ -170,7 +170,9 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         return replicator.executor.holdingQuotas(
             key.key.withView { Slots.partition(of: $0) }, withholds: withholdsTransfers
         ) {
-            $0.withQuota(key, coordinator, steadyMilliseconds: now.monotonicMilliseconds, context, body)
+            $0.withQuota(
+                key, coordinator: coordinator, steadyMilliseconds: now.monotonicMilliseconds, context: context,
+                body: body)
         }
     }
 

@@ -53,7 +53,11 @@ extension Replicator {
             prefetcher.prepare(rest, partitions, locking)
             do throws(FrameCodec.Failure) {
                 let frame = try FrameCodec.decode(rest, upTo: network.settings.readableLevel)
-                guard accept(frame.header, frame.records, rest.slice(0, frame.byteCount), link, now) else { return nil }
+                guard
+                    accept(
+                        frame.header, records: frame.records, bytes: rest.slice(0, frame.byteCount), link: link,
+                        now: now)
+                else { return nil }
                 rest = rest.dropFirst(frame.byteCount)
             } catch {
                 guard error == .incomplete else {
@@ -73,7 +77,7 @@ extension Replicator {
     /// Inlined, because each function that uses the executor looks up its generic type first.
     @inline(always)
     private func accept(
-        _ header: FrameHeader, _ records: ByteView, _ bytes: ByteView, _ link: PeerLink, _ now: Moment
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, link: PeerLink, now: Moment
     ) -> Bool {
         network.counters.framesReceived &+= 1
         link.receiving.framesReceived &+= 1
@@ -84,21 +88,21 @@ extension Replicator {
         guard network.holdings.receives(header.partition) else { return true }
         if network.isTooFarAhead(header.stamp, now) {
             network.counters.framesAhead &+= 1
-            hold(header, bytes, link, now)
+            hold(header, bytes: bytes, link: link, now: now)
             return true
         }
         if header.isGrouped, held.barriers.stop(header, records: records),
             !executor.versions(header.partition).covers(header.stamp)
         {
-            hold(header, bytes, link, now)
+            hold(header, bytes: bytes, link: link, now: now)
             return true
         }
-        return apply(header, records, bytes, link, now)
+        return apply(header, records: records, bytes: bytes, link: link, now: now)
     }
 
     @inline(always)
     private func apply(
-        _ header: FrameHeader, _ records: ByteView, _ bytes: ByteView, _ link: PeerLink, _ now: Moment
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, link: PeerLink, now: Moment
     ) -> Bool {
         var header = header
         if network.faults.contains(.ignoresPrevious) {
@@ -116,7 +120,7 @@ extension Replicator {
             link.receiving.appliedMilliseconds = now.monotonicMilliseconds
         case .gap:
             network.counters.gaps &+= 1
-            hold(header, bytes, link, now)
+            hold(header, bytes: bytes, link: link, now: now)
             // The base of a filling partition closes the gap; see `Moves`.
             if !held.isBehindBarrier(partition: header.partition, origin: header.origin),
                 !network.holdings.filling.subtracting(network.holdings.based).contains(header.partition)
@@ -124,7 +128,7 @@ extension Replicator {
                 need(header.partition, link, renews: false, now)
             }
         case .waitsForCut:
-            hold(header, bytes, link, now)
+            hold(header, bytes: bytes, link: link, now: now)
         case .fork:
             network.counters.forks &+= 1
             log(
@@ -148,7 +152,7 @@ extension Replicator {
         return true
     }
 
-    private func hold(_ header: FrameHeader, _ bytes: ByteView, _ link: PeerLink, _ now: Moment) {
+    private func hold(_ header: FrameHeader, bytes: ByteView, link: PeerLink, now: Moment) {
         if !held.insert(bytes, header) {
             // The frame is dropped; any state requested from now on includes it.
             need(header.partition, link, renews: true, now)

@@ -38,7 +38,7 @@ public struct StateJoin: Sendable {
         let epoch = max(mine.cell.epoch, theirs.cell.epoch)
         mine.cell.join(epoch: epoch, in: here)
         theirs.cell.join(epoch: epoch, in: there)
-        let sides = Sides(self, mine, theirs, key)
+        let sides = Sides(self, mine: mine, theirs: theirs, key: key)
         var joined = KeyState()
         joined.modified = max(mine.modified, theirs.modified)
         joined.cell = sides.joinedCell()
@@ -58,7 +58,7 @@ private struct Sides {
     /// Writes up to this stamp by replicas that `high` knows form the past. Zero if the sides share none.
     let past: Stamp
 
-    init(_ join: StateJoin, _ mine: KeyState, _ theirs: KeyState, _ key: DatabaseKey) {
+    init(_ join: StateJoin, mine: KeyState, theirs: KeyState, key: DatabaseKey) {
         self.key = key
         var mineUpTo = mine.namelessUpTo(join.here.settleCut)
         var theirsUpTo = theirs.namelessUpTo(join.there.settleCut)

@@ -99,7 +99,8 @@ extension Partition {
             context.announceDetail(database, key)
             context.announcements.append(.written(database: database, key: key.array))
         }
-        context.notify(ofFields ? .hash : .expired, ofFields ? "hexpired" : "expired", database, key)
+        context.notify(
+            ofFields ? .hash : .expired, event: ofFields ? "hexpired" : "expired", database: database, key: key)
     }
 
     /// Call after replacing a collection's table. The sweep also empties expired ones and those another type hides.

@@ -4,7 +4,7 @@ import A2CRDT
 
 extension ExecutionContext {
     @inline(__always)
-    public mutating func notify(_ kind: KeyEvents, _ event: StaticString, _ database: Int, _ key: ByteView) {
+    public mutating func notify(_ kind: KeyEvents, event: StaticString, database: Int, key: ByteView) {
         guard audience.events.contains(kind), database < Limits.databasesMax else { return }
         announcements.append(.event(event, kind, database: database, key: key.array))
     }
@@ -18,7 +18,7 @@ extension KeyHandle {
 
     @inline(never)
     private func notifyNow(_ kind: KeyEvents, _ event: StaticString) {
-        context.pointee.notify(kind, event, database, place.key)
+        context.pointee.notify(kind, event: event, database: database, key: place.key)
     }
 
     /// DEL with its event.
@@ -70,16 +70,19 @@ struct PeerEvents {
         for (key, existed, events) in changes {
             let exists = isThere(key, context.nowMilliseconds)
             key.key.withView { name in
-                if exists, !existed { context.notify(.new, "new", key.database, name) }
-                for event in events where exists { context.notify(event.kind, event.name, key.database, name) }
-                if existed, !exists { context.notify(.generic, "del", key.database, name) }
+                if exists, !existed { context.notify(.new, event: "new", database: key.database, key: name) }
+                for event in events where exists {
+                    context.notify(event.kind, event: event.name, database: key.database, key: name)
+                }
+                if existed, !exists { context.notify(.generic, event: "del", database: key.database, key: name) }
             }
         }
     }
 
     private func isThere(_ key: DatabaseKey, _ nowMilliseconds: Int64) -> Bool {
         key.key.withView {
-            partition.pointee.shownType(key.database, $0, partition.pointee.hash(of: $0), nowMilliseconds)
+            partition.pointee.shownType(
+                database: key.database, key: $0, hash: partition.pointee.hash(of: $0), nowMilliseconds: nowMilliseconds)
         } != nil
     }
 }

@@ -94,7 +94,7 @@ extension Entry {
 extension UnsafeMutablePointer<Collection> {
     /// An empty collection. The caller points the entry at it.
     @inline(__always)
-    static func allocate(_ type: ValueType, _ database: Int, _ owner: Entry, _ partition: inout Partition) -> Self {
+    static func allocate(_ type: ValueType, database: Int, owner: Entry, partition: inout Partition) -> Self {
         // Readers of the system databases expect an entry for every cell.
         let packing = database < Limits.databasesMax ? partition.collections.packing : .off
         // In the heap, those that are open only until they settle would leave holes between the closed ones.

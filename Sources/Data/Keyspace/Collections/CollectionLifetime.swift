@@ -152,7 +152,11 @@ struct CollectionLifetime {
             guard deadline ?? .max <= partition.pointee.draftStamp.unixMilliseconds else { return }
         }
         collection.pointee.mayHaveMarks = true
-        if !isPartlyExpired, !isBirth || position == nil, writePlainly(marks, position, isBirth, deadline) { return }
+        if !isPartlyExpired, !isBirth || position == nil,
+            writePlainly(marks, position: position, isBirth: isBirth, deadline: deadline)
+        {
+            return
+        }
         marks.compose([.markCollection(isBirth: isBirth, deadline: deadline)])
     }
 
@@ -178,7 +182,7 @@ struct CollectionLifetime {
         if !marks.write(record, position) { marks.compose([.clear]) }
     }
 
-    private func writePlainly(_ marks: KeyHandle, _ position: SlotPosition?, _ isBirth: Bool, _ deadline: Int64?)
+    private func writePlainly(_ marks: KeyHandle, position: SlotPosition?, isBirth: Bool, deadline: Int64?)
         -> Bool
     {
         var record = PlainRecord(marks.place)

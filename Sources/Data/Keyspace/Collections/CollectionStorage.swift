@@ -98,7 +98,9 @@ struct CollectionStorage: ~Copyable {
         var entries: [Entry] = []
         let before = packed.footprintBytes + table.bucketBytes
         packed.removeAll(where: matches) { entries.append($0.allocate(&partition)) }
-        for entry in entries { table.insert(entry, hash(of: entry.key), &partition.arena, partition.pages) }
+        for entry in entries {
+            table.insert(entry, hash: hash(of: entry.key), arena: &partition.arena, pages: partition.pages)
+        }
         partition.ownedBytes += packed.footprintBytes + table.bucketBytes - before
         return entries
     }

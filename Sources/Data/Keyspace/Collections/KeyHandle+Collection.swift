@@ -175,7 +175,7 @@ extension KeyHandle {
         // Other nodes may still have elements and a deadline that this node reclaimed with the expired key.
         deleteCollections()
         let collection = partition.pointee.makeCollection(
-            type, database, name, hash, access: context.pointee.access.initialWord)
+            type, database: database, key: name, hash: hash, access: context.pointee.access.initialWord)
         partition.pointee.touch(collection)
         partitionDraft.flush(collection)
         return CollectionHandle(key: self, collection: collection)
@@ -205,7 +205,7 @@ extension UnsafeMutablePointer<Partition> {
         -> UnsafeMutablePointer<Collection>
     {
         let collection = pointee.makeCollection(
-            place.type, place.database, place.key, pointee.hash(of: place.key),
+            place.type, database: place.database, key: place.key, hash: pointee.hash(of: place.key),
             access: context.pointee.access.initialWord)
         pointee.touch(collection)
         return collection

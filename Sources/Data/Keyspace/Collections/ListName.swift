@@ -22,14 +22,18 @@ public enum ListName {
         from end: ListEnd = .right
     ) {
         // Another region may push onto the same end of the empty list.
-        if left == nil, right == nil, end == .left { return compose(&name, .empty, before, stamp, number) }
+        if left == nil, right == nil, end == .left {
+            return compose(into: &name, prefix: .empty, side: before, stamp: stamp, number: number)
+        }
         let shared = sharedBytes(left, right)
         var leftDepth = shared
         var rightDepth = shared
         while true {
-            compose(&name, left?.slice(0, leftDepth) ?? .empty, behind, stamp, number)
+            compose(
+                into: &name, prefix: left?.slice(0, leftDepth) ?? .empty, side: behind, stamp: stamp, number: number)
             if isBetween(name.view, left, right) { return }
-            compose(&name, right?.slice(0, rightDepth) ?? .empty, before, stamp, number)
+            compose(
+                into: &name, prefix: right?.slice(0, rightDepth) ?? .empty, side: before, stamp: stamp, number: number)
             if isBetween(name.view, left, right) { return }
             let leftNext = next(left, leftDepth)
             let rightNext = next(right, rightDepth)
@@ -43,7 +47,7 @@ public enum ListName {
     /// Writes the name of an element of an imported list, numbered from 0. Every node that imports the same list
     /// generates the same names.
     public static func write(to name: inout ByteBuffer, number: UInt64) {
-        compose(&name, .empty, behind, .zero, number)
+        compose(into: &name, prefix: .empty, side: behind, stamp: .zero, number: number)
     }
 
     /// The length of the neighbours' common steps, which prefix every name between them.
@@ -69,7 +73,7 @@ public enum ListName {
     }
 
     private static func compose(
-        _ name: inout ByteBuffer, _ prefix: ByteView, _ side: UInt8, _ stamp: Stamp, _ number: UInt64
+        into name: inout ByteBuffer, prefix: ByteView, side: UInt8, stamp: Stamp, number: UInt64
     ) {
         name.removeAll()
         name.append(prefix)

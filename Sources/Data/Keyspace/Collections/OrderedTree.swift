@@ -210,11 +210,13 @@ struct OrderedTree: ~Copyable {
     /// Visits the items at these positions, optionally in reverse, until `body` returns false.
     func visit(_ places: Range<Int>, reversed: Bool = false, _ body: (OrderedItem) -> Bool) {
         precondition(places.lowerBound >= 0 && places.upperBound <= count, "places \(places) of \(count)")
-        if let root, !places.isEmpty { _ = Self.visit(root, count, places, reversed, body) }
+        if let root, !places.isEmpty {
+            _ = Self.visit(root, total: count, places: places, reversed: reversed, body: body)
+        }
     }
 
     private static func visit(
-        _ node: TreeNode, _ total: Int, _ places: Range<Int>, _ reversed: Bool, _ body: (OrderedItem) -> Bool
+        _ node: TreeNode, total: Int, places: Range<Int>, reversed: Bool, body: (OrderedItem) -> Bool
     ) -> Bool {
         if node.isLeaf {
             for step in 0..<places.count {
@@ -232,7 +234,11 @@ struct OrderedTree: ~Copyable {
             if skipped < below {
                 let taken = min(left, below - skipped)
                 let first = reversed ? below - skipped - taken : skipped
-                if !visit(branch.pointee.node, below, first..<first + taken, reversed, body) { return false }
+                if !visit(
+                    branch.pointee.node, total: below, places: first..<first + taken, reversed: reversed, body: body)
+                {
+                    return false
+                }
                 left -= taken
             }
             skipped = max(skipped &- below, 0)

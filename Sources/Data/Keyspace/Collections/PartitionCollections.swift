@@ -85,7 +85,7 @@ extension Partition {
 
     /// The key's collection of this type. A missing one is created, and dropped again if it stays empty.
     mutating func makeCollection(
-        _ type: ValueType, _ database: Int, _ key: ByteView, _ hash: UInt64, access: UInt32
+        _ type: ValueType, database: Int, key: ByteView, hash: UInt64, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
         if let found = values(database, key, hash).owner(of: type) {
             return found.openCollection(database: database, &self)
@@ -104,7 +104,8 @@ extension Partition {
         _ type: ValueType, _ database: Int, _ key: ByteView, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
         let owner = Entry.allocateOwner(key: key, valueLength: 8, deadline: nil, stamp: .zero, access: access, &self)
-        let collection = UnsafeMutablePointer<Collection>.allocate(type, database, owner, &self)
+        let collection = UnsafeMutablePointer<Collection>.allocate(
+            type, database: database, owner: owner, partition: &self)
         owner.collection = collection
         collections.count += 1
         if type == .quota { quotas.counts.keys += 1 }

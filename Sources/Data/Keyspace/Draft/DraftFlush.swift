@@ -168,7 +168,8 @@ extension PartitionDraft {
                     : slot.entry.collection
                 guard old.hasHistories(after: partition.pointee.settleCut) || dependencies != nil else { return }
                 let new = partition.pointee.makeCollection(
-                    old.pointee.type, flush.database, slot.entry.key, partition.pointee.hash(of: slot.entry.key),
+                    old.pointee.type, database: flush.database, key: slot.entry.key,
+                    hash: partition.pointee.hash(of: slot.entry.key),
                     access: slot.entry.access)
                 partition.pointee.touch(new)
                 new.pointee.mayHaveHistories = true

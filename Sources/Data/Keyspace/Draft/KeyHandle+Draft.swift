@@ -34,13 +34,15 @@ extension KeyHandle {
     func draft(_ position: SlotPosition?, _ kind: Entry.Kind, valueLength: Int, deadline: Int64?) -> UInt32 {
         _ = partition.pointee.stampForWrite(&context.pointee)
         guard let position else {
-            let entry = newEntry(kind, valueLength, deadline, context.pointee.access.initialWord)
+            let entry = newEntry(
+                kind: kind, valueLength: valueLength, deadline: deadline, access: context.pointee.access.initialWord)
             partition.pointee.hang(entry, table, hash)
             return note(entry, old: nil)
         }
         let present = position.entry
-        if present.isDrafted { return redraft(position, kind, valueLength, deadline) }
-        let entry = newEntry(kind, valueLength, deadline, accessWord(after: present))
+        if present.isDrafted { return redraft(at: position, kind: kind, valueLength: valueLength, deadline: deadline) }
+        let entry = newEntry(
+            kind: kind, valueLength: valueLength, deadline: deadline, access: accessWord(after: present))
         if present.isGone { table.pointee.countGone(present, -1) }
         partition.pointee.countDeadline(table, hash, from: present.hasDeadline, to: deadline)
         position.point(at: entry)
@@ -48,7 +50,7 @@ extension KeyHandle {
     }
 
     private func redraft(
-        _ position: SlotPosition, _ kind: Entry.Kind, _ valueLength: Int, _ deadline: Int64?
+        at position: SlotPosition, kind: Entry.Kind, valueLength: Int, deadline: Int64?
     ) -> UInt32 {
         let present = position.entry
         let number = present.draftNumber
@@ -57,7 +59,8 @@ extension KeyHandle {
         if key.pointee.old?.address == present.address {
             present.isDrafted = false
             present.stamp = key.pointee.oldStamp
-            let entry = newEntry(kind, valueLength, deadline, accessWord(after: present))
+            let entry = newEntry(
+                kind: kind, valueLength: valueLength, deadline: deadline, access: accessWord(after: present))
             partition.pointee.countDeadline(table, hash, from: present.hasDeadline, to: deadline)
             position.point(at: entry)
             entry.isDrafted = true
@@ -70,7 +73,7 @@ extension KeyHandle {
         return number
     }
 
-    private func newEntry(_ kind: Entry.Kind, _ valueLength: Int, _ deadline: Int64?, _ access: UInt32) -> Entry {
+    private func newEntry(kind: Entry.Kind, valueLength: Int, deadline: Int64?, access: UInt32) -> Entry {
         partition.pointee.allocate(
             kind: kind, key: name, valueLength: valueLength, deadline: deadline, stamp: .zero, access: access)
     }

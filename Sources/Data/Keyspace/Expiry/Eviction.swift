@@ -26,7 +26,7 @@ public struct EvictionCandidate {
         key.withView { name in
             guard partition.handle(CellPlace(database: database, key: name), context).delete() else { return }
             context.pointee.evictedKeys &+= 1
-            context.pointee.notify(.evicted, "evicted", database, name)
+            context.pointee.notify(.evicted, event: "evicted", database: database, key: name)
         }
     }
 }
@@ -67,7 +67,8 @@ public struct EvictionSampler {
                         if entry.valueType.rules.limitsWrites { return }
                         if policy.considersVolatileOnly, !entry.hasDeadline { return }
                         sampled += 1
-                        let score = score(entry, partition.replica, context.access, &context.random)
+                        let score = score(
+                            entry, replica: partition.replica, clock: context.access, random: &context.random)
                         if score > best?.score ?? 0 {
                             best = EvictionCandidate(
                                 partition: partition.index, database: database, key: entry.key.array, score: score)
@@ -83,7 +84,7 @@ public struct EvictionSampler {
     }
 
     private func score(
-        _ entry: Entry, _ replica: Replica, _ clock: AccessClock, _ random: inout SeededRandom
+        _ entry: Entry, replica: Replica, clock: AccessClock, random: inout SeededRandom
     ) -> UInt64 {
         // Keys last written here go first: a node evicts its own writes before those of its peers.
         let own: UInt64 = entry.stamp.replica == replica ? 1 : 0

@@ -37,8 +37,8 @@ public final class ExpiredRemoval {
 
     /// Selects from one bucket. Returns the next bucket's position, or nil after the last.
     func selectExpired(
-        _ partition: inout Partition, _ selection: ExpiredSelection, _ database: Int, from position: UInt64,
-        _ context: inout ExecutionContext
+        in partition: inout Partition, selection: ExpiredSelection, database: Int, from position: UInt64,
+        context: inout ExecutionContext
     ) -> UInt64? {
         let now = context.nowMilliseconds
         let hasExpiringHashes = partition.collections.expiringHashes > 0
@@ -55,15 +55,18 @@ public final class ExpiredRemoval {
                 hashes.append(entry.collection)
             }
         }
-        for (entry, end) in keys { selectKey(&partition, entry, end: end, database, selection, &context) }
+        for (entry, end) in keys {
+            selectKey(
+                in: &partition, entry: entry, end: end, database: database, selection: selection, context: &context)
+        }
         for hash in hashes { selectFields(&partition, of: hash, selection, &context) }
         return next
     }
 
     /// An expired value that hides other types is removed only together with them.
     private func selectKey(
-        _ partition: inout Partition, _ entry: Entry, end: Int64, _ database: Int, _ selection: ExpiredSelection,
-        _ context: inout ExecutionContext
+        in partition: inout Partition, entry: Entry, end: Int64, database: Int, selection: ExpiredSelection,
+        context: inout ExecutionContext
     ) {
         let now = context.nowMilliseconds
         var values = [entry]
@@ -104,7 +107,8 @@ public final class ExpiredRemoval {
                 let end = order.pointee.tree[order.pointee.tree.count - 1].entry.effectiveDeadline,
                 partition.causal.mayRemove(owner, end: end, selection, now)
             else { return }
-            return selectKey(&partition, owner, end: end, database, selection, &context)
+            return selectKey(
+                in: &partition, entry: owner, end: end, database: database, selection: selection, context: &context)
         }
         var fields: [DatabaseKey] = []
         // Take the latest ones, because fields that wait for an unreachable member accumulate at the front.
@@ -168,7 +172,8 @@ public final class ExpiredRemoval {
                 || partition.collections.expiringHashes > 0 && partition.tables[database].count > 0
             {
                 buckets += 1
-                next = selectExpired(&partition, selection, database, from: position, &context)
+                next = selectExpired(
+                    in: &partition, selection: selection, database: database, from: position, context: &context)
             }
             position = next ?? 0
             if next == nil { database += 1 }

@@ -16,7 +16,7 @@ extension Partition {
     @inline(__always)
     mutating func hang(_ entry: Entry, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64) {
         let before = table.pointee.bucketBytes
-        table.pointee.insert(entry, hash, &arena, pages)
+        table.pointee.insert(entry, hash: hash, arena: &arena, pages: pages)
         let change = table.pointee.bucketBytes - before
         if change != 0 { countBuckets(change, of: table) }
         if names != nil { noteName(of: entry, in: table) }
@@ -53,8 +53,8 @@ extension Partition {
     /// Frees an expired key if it is causally stable. Nothing is replicated, because every node does the same.
     @inline(never)
     mutating func reclaimExpired(
-        _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64,
-        _ context: inout ExecutionContext
+        at position: SlotPosition, table: UnsafeMutablePointer<Table>, hash: UInt64,
+        context: inout ExecutionContext
     ) {
         if position.entry.kind == .collection, !position.entry.isClosed, position.entry.collection.pointee.isTouched {
             return

@@ -73,7 +73,8 @@ final class ExpirySweep {
             let selected = partition.removal.selected.count
             sweepBucket(&partition, now, &context)
             if selects {
-                _ = partition.removal.selectExpired(&partition, .overdue, sweptDatabase, from: start, &context)
+                _ = partition.removal.selectExpired(
+                    in: &partition, selection: .overdue, database: sweptDatabase, from: start, context: &context)
             }
             reclaimed += partition.removal.selected.count - selected
             left -= 1

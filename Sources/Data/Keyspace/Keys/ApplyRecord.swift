@@ -40,7 +40,7 @@ extension PlainRecord {
     /// observed it. True if there is no value. This decides for entries and for packed cells.
     @inline(__always)
     func replaces<Author: Observation>(
-        _ old: Stamp?, _ stamp: Stamp, _ author: borrowing Author, _ partition: UnsafeMutablePointer<Partition>
+        _ old: Stamp?, stamp: Stamp, author: borrowing Author, partition: UnsafeMutablePointer<Partition>
     ) -> Bool {
         guard let old else { return true }
         guard clears, old < stamp else { return false }
@@ -62,37 +62,41 @@ extension KeyHandle {
     /// `block` optionally holds the record's value; its reference passes to the key.
     @inline(__always)
     func apply<Author: Observation>(
-        _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?,
+        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?,
         block: CountedBlock? = nil
     ) -> Bool {
-        if record.lifetime != nil { return applyWithLifetime(record, stamp, author, position) }
+        if record.lifetime != nil { return applyWithLifetime(record, stamp: stamp, author: author, position: position) }
         if let entry = position?.entry {
             if entry.isUnsettled {
-                if entry.kind == .marked { return replaceMarked(record, stamp, author, position, block) }
+                if entry.kind == .marked {
+                    return replaceMarked(record, stamp: stamp, author: author, position: position, block: block)
+                }
                 guard entry.kind == .counter, !isStandalone else { return false }
                 if extendRun(entry, record, stamp) { return true }
-                return applyToCounter(record, stamp, author, position, block)
+                return applyToCounter(record, stamp: stamp, author: author, position: position, block: block)
             }
             if record.isSetOrDelete {
-                guard record.replaces(entry.stamp, stamp, author, partition) else { return false }
-                replaceAll(position, record, stamp, block)
+                guard record.replaces(entry.stamp, stamp: stamp, author: author, partition: partition) else {
+                    return false
+                }
+                replaceAll(at: position, record: record, stamp: stamp, block: block)
                 return true
             }
         } else if record.isSetOrDelete {
-            replaceAll(nil, record, stamp, block)
+            replaceAll(at: nil, record: record, stamp: stamp, block: block)
             return true
         }
         if isStandalone { return add(record, stamp, position) }
-        return applyToCounter(record, stamp, author, position, block)
+        return applyToCounter(record, stamp: stamp, author: author, position: position, block: block)
     }
 
     /// SET and DEL: replaces the previous state entirely.
     @inline(always)
     private func replaceAll(
-        _ position: SlotPosition?, _ record: PlainRecord, _ stamp: Stamp, _ block: CountedBlock?
+        at position: SlotPosition?, record: PlainRecord, stamp: Stamp, block: CountedBlock?
     ) {
         if record.setsBase {
-            putPlain(record.value, record.deadline, stamp, position, block: block)
+            putPlain(record.value, deadline: record.deadline, stamp: stamp, position: position, block: block)
         } else if let position {
             partition.pointee.discard(position, table, hash)
         }
@@ -102,7 +106,7 @@ extension KeyHandle {
 
     @inline(never)
     private func applyWithLifetime<Author: Observation>(
-        _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?
+        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?
     ) -> Bool {
         if record.setsBase { return false }
         var value = MarkedValue()
@@ -113,7 +117,7 @@ extension KeyHandle {
             value = MarkedValue(plain: entry, isSettled: entry.stamp <= partition.pointee.settleCut)
         } else if entry != nil || record.place.part == .element {
             if isStandalone || entry?.kind == .general { return false }
-            return applyToCounter(record, stamp, author, position, nil)
+            return applyToCounter(record, stamp: stamp, author: author, position: position, block: nil)
         }
         if record.clears || record.increments || record.resetCount > 0 { return false }
         if value.isSetSettled, stamp <= value.winner?.dot ?? .zero { return false }
@@ -125,21 +129,21 @@ extension KeyHandle {
     /// SET and DEL of a marked value.
     @inline(never)
     private func replaceMarked<Author: Observation>(
-        _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?,
-        _ block: CountedBlock?
+        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?,
+        block: CountedBlock?
     ) -> Bool {
         let author = copy author
         guard let entry = position?.entry, record.clears, !record.increments, record.resetCount == 0,
             entry.stamp < stamp, MarkedValue(entry).isRemoved(by: { author.covers($0) })
         else { return false }
-        replaceAll(position, record, stamp, block)
+        replaceAll(at: position, record: record, stamp: stamp, block: block)
         return true
     }
 
     /// Stores a value that needs no history.
     @inline(__always)
     func putPlain(
-        _ value: ByteView, _ deadline: Int64?, _ stamp: Stamp, _ position: SlotPosition?, block: CountedBlock? = nil
+        _ value: ByteView, deadline: Int64?, stamp: Stamp, position: SlotPosition?, block: CountedBlock? = nil
     ) {
         if block == nil, value.count < Limits.sharedValueBytesMin {
             let entry = shape(position, kind: .bytes, valueLength: value.count, deadline: deadline, stamp: stamp)
@@ -208,8 +212,8 @@ extension KeyHandle {
     /// The remaining cases: converting a number to a counter, starting a run, and applying resets.
     @inline(never)
     private func applyToCounter<Author: Observation>(
-        _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?,
-        _ block: CountedBlock?
+        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?,
+        block: CountedBlock?
     ) -> Bool {
         let settleCut = partition.pointee.settleCut
         if let entry = position?.entry, entry.hasDeadline, partition.pointee.hasSettledPast(entry) { return false }
@@ -228,7 +232,7 @@ extension KeyHandle {
             guard counter.baseDot.isZero else { return false }
             guard let number = record.value.canonicalInteger else {
                 guard counter.isBlank, !record.increments, counter.modified == stamp else { return false }
-                replaceAll(position, record, stamp, block)
+                replaceAll(at: position, record: record, stamp: stamp, block: block)
                 return true
             }
             counter.setBase(number, dot: stamp, deadline: record.deadline)
@@ -257,7 +261,7 @@ extension KeyHandle {
             // It may have settled completely since it was last accessed.
             return counter.modified > settleCut || counter.settle(settleCut)
         }
-        if record.replaces(entry.stamp, .distantFuture, author, partition) {
+        if record.replaces(entry.stamp, stamp: .distantFuture, author: author, partition: partition) {
             counter.modified = entry.stamp
             return true
         }

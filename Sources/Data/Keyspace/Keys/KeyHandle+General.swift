@@ -178,7 +178,9 @@ extension KeyState {
             return
         }
         if let compact = state.compact {
-            compact.value.withView { handle.putPlain($0, compact.deadline, compact.dot, position) }
+            compact.value.withView {
+                handle.putPlain($0, deadline: compact.deadline, stamp: compact.dot, position: position)
+            }
             return
         }
         let waits = !isStandalone && state.modified > settleCut

@@ -70,7 +70,9 @@ extension KeyHandle {
     @inline(__always)
     func write(_ record: PlainRecord, _ position: SlotPosition?, block: CountedBlock? = nil) -> Bool {
         let stamp = partition.pointee.stampForWrite(&context.pointee)
-        guard partition.writesPlainRecords, apply(record, stamp, SeenAll(), position, block: block) else {
+        guard partition.writesPlainRecords,
+            apply(record, stamp: stamp, author: SeenAll(), position: position, block: block)
+        else {
             return false
         }
         announceChange()
@@ -191,7 +193,7 @@ extension KeyHandle {
                 if let deadline { setDeadline(entry, deadline) }
                 return entry
             }
-            return replace(position, kind, valueLength, deadline, stamp)
+            return replace(at: position, kind: kind, valueLength: valueLength, deadline: deadline, stamp: stamp)
         }
         let entry = partition.pointee.allocate(
             kind: kind, key: name, valueLength: valueLength, deadline: deadline, stamp: stamp,
@@ -202,7 +204,7 @@ extension KeyHandle {
 
     @inline(never)
     private func replace(
-        _ position: SlotPosition, _ kind: Entry.Kind, _ valueLength: Int, _ deadline: Int64?, _ stamp: Stamp
+        at position: SlotPosition, kind: Entry.Kind, valueLength: Int, deadline: Int64?, stamp: Stamp
     ) -> Entry {
         let old = position.entry
         noteAccess(old)

@@ -105,7 +105,7 @@ extension KeyHandle {
         if !entry.isDrafted { table.pointee.setGone(entry, isBehindCollection || !isVisible) }
         if isVisible { return isBehindCollection ? nil : position }
         if entry.hasDeadline {
-            partition.pointee.reclaimExpired(position, table, hash, &context.pointee)
+            partition.pointee.reclaimExpired(at: position, table: table, hash: hash, context: &context.pointee)
         } else if isStandalone, !entry.isDrafted {
             // Without peers, nothing needs the history of a removed key.
             partition.pointee.discard(position, table, hash)

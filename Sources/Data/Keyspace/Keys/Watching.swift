@@ -6,7 +6,7 @@ extension Partition {
     public mutating func watch(client: UInt64, database: Int, key: ByteView, _ context: inout ExecutionContext) {
         let hash = hash(of: key)
         // A key that has already expired is watched as absent.
-        let type = shownType(database, key, hash, context.nowMilliseconds)
+        let type = shownType(database: database, key: key, hash: hash, nowMilliseconds: context.nowMilliseconds)
         watches.add(client: client, database: database, key: key, type: type)
     }
 
@@ -17,11 +17,11 @@ extension Partition {
     /// Whether a key this client watches was written, or has expired, since it was watched.
     public mutating func watchFailed(client: UInt64, _ context: inout ExecutionContext) -> Bool {
         watches.failed(client: client) { database, key in
-            shownType(database, key, hash(of: key), context.nowMilliseconds)
+            shownType(database: database, key: key, hash: hash(of: key), nowMilliseconds: context.nowMilliseconds)
         }
     }
 
-    func shownType(_ database: Int, _ key: ByteView, _ hash: UInt64, _ nowMilliseconds: Int64) -> ValueType? {
+    func shownType(database: Int, key: ByteView, hash: UInt64, nowMilliseconds: Int64) -> ValueType? {
         if collections.mayBeContested { return values(database, key, hash).shownValue(at: nowMilliseconds)?.valueType }
         return values(database, key, hash).first { !$0.isExpired(at: nowMilliseconds) }?.entry.valueType
     }

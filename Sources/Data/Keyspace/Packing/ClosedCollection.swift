@@ -63,7 +63,8 @@ struct ClosedCollection {
         let flags = flags
         let type = type
         let (marks, cells) = parts
-        let collection = UnsafeMutablePointer<Collection>.allocate(type, database, owner, &partition)
+        let collection = UnsafeMutablePointer<Collection>.allocate(
+            type, database: database, owner: owner, partition: &partition)
         collection.pointee.latest = owner.stamp
         collection.pointee.isWrittenHere = flags & Self.flagWrittenHere != 0
         collection.pointee.mayHaveHistories = flags & Self.flagHistories != 0

@@ -71,7 +71,7 @@ public struct ClosedHash {
         record.set(text, deadline: nil)
         guard offset != nil || cells.count < packing.smallFieldsMax,
             !owner.hasDeadline || owner.deadlineMilliseconds > stamp.unixMilliseconds,
-            record.replaces(offset.map { cells.stamp(at: $0) }, stamp, SeenAll(), partition),
+            record.replaces(offset.map { cells.stamp(at: $0) }, stamp: stamp, author: SeenAll(), partition: partition),
             put(PackedCell(name: name, stamp: stamp, text: text), over: offset, bytesMax: packing.closedBytesMax)
         else { return nil }
         if offset == nil { partition.pointee.resurrectedKeys.noteInsert(stamp) }

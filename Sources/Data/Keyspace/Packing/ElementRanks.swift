@@ -100,7 +100,7 @@ struct ElementRanks {
     func visit(_ places: Range<Int>, reversed: Bool, loose body: (Entry) -> Bool, packed: (PackedCell) -> Bool) {
         precondition(places.lowerBound >= 0 && places.upperBound <= count, "places \(places) of \(count)")
         if looseCount == 0 { return collection.pointee.storage.packed.visit(places, reversed: reversed, packed) }
-        guard packedCount == 0 else { return visitBoth(places, reversed, body, packed) }
+        guard packedCount == 0 else { return visitBoth(places, reversed: reversed, body: body, packed: packed) }
         collection.pointee.order?.pointee.tree.visit(places, reversed: reversed) { body($0.entry) }
     }
 
@@ -122,7 +122,7 @@ struct ElementRanks {
 
     @inline(never)
     private func visitBoth(
-        _ places: Range<Int>, _ reversed: Bool, _ body: (Entry) -> Bool, _ packed: (PackedCell) -> Bool
+        _ places: Range<Int>, reversed: Bool, body: (Entry) -> Bool, packed: (PackedCell) -> Bool
     ) {
         var looseLeft = looseCount(before: places.lowerBound)..<looseCount(before: places.upperBound)
         let packedPlaces = places.lowerBound - looseLeft.lowerBound..<places.upperBound - looseLeft.upperBound

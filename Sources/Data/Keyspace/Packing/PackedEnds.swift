@@ -47,7 +47,10 @@ struct PackedEnds {
         let scratch = context.pointee.placedScratch
         var record = PlainRecord(collection.place(ofElement: head.name(body: scratch, scratch)))
         record.clears = true
-        guard record.replaces(old, partition.pointee.stampForWrite(&context.pointee), SeenAll(), partition) else {
+        guard
+            record.replaces(
+                old, stamp: partition.pointee.stampForWrite(&context.pointee), author: SeenAll(), partition: partition)
+        else {
             return false
         }
         partition.pointee.resurrectedKeys.noteVanishing(old)

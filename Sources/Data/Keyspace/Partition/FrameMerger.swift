@@ -142,7 +142,7 @@ struct FrameMerger {
 
     @inline(__always)
     private func apply(_ record: PlainRecord, to key: KeyHandle) -> Bool {
-        guard key.apply(record, frame.stamp, frame, key.slot) else { return false }
+        guard key.apply(record, stamp: frame.stamp, author: frame, position: key.slot) else { return false }
         key.announceChange()
         return true
     }
@@ -270,7 +270,8 @@ struct FrameMerger {
         if record.place.isInCollection, record.place.part == .element, rewritePacked(record) { return true }
         let key = partition.handle(record.place, context)
         let position = key.slot
-        return isInSnapshot(position?.entry.stamp) || key.apply(record, frame.stamp, SeenAll(), position)
+        return isInSnapshot(position?.entry.stamp)
+            || key.apply(record, stamp: frame.stamp, author: SeenAll(), position: position)
     }
 
     @inline(never)

@@ -21,19 +21,23 @@ extension Partition {
     public mutating func visitKeys(
         database: Int, from position: UInt64, nowMilliseconds: Int64, _ body: (WalkedKey) -> Void
     ) -> UInt64? {
-        tables[database].visit(position) { show($0.entry, database, nowMilliseconds, body) }
+        tables[database].visit(position) {
+            show($0.entry, database: database, nowMilliseconds: nowMilliseconds, body: body)
+        }
     }
 
     /// Visits all keys of the bucket that contains a random position.
     public mutating func sampleKeys(
         database: Int, at position: UInt64, nowMilliseconds: Int64, _ body: (WalkedKey) -> Void
     ) {
-        _ = tables[database].visitBucket(with: position) { show($0.entry, database, nowMilliseconds, body) }
+        _ = tables[database].visitBucket(with: position) {
+            show($0.entry, database: database, nowMilliseconds: nowMilliseconds, body: body)
+        }
     }
 
     @inline(__always)
     private func show(
-        _ entry: Entry, _ database: Int, _ nowMilliseconds: Int64, _ body: (WalkedKey) -> Void
+        _ entry: Entry, database: Int, nowMilliseconds: Int64, body: (WalkedKey) -> Void
     ) {
         guard let type = visibleType(entry, database, nowMilliseconds) else { return }
         body(WalkedKey(name: entry.key, type: type))

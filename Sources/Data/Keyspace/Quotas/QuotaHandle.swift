@@ -69,7 +69,7 @@ public struct QuotaHandle {
                 ?? QuotaRule(.sliding, limit: 1 << 20, windowMilliseconds: QuotaRule.unbookedMillisecondsMax)
         else { preconditionFailure("a rule within the limits is refused") }
         let account = QuotaAccount(DatabaseKey(key.place), hash: key.hash, rule)
-        restore(account, booking, roster, now)
+        restore(account, booking: booking, roster: roster, now: now)
         key.partition.pointee.quotas.insert(account)
         coordinator.isUsed.store(true, ordering: .relaxed)
         return account
@@ -88,13 +88,13 @@ public struct QuotaHandle {
         }
         let former = account.spending
         let spent = account.spending.meter.spent(now)
-        Self.restore(account, key.quotaLedger.booking(of: roster.own.node), roster, now)
+        Self.restore(account, booking: key.quotaLedger.booking(of: roster.own.node), roster: roster, now: now)
         if account.spending.meter.spent(now) < spent { account.spending = former }
     }
 
     /// Initializes the meter from an earlier process' booking.
     private static func restore(
-        _ account: QuotaAccount, _ booking: QuotaBooking?, _ roster: QuotaRoster, _ now: QuotaTime
+        _ account: QuotaAccount, booking: QuotaBooking?, roster: QuotaRoster, now: QuotaTime
     ) {
         let rule = booking?.rule ?? account.rule
         account.spending = QuotaAccount.Spending()

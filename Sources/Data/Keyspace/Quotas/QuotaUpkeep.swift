@@ -102,9 +102,9 @@ extension UnsafeMutablePointer<Partition> {
     }
 
     public func withQuota<Result>(
-        _ key: DatabaseKey, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64,
-        _ context: UnsafeMutablePointer<ExecutionContext>,
-        _ body: (QuotaHandle) -> Result
+        _ key: DatabaseKey, coordinator: QuotaCoordinator, steadyMilliseconds: Int64,
+        context: UnsafeMutablePointer<ExecutionContext>,
+        body: (QuotaHandle) -> Result
     ) -> Result {
         key.withPlace {
             body(QuotaHandle(anyKey: handle($0, context), coordinator, steadyMilliseconds: steadyMilliseconds))
@@ -132,7 +132,7 @@ extension UnsafeMutablePointer<Partition> {
     ) {
         let (keys, next) = quotaLedgers(from: pointee.quotas.ledgerPosition)
         for key in keys {
-            let lost = withQuota(key, coordinator, steadyMilliseconds: now, context) {
+            let lost = withQuota(key, coordinator: coordinator, steadyMilliseconds: now, context: context) {
                 $0.account.share.hasRule ? $0.writtenOff : 0
             }
             pointee.quotas.writtenOffSoFar &+= Int(lost)
@@ -144,7 +144,9 @@ extension UnsafeMutablePointer<Partition> {
             let account = pointee.quotas.accounts[place]
             let stays =
                 now < account.nextUpkeepMilliseconds
-                || withQuota(account.key, coordinator, steadyMilliseconds: now, context) { $0.keepUp() }
+                || withQuota(account.key, coordinator: coordinator, steadyMilliseconds: now, context: context) {
+                    $0.keepUp()
+                }
             if !stays { pointee.quotas.remove(at: place) }
             pointee.quotas.upkeepPlace = stays ? place + 1 : place
         }

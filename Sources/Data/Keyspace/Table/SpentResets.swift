@@ -63,7 +63,7 @@ extension SpentResets.Reset {
             return partition.spentResets.insert(dot, of: cell.written(at: entry.stamp))
         }
         let hasExpired = entry.isGone && entry.hasDeadline && partition.collection(of: table) == nil
-        cell.rewrite(position, table, &partition, &context) { handle in
+        cell.rewrite(at: position, table: table, partition: &partition, context: &context) { handle in
             var counter = entry.kind == .counter && !handle.isKeptUnsettled ? CompactCounter(entry) : nil
             counter?.dropReset(dot)
             if let counter, counter.store(at: position, for: handle) {

@@ -206,17 +206,17 @@ struct Table: ~Copyable {
 
     /// Adds an entry that is known to be absent.
     @inline(__always)
-    mutating func insert(_ entry: Entry, _ hash: UInt64, _ arena: inout Arena, _ pages: PageSource) {
+    mutating func insert(_ entry: Entry, hash: UInt64, arena: inout Arena, pages: PageSource) {
         if buckets == nil || count &* 2 >= bucketCount &* Self.entriesPerBucketMax || isMoving {
             makeRoom(&arena, pages)
         }
         guard let bucket = bucket(for: hash) else { preconditionFailure("no buckets after making room") }
-        place(entry, Self.tag(hash), bucket, &arena)
+        place(entry, tag: Self.tag(hash), from: bucket, arena: &arena)
         count += 1
     }
 
     @inline(__always)
-    private func place(_ entry: Entry, _ tag: UInt8, _ first: Bucket, _ arena: inout Arena) {
+    private func place(_ entry: Entry, tag: UInt8, from first: Bucket, arena: inout Arena) {
         var bucket = first
         while true {
             let free = bucket.matches(0)
@@ -332,7 +332,7 @@ struct Table: ~Copyable {
                 for slot in 0..<(bucket.link == nil ? 7 : 6) where bucket.tag(slot) != 0 {
                     let position = SlotPosition(bucket: bucket, slot: slot)
                     let home = Bucket(new + Self.index(self.hash(of: position), bucketCount) * Bucket.bytes)
-                    place(position.entry, bucket.tag(slot), home, &arena)
+                    place(position.entry, tag: bucket.tag(slot), from: home, arena: &arena)
                 }
                 guard let next = bucket.link else { break }
                 if bucket.address != first.address { arena.free(bucket.address, Bucket.bytes) }

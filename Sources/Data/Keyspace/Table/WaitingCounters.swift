@@ -169,7 +169,7 @@ extension WaitingCounters.Place {
                 position.entry.waits = true
                 return partition.waitingCounters.append(written(at: position.entry.stamp))
             }
-            rewrite(position, table, &partition, &context) { handle in
+            rewrite(at: position, table: table, partition: &partition, context: &context) { handle in
                 if !handle.settleCompactly(position) { handle.state.store(for: handle) }
             }
         }
@@ -178,8 +178,8 @@ extension WaitingCounters.Place {
     /// Calls `body` with the handle of a cell, which it stores in another form with the same value.
     @inline(__always)
     func rewrite(
-        _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ partition: inout Partition,
-        _ context: inout ExecutionContext, _ body: (KeyHandle) -> Void
+        at position: SlotPosition, table: UnsafeMutablePointer<Table>, partition: inout Partition,
+        context: inout ExecutionContext, body: (KeyHandle) -> Void
     ) {
         // Copy the name, because its entry is about to be freed.
         context.text.removeAll()

@@ -83,7 +83,7 @@ final class JoinedCollection {
     func replace(_ joiner: inout StateJoiner, _ context: UnsafeMutablePointer<ExecutionContext>) {
         key.key.withView { name in
             let collection = partition.pointee.makeCollection(
-                key.type, key.database, name, partition.pointee.hash(of: name),
+                key.type, database: key.database, key: name, hash: partition.pointee.hash(of: name),
                 access: context.pointee.access.initialWord)
             staged.exchangeCells(with: collection)
             partition.pointee.announce(key.database, name, &context.pointee)

@@ -82,7 +82,7 @@ public struct StateExport: Sendable {
             let written = out.count - start
             if left <= 0 || written >= bytesWanted, written / 2 >= cursor.collectionNameBytes { break }
             left -= 1
-            cursor.step(partition) { write($1, $0, partition, &out) }
+            cursor.step(partition) { write($1, at: $0, partition: partition, to: &out) }
         }
         self.cursor = cursor
         out.append(Tag.endOfSlice)
@@ -108,7 +108,7 @@ public struct StateExport: Sendable {
 
     @inline(__always)
     private func write(
-        _ entry: Entry, _ place: CellPlace, _ partition: UnsafeMutablePointer<Partition>, _ out: inout ByteBuffer
+        _ entry: Entry, at place: CellPlace, partition: UnsafeMutablePointer<Partition>, to out: inout ByteBuffer
     ) {
         let mayBeBack = partition.pointee.resurrectedKeys.mayContain(entry.stamp)
         let stamp = mayBeBack ? partition.pointee.resurrectedKeys.raised : entry.stamp

@@ -42,7 +42,8 @@ struct StateJoiner {
         partition.pointee.causal.clock.observe(document.latestWrite)
         if known.hasApplied(document.head.context) { return .joined(keysChanged: 0) }
         if meetsUnknownReplica { partition.pointee.causal.postponeSettling() }
-        var joiner = StateJoiner(document.head, known, keepsNames: keepsNames, partition, context)
+        var joiner = StateJoiner(
+            head: document.head, known: known, keepsNames: keepsNames, partition: partition, context: context)
         joinCells(&joiner)
         joiner.finish(latestWrite: document.latestWrite)
         return .joined(keysChanged: joiner.keysChanged)
@@ -60,8 +61,8 @@ struct StateJoiner {
     }
 
     init(
-        _ head: StateHead, _ known: StateContext, keepsNames: Bool, _ partition: UnsafeMutablePointer<Partition>,
-        _ context: UnsafeMutablePointer<ExecutionContext>
+        head: StateHead, known: StateContext, keepsNames: Bool, partition: UnsafeMutablePointer<Partition>,
+        context: UnsafeMutablePointer<ExecutionContext>
     ) {
         self.partition = partition
         self.context = context

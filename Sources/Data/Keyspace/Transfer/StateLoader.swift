@@ -31,7 +31,8 @@ public struct StateLoader {
             slices = piece.dropFirst(reader.offset)
             let known = partition.pointee.causal.stateContext
             if !known.hasApplied(reader.head.context) {
-                joiner = StateJoiner(reader.head, known, keepsNames: false, partition, context)
+                joiner = StateJoiner(
+                    head: reader.head, known: known, keepsNames: false, partition: partition, context: context)
             }
         }
         if hasEnd { throw .malformed }

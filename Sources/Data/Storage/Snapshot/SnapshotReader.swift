@@ -60,7 +60,9 @@ public struct SnapshotReader: Sendable {
         try walk.run(upTo: footerOffset)
         blocks = walk.blocks
         var parts: [Int: Part] = [:]
-        for index in blocks.indices { try Self.take(index, blocks[index], into: &parts, bytes, path) }
+        for index in blocks.indices {
+            try Self.take(index, block: blocks[index], into: &parts, bytes: bytes, path: path)
+        }
         for (number, part) in parts where !part.isEnded {
             throw StorageError(.damaged, path, "the end of partition \(number) is missing", advice: Advice.snapshot)
         }
@@ -85,7 +87,7 @@ public struct SnapshotReader: Sendable {
     }
 
     private static func take(
-        _ index: Int, _ block: SnapshotBlock, into parts: inout [Int: Part], _ bytes: ByteView, _ path: String
+        _ index: Int, block: SnapshotBlock, into parts: inout [Int: Part], bytes: ByteView, path: String
     ) throws(StorageError) {
         let number = Int(block.partition)
         var isGood = parts[number, default: Part()].isEnded == false

@@ -10,8 +10,8 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 private let edits: CommandFlags = [flags, .managesUsers, .mayReplicate]
 
 private func row(
-    _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ arguments: StaticString = "",
-    _ summary: StaticString, complexity: StaticString = "O(1)", _ handler: @escaping Handler
+    _ name: StaticString, arity: Int, flags: CommandFlags, arguments: StaticString = "",
+    summary: StaticString, complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: "6.0.0",
@@ -25,52 +25,59 @@ let accessCommands: [Command] = [
         group: "server", complexity: "See each subcommand.",
         subcommands: [
             row(
-                "CAT", -2, [.noScript, .loading, .stale], "[category]",
-                "Names the command categories that rules can refer to, or the commands in one of them.",
-                complexity: "O(N) for the N commands that a2 implements.", aclCategories),
+                "CAT", arity: -2, flags: [.noScript, .loading, .stale], arguments: "[category]",
+                summary: "Names the command categories that rules can refer to, or the commands in one of them.",
+                complexity: "O(N) for the N commands that a2 implements.", handler: aclCategories),
             row(
-                "DELUSER", -3, edits, "username [username ...]",
-                "Removes users and disconnects their clients: on all nodes, unless this node has an aclfile.",
+                "DELUSER", arity: -3, flags: edits, arguments: "username [username ...]",
+                summary: "Removes users and disconnects their clients: on all nodes, unless this node has an aclfile.",
                 complexity: "O(N) for N stored rules.",
-                aclDeleteUser),
+                handler: aclDeleteUser),
             row(
-                "DRYRUN", -4, flags, "username command [arg [arg ...]]",
-                "Checks a command line against a user's permissions. Replies OK or with the reason for denial.",
-                complexity: "O(K*P) for K keys or channels and P patterns of the user.", aclDryRun),
+                "DRYRUN", arity: -4, flags: flags, arguments: "username command [arg [arg ...]]",
+                summary:
+                    "Checks a command line against a user's permissions. Replies OK or with the reason for denial.",
+                complexity: "O(K*P) for K keys or channels and P patterns of the user.", handler: aclDryRun),
             row(
-                "GENPASS", -2, [.noScript, .loading, .stale], "[bits]",
-                "Replies with random bits from the operating system in hexadecimal, 256 by default.", aclNewPassword),
+                "GENPASS", arity: -2, flags: [.noScript, .loading, .stale], arguments: "[bits]",
+                summary: "Replies with random bits from the operating system in hexadecimal, 256 by default.",
+                handler: aclNewPassword),
             row(
-                "GETUSER", 3, flags, "username",
-                "Shows one user's flags, password hashes, and permitted commands, keys and channels.",
-                complexity: "O(N) for a user with N rules.", aclGetUser),
-            row("HELP", 2, [.loading, .stale], "", "Lists the subcommands with their arguments.", aclHelp),
+                "GETUSER", arity: 3, flags: flags, arguments: "username",
+                summary: "Shows one user's flags, password hashes, and permitted commands, keys and channels.",
+                complexity: "O(N) for a user with N rules.", handler: aclGetUser),
             row(
-                "LIST", 2, flags, "", "Shows every user as one line of rules, in the syntax of ACL SETUSER.",
-                complexity: "O(N) for N rules in total.", aclList),
+                "HELP", arity: 2, flags: [.loading, .stale], arguments: "",
+                summary: "Lists the subcommands with their arguments.", handler: aclHelp),
             row(
-                "LOAD", 2, flags.union(.managesUsers), "",
-                "Replaces this node's users with those in its aclfile. An error in the file changes nothing.",
-                complexity: "O(N) for N rules in total.", aclLoad),
+                "LIST", arity: 2, flags: flags, arguments: "",
+                summary: "Shows every user as one line of rules, in the syntax of ACL SETUSER.",
+                complexity: "O(N) for N rules in total.", handler: aclList),
             row(
-                "LOG", -2, flags, "[count | RESET]",
-                "Shows the latest denied commands and failed logins on this node. RESET clears the record.",
-                complexity: "O(N) for N entries.", aclLog),
+                "LOAD", arity: 2, flags: flags.union(.managesUsers), arguments: "",
+                summary: "Replaces this node's users with those in its aclfile. An error in the file changes nothing.",
+                complexity: "O(N) for N rules in total.", handler: aclLoad),
             row(
-                "SAVE", 2, flags.union(.managesUsers), "", "Overwrites this node's aclfile with its current users.",
+                "LOG", arity: -2, flags: flags, arguments: "[count | RESET]",
+                summary: "Shows the latest denied commands and failed logins on this node. RESET clears the record.",
+                complexity: "O(N) for N entries.", handler: aclLog),
+            row(
+                "SAVE", arity: 2, flags: flags.union(.managesUsers), arguments: "",
+                summary: "Overwrites this node's aclfile with its current users.",
                 complexity: "O(N) for N rules in total.",
-                aclSave),
+                handler: aclSave),
             row(
-                "SETUSER", -3, edits, "username [rule [rule ...]]",
-                "Applies rules to a new or existing user: on all nodes, unless this node has an aclfile.",
+                "SETUSER", arity: -3, flags: edits, arguments: "username [rule [rule ...]]",
+                summary: "Applies rules to a new or existing user: on all nodes, unless this node has an aclfile.",
                 complexity: "O(N) for N stored rules.",
-                aclSetUser),
+                handler: aclSetUser),
             row(
-                "USERS", 2, flags, "", "Names the users that this node knows.", complexity: "O(N) for N users.",
-                aclUsers),
+                "USERS", arity: 2, flags: flags, arguments: "", summary: "Names the users that this node knows.",
+                complexity: "O(N) for N users.",
+                handler: aclUsers),
             row(
-                "WHOAMI", 2, [.noScript, .loading, .stale], "",
-                "Names the user that this connection is logged in as.", aclWhoAmI),
+                "WHOAMI", arity: 2, flags: [.noScript, .loading, .stale], arguments: "",
+                summary: "Names the user that this connection is logged in as.", handler: aclWhoAmI),
         ])
 ]
 

@@ -7,8 +7,8 @@ private let own: CommandFlags = [.noScript, .loading, .stale]
 private let others: CommandFlags = [.admin, .noScript, .loading, .stale]
 
 private func row(
-    _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ arguments: StaticString = "", since: StaticString,
-    complexity: StaticString = "O(1)", tips: StaticString = "", _ summary: StaticString, _ handler: @escaping Handler
+    _ name: StaticString, arity: Int, flags: CommandFlags, arguments: StaticString = "", since: StaticString,
+    complexity: StaticString = "O(1)", tips: StaticString = "", summary: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: since,
@@ -23,12 +23,15 @@ let clientCommands: [Command] = [
         group: "connection", complexity: "See each subcommand.",
         subcommands: [
             row(
-                "CACHING", 3, own, "<YES | NO>", since: "6.0.0",
-                "Includes the next command's keys in OPTIN tracking (YES), or excludes them from OPTOUT tracking (NO).",
-                clientCaching),
+                "CACHING", arity: 3, flags: own, arguments: "<YES | NO>", since: "6.0.0",
+                summary:
+                    "Includes the next command's keys in OPTIN tracking (YES), or excludes them from OPTOUT tracking (NO).",
+                handler: clientCaching),
             row(
-                "CAPA", -3, own.union(.allowBusy), "capability [capability ...]", since: "8.0.0",
-                "Declares what the client can handle. REDIRECT shows in CLIENT LIST, but no node redirects a client."
+                "CAPA", arity: -3, flags: own.union(.allowBusy), arguments: "capability [capability ...]",
+                since: "8.0.0",
+                summary:
+                    "Declares what the client can handle. REDIRECT shows in CLIENT LIST, but no node redirects a client."
             ) { call in
                 for index in 2..<call.arguments.count where call.arguments.isWord(index, "redirect") {
                     call.session.acceptsRedirects = true
@@ -36,74 +39,88 @@ let clientCommands: [Command] = [
                 call.reply.ok()
             },
             row(
-                "GETNAME", 2, own, since: "2.6.9",
-                "Replies with the label from CLIENT SETNAME, or null if there is none.", clientGetName),
-            row(
-                "GETREDIR", 2, own, since: "6.0.0",
-                "Reports which client receives this connection's invalidation messages: 0 for itself, -1 if tracking is off.",
-                clientGetRedir
+                "GETNAME", arity: 2, flags: own, since: "2.6.9",
+                summary: "Replies with the label from CLIENT SETNAME, or null if there is none.", handler: clientGetName
             ),
             row(
-                "HELP", 2, [.loading, .stale], since: "5.0.0", "Lists the subcommands with their arguments.",
-                clientHelp),
+                "GETREDIR", arity: 2, flags: own, since: "6.0.0",
+                summary:
+                    "Reports which client receives this connection's invalidation messages: 0 for itself, -1 if tracking is off.",
+                handler: clientGetRedir
+            ),
             row(
-                "ID", 2, own, since: "5.0.0", "Reports the number that identifies this connection on this node.",
-                clientID),
+                "HELP", arity: 2, flags: [.loading, .stale], since: "5.0.0",
+                summary: "Lists the subcommands with their arguments.",
+                handler: clientHelp),
             row(
-                "INFO", 2, own, since: "6.2.0", complexity: "O(N) for N connections to this node.",
+                "ID", arity: 2, flags: own, since: "5.0.0",
+                summary: "Reports the number that identifies this connection on this node.",
+                handler: clientID),
+            row(
+                "INFO", arity: 2, flags: own, since: "6.2.0", complexity: "O(N) for N connections to this node.",
                 tips: "nondeterministic_output",
-                "Replies with this connection's line of CLIENT LIST.", clientInfo),
+                summary: "Replies with this connection's line of CLIENT LIST.", handler: clientInfo),
             row(
-                "KILL", -3, others,
-                "<ip:port | <[ID client-id] | [TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR ip:port] | [LADDR ip:port] | [SKIPME <YES | NO>] | [MAXAGE max-age] | [NAME name] | [IDLE idle-time] | [FLAGS flags] | [LIB-NAME lib-name] | [LIB-VER lib-ver] | [DB db] | [CAPA capa] | [IP ip] ...>>",
+                "KILL", arity: -3, flags: others,
+                arguments:
+                    "<ip:port | <[ID client-id] | [TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR ip:port] | [LADDR ip:port] | [SKIPME <YES | NO>] | [MAXAGE max-age] | [NAME name] | [IDLE idle-time] | [FLAGS flags] | [LIB-NAME lib-name] | [LIB-VER lib-ver] | [DB db] | [CAPA capa] | [IP ip] ...>>",
                 since: "2.4.0", complexity: "O(N) for N connections to this node.",
-                "Disconnects the clients of this node that match all of the given filters. The prefix NOT- inverts a filter.",
-                clientKill),
+                summary:
+                    "Disconnects the clients of this node that match all of the given filters. The prefix NOT- inverts a filter.",
+                handler: clientKill),
             row(
-                "LIST", -2, others,
-                "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE max-age] [NAME name] [IDLE idle-time] [FLAGS flags] [LIB-NAME lib-name] [LIB-VER lib-ver] [DB db] [CAPA capa] [IP ip]",
+                "LIST", arity: -2, flags: others,
+                arguments:
+                    "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE max-age] [NAME name] [IDLE idle-time] [FLAGS flags] [LIB-NAME lib-name] [LIB-VER lib-ver] [DB db] [CAPA capa] [IP ip]",
                 since: "2.4.0", complexity: "O(N) for N connections to this node.",
                 tips: "nondeterministic_output",
-                "Describes the clients of this node, one per line, optionally filtered as for CLIENT KILL.", clientList),
+                summary: "Describes the clients of this node, one per line, optionally filtered as for CLIENT KILL.",
+                handler: clientList),
             row(
-                "NO-EVICT", 3, others, "<ON | OFF>", since: "7.0.0",
-                "With ON, this connection is not disconnected when clients use more than maxmemory-clients.",
-                clientNoEvict),
+                "NO-EVICT", arity: 3, flags: others, arguments: "<ON | OFF>", since: "7.0.0",
+                summary: "With ON, this connection is not disconnected when clients use more than maxmemory-clients.",
+                handler: clientNoEvict),
             row(
-                "NO-TOUCH", 3, own, "<ON | OFF>", since: "7.2.0",
-                "With ON, this connection's commands no longer mark keys as recently used for eviction.", clientNoTouch),
+                "NO-TOUCH", arity: 3, flags: own, arguments: "<ON | OFF>", since: "7.2.0",
+                summary: "With ON, this connection's commands no longer mark keys as recently used for eviction.",
+                handler: clientNoTouch),
             row(
-                "PAUSE", -3, others, "timeout [WRITE | ALL]", since: "2.9.50",
-                "Delays all client commands on this node, or only the writes, for timeout milliseconds.",
-                clientPause),
+                "PAUSE", arity: -3, flags: others, arguments: "timeout [WRITE | ALL]", since: "2.9.50",
+                summary: "Delays all client commands on this node, or only the writes, for timeout milliseconds.",
+                handler: clientPause),
             row(
-                "REPLY", 3, own, "<ON | OFF | SKIP>", since: "3.2.0",
-                "Turns this connection's replies off or on, or suppresses the next one.", clientReply),
+                "REPLY", arity: 3, flags: own, arguments: "<ON | OFF | SKIP>", since: "3.2.0",
+                summary: "Turns this connection's replies off or on, or suppresses the next one.", handler: clientReply),
             row(
-                "SETINFO", 4, own, "<LIB-NAME libname | LIB-VER libver>", since: "7.2.0",
+                "SETINFO", arity: 4, flags: own, arguments: "<LIB-NAME libname | LIB-VER libver>", since: "7.2.0",
                 tips: "request_policy:all_nodes response_policy:all_succeeded",
-                "Records the name or version of the client library, for display in CLIENT LIST.", clientSetInfo),
+                summary: "Records the name or version of the client library, for display in CLIENT LIST.",
+                handler: clientSetInfo),
             row(
-                "SETNAME", 3, own, "connection-name", since: "2.6.9",
+                "SETNAME", arity: 3, flags: own, arguments: "connection-name", since: "2.6.9",
                 tips: "request_policy:all_nodes response_policy:all_succeeded",
-                "Labels this connection in CLIENT LIST and the slow log. An empty name removes the label.",
-                clientSetName),
+                summary: "Labels this connection in CLIENT LIST and the slow log. An empty name removes the label.",
+                handler: clientSetName),
             row(
-                "TRACKING", -3, own,
-                "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
+                "TRACKING", arity: -3, flags: own,
+                arguments:
+                    "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
                 since: "6.0.0",
                 complexity: "O(1) without prefixes. Each PREFIX is compared with the connection's other prefixes.",
-                "Turns on or off the invalidation messages that keep a client's local cache current.", clientTracking),
+                summary: "Turns on or off the invalidation messages that keep a client's local cache current.",
+                handler: clientTracking),
             row(
-                "TRACKINGINFO", 2, own, since: "6.2.0", complexity: "O(N) for N prefixes.",
-                "Shows this connection's tracking flags, redirect target and prefixes.", clientTrackingInfo),
+                "TRACKINGINFO", arity: 2, flags: own, since: "6.2.0", complexity: "O(N) for N prefixes.",
+                summary: "Shows this connection's tracking flags, redirect target and prefixes.",
+                handler: clientTrackingInfo),
             row(
-                "UNBLOCK", -3, others, "client-id [TIMEOUT | ERROR]", since: "5.0.0",
+                "UNBLOCK", arity: -3, flags: others, arguments: "client-id [TIMEOUT | ERROR]", since: "5.0.0",
                 complexity: "O(N) for N connections to this node.",
-                "Ends another client's wait in a blocking command, as a timeout or with an error.", clientUnblock),
+                summary: "Ends another client's wait in a blocking command, as a timeout or with an error.",
+                handler: clientUnblock),
             row(
-                "UNPAUSE", 2, others, since: "6.2.0", complexity: "O(N) for N delayed connections.",
-                "Ends a CLIENT PAUSE before its timeout.", clientUnpause),
+                "UNPAUSE", arity: 2, flags: others, since: "6.2.0", complexity: "O(N) for N delayed connections.",
+                summary: "Ends a CLIENT PAUSE before its timeout.", handler: clientUnpause),
         ])
 ]
 

@@ -13,49 +13,68 @@ let clusterCommands: [Command] = [
         group: "cluster", complexity: "See each subcommand.",
         subcommands: [
             row(
-                "COUNTKEYSINSLOT", .walks, 3, "slot", "Counts the keys of the selected database that hash to a slot.",
-                complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", keysInSlot),
+                "COUNTKEYSINSLOT", flags: .walks, arity: 3, arguments: "slot",
+                summary: "Counts the keys of the selected database that hash to a slot.",
+                complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", handler: keysInSlot),
             row(
-                "GETKEYSINSLOT", .walks, 4, "slot count",
-                "Lists up to count keys of the selected database that hash to a slot.",
-                complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", keysInSlot),
-            row("HELP", [], 2, "", "Lists the subcommands with their arguments.") { $0.replyHelpFromRows() },
+                "GETKEYSINSLOT", flags: .walks, arity: 4, arguments: "slot count",
+                summary: "Lists up to count keys of the selected database that hash to a slot.",
+                complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", handler: keysInSlot),
+            row("HELP", flags: [], arity: 2, arguments: "", summary: "Lists the subcommands with their arguments.") {
+                $0.replyHelpFromRows()
+            },
             row(
-                "INFO", [], 2, "", "Reports the reachable nodes in this region, and whether every slot has one.",
-                information),
-            row("KEYSLOT", [], 3, "key", "Computes which of the 16,384 slots a key belongs to, honoring {hash tags}.") {
+                "INFO", flags: [], arity: 2, arguments: "",
+                summary: "Reports the reachable nodes in this region, and whether every slot has one.",
+                handler: information),
+            row(
+                "KEYSLOT", flags: [], arity: 3, arguments: "key",
+                summary: "Computes which of the 16,384 slots a key belongs to, honoring {hash tags}."
+            ) {
                 $0.reply.integer(Slots.slot(of: $0.arguments[2]))
             },
-            row("LINKS", [], 2, "", "Always fails. Use A2.PEERS to see the links.", refuse),
             row(
-                "MEET", .admin, -4, "ip port [cluster-bus-port]",
-                "Always fails. Start a node with --peer to join it to a cluster.", refuse),
+                "LINKS", flags: [], arity: 2, arguments: "", summary: "Always fails. Use A2.PEERS to see the links.",
+                handler: refuse),
             row(
-                "MYID", [], 2, "", "Replies with the 40 hexadecimal digits that identify this node in CLUSTER NODES.",
-                ownID),
-            row("MYSHARDID", [], 2, "", "Replies like MYID, because each node is a shard of its own.", ownID),
+                "MEET", flags: .admin, arity: -4, arguments: "ip port [cluster-bus-port]",
+                summary: "Always fails. Start a node with --peer to join it to a cluster.", handler: refuse),
             row(
-                "NODES", [], 2, "",
-                "Describes each reachable node in this region on one line, with its address and slots.", nodes),
+                "MYID", flags: [], arity: 2, arguments: "",
+                summary: "Replies with the 40 hexadecimal digits that identify this node in CLUSTER NODES.",
+                handler: ownID),
+            row(
+                "MYSHARDID", flags: [], arity: 2, arguments: "",
+                summary: "Replies like MYID, because each node is a shard of its own.", handler: ownID),
+            row(
+                "NODES", flags: [], arity: 2, arguments: "",
+                summary: "Describes each reachable node in this region on one line, with its address and slots.",
+                handler: nodes),
             Command(
                 name: "PEERS", arity: 2, flags: [.admin, .loading, .stale],
                 summary: "Lists the other members as name|address|state, as a2db does. A2.PEERS shows more.",
                 since: "0.10.0", group: "cluster", complexity: "O(N) for N peers.", handler: listPeers),
-            row("REPLICAS", .admin, 3, "node-id", "Always replies with an empty list, because every node is a master.")
-            { $0.reply.array(0) },
             row(
-                "RESET", [.admin, .noScript], -2, "[HARD | SOFT]",
-                "Always fails. Use A2.LEAVE to remove this node from its cluster.", refuse),
+                "REPLICAS", flags: .admin, arity: 3, arguments: "node-id",
+                summary: "Always replies with an empty list, because every node is a master."
+            ) { $0.reply.array(0) },
             row(
-                "SHARDS", [], 2, "",
-                "Describes each reachable node in this region as a shard, with its address and slots.", shards),
+                "RESET", flags: [.admin, .noScript], arity: -2, arguments: "[HARD | SOFT]",
+                summary: "Always fails. Use A2.LEAVE to remove this node from its cluster.", handler: refuse),
             row(
-                "SLOTS", [], 2, "",
-                "Lists slot ranges, each with the node in this region that clients should prefer for it.", slots),
+                "SHARDS", flags: [], arity: 2, arguments: "",
+                summary: "Describes each reachable node in this region as a shard, with its address and slots.",
+                handler: shards),
             row(
-                "SLOT-STATS", .walks, -4, "<SLOTSRANGE start end | ORDERBY metric [LIMIT count] [ASC | DESC]>",
-                "Counts the keys in each of the slots that CLUSTER SLOTS gives to this node. The only metric is KEY-COUNT.",
-                complexity: "O(N) for N keys in those slots.", slotStatistics),
+                "SLOTS", flags: [], arity: 2, arguments: "",
+                summary: "Lists slot ranges, each with the node in this region that clients should prefer for it.",
+                handler: slots),
+            row(
+                "SLOT-STATS", flags: .walks, arity: -4,
+                arguments: "<SLOTSRANGE start end | ORDERBY metric [LIMIT count] [ASC | DESC]>",
+                summary:
+                    "Counts the keys in each of the slots that CLUSTER SLOTS gives to this node. The only metric is KEY-COUNT.",
+                complexity: "O(N) for N keys in those slots.", handler: slotStatistics),
         ]),
     mode(
         "READONLY", readsAtAnyHolder: true,
@@ -66,8 +85,8 @@ let clusterCommands: [Command] = [
 ]
 
 private func row(
-    _ name: StaticString, _ flags: CommandFlags, _ arity: Int, _ arguments: StaticString, _ summary: StaticString,
-    complexity: StaticString = "O(1)", _ handler: @escaping Handler
+    _ name: StaticString, flags: CommandFlags, arity: Int, arguments: StaticString, summary: StaticString,
+    complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags.union(.stale), arguments: arguments, summary: summary, since: "3.0.0",

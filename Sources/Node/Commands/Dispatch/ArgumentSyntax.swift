@@ -123,7 +123,7 @@ struct ArgumentSyntax {
         var at = 0
         while at < items.count {
             if case .optional(let inner, repeats: true) = items[at], inner.count == 1,
-                repeated(inner[0], endingAt: at, items, starts, &nodes)
+                repeated(inner[0], endingAt: at, items: items, starts: starts, nodes: &nodes)
             {
                 starts.removeLast(starts.count - nodes.count)
                 at += 1
@@ -137,8 +137,8 @@ struct ArgumentSyntax {
 
     /// Marks the nodes before `end` as repeated if `inner` repeats their items.
     private mutating func repeated(
-        _ inner: [SyntaxItem], endingAt end: Int, _ items: [SyntaxItem], _ starts: [Int],
-        _ nodes: inout [ArgumentNode]
+        _ inner: [SyntaxItem], endingAt end: Int, items: [SyntaxItem], starts: [Int],
+        nodes: inout [ArgumentNode]
     ) -> Bool {
         let start = end - inner.count
         guard start >= 0, Array(items[start..<end]) == inner else { return false }

@@ -30,8 +30,8 @@ extension Invocation {
         if isInTransaction { return destination == nil ? reply.nullArray() : reply.null() }
         effect = .block(
             Waiter(
-                session, arguments, protocolVersion: reply.protocolVersion,
-                command ?? Transaction(keeping: self.command, arguments), keys: keys, type,
+                session: session, arguments: arguments, protocolVersion: reply.protocolVersion,
+                command: command ?? Transaction(keeping: self.command, arguments), keys: keys, type: type,
                 timeoutMilliseconds: timeoutMilliseconds, destination: destination))
     }
 

@@ -103,7 +103,7 @@ public struct Invocation: ~Copyable {
 
     @inline(never)
     private func notifyNow(_ kind: KeyEvents, _ event: StaticString, _ index: Int) {
-        context.pointee.notify(kind, event, session.database, arguments[index])
+        context.pointee.notify(kind, event: event, database: session.database, key: arguments[index])
     }
 
     /// Whether the key exists. Counts a hit or a miss, but not an access for eviction.

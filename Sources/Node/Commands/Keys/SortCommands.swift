@@ -158,7 +158,9 @@ private func sort(_ call: inout Invocation, stores: Bool) throws(CommandError) {
         if !request.keepsOrder { try sort(&elements, call, request) }
         elements = Array(elements[places])
     }
-    if let destination = request.destination { return try store(elements, &call, request, destination) }
+    if let destination = request.destination {
+        return try store(elements, call: &call, request: request, destination: destination)
+    }
     call.reply.array(elements.count * max(request.gets.count, 1))
     for element in elements where !call.reply.hasOverflowed {
         element.bytes.withView { element in
@@ -227,7 +229,7 @@ private func sort(
 }
 
 private func store(
-    _ elements: [SortedElement], _ call: inout Invocation, _ request: SortRequest, _ destination: Int
+    _ elements: [SortedElement], call: inout Invocation, request: SortRequest, destination: Int
 ) throws(CommandError) {
     var values = call.boundedList()
     for element in elements {

@@ -7,27 +7,32 @@ import A2RESP
 
 let blockingCommands: [Command] = [
     popOne(
-        "BLPOP", .list, .left,
-        "Takes the head of the first non-empty list among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+        "BLPOP", type: .list, end: .left,
+        summary:
+            "Takes the head of the first non-empty list among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
     ),
     popOne(
-        "BRPOP", .list, .right,
-        "Takes the tail of the first non-empty list among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+        "BRPOP", type: .list, end: .right,
+        summary:
+            "Takes the tail of the first non-empty list among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
     ),
     popOne(
-        "BZPOPMIN", .sortedSet, .left,
-        "Takes the lowest-ranked member of the first non-empty sorted set among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+        "BZPOPMIN", type: .sortedSet, end: .left,
+        summary:
+            "Takes the lowest-ranked member of the first non-empty sorted set among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
     ),
     popOne(
-        "BZPOPMAX", .sortedSet, .right,
-        "Takes the highest-ranked member of the first non-empty sorted set among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+        "BZPOPMAX", type: .sortedSet, end: .right,
+        summary:
+            "Takes the highest-ranked member of the first non-empty sorted set among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
     ),
     popSeveral(
-        "BLMPOP", .list, "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
-        "Works like LMPOP, but waits up to timeout seconds if all the lists are empty; 0 means no limit."),
+        "BLMPOP", type: .list, arguments: "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
+        summary: "Works like LMPOP, but waits up to timeout seconds if all the lists are empty; 0 means no limit."),
     popSeveral(
-        "BZMPOP", .sortedSet, "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
-        "Works like ZMPOP, but waits up to timeout seconds if all the sorted sets are empty; 0 means no limit."),
+        "BZMPOP", type: .sortedSet, arguments: "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
+        summary: "Works like ZMPOP, but waits up to timeout seconds if all the sorted sets are empty; 0 means no limit."
+    ),
     Command(
         name: "BLMOVE", arity: 6, flags: [.write, .denyOutOfMemory, .blocking], keys: moveKeys,
         arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
@@ -50,7 +55,7 @@ let blockingCommands: [Command] = [
 private let byTurns: StaticString =
     "regions take turns (pop-turn-ms) so that only one gets each element; during a network partition both may get it"
 
-private func popOne(_ name: StaticString, _ type: ValueType, _ end: ListEnd, _ summary: StaticString) -> Command {
+private func popOne(_ name: StaticString, type: ValueType, end: ListEnd, summary: StaticString) -> Command {
     Command(
         name: name, arity: -3, flags: [.write, .blocking, type == .list ? [] : .fast],
         keys: [KeySpec(1, -2, "RW ACCESS DELETE")], arguments: "key [key ...] timeout", summary: summary,
@@ -68,7 +73,7 @@ private func popOne(_ name: StaticString, _ type: ValueType, _ end: ListEnd, _ s
     }
 }
 
-private func popSeveral(_ name: StaticString, _ type: ValueType, _ arguments: StaticString, _ summary: StaticString)
+private func popSeveral(_ name: StaticString, type: ValueType, arguments: StaticString, summary: StaticString)
     -> Command
 {
     Command(

@@ -9,30 +9,34 @@ private let always: CommandFlags = [.pubsub, .loading, .stale]
 
 let pubSubCommands: [Command] = [
     subscription(
-        "SUBSCRIBE", .channel, "channel [channel ...]",
-        "Delivers to this connection the messages that any node publishes on the named channels."),
+        "SUBSCRIBE", kind: .channel, arguments: "channel [channel ...]",
+        summary: "Delivers to this connection the messages that any node publishes on the named channels."),
     subscription(
-        "PSUBSCRIBE", .pattern, "pattern [pattern ...]",
-        "Delivers to this connection the messages of every channel whose name fits one of the glob patterns."),
+        "PSUBSCRIBE", kind: .pattern, arguments: "pattern [pattern ...]",
+        summary: "Delivers to this connection the messages of every channel whose name fits one of the glob patterns."),
     subscription(
-        "SSUBSCRIBE", .shardChannel, "shardchannel [shardchannel ...]",
-        "Delivers to this connection the messages that SPUBLISH sends on the named shard channels, from any node."),
+        "SSUBSCRIBE", kind: .shardChannel, arguments: "shardchannel [shardchannel ...]",
+        summary:
+            "Delivers to this connection the messages that SPUBLISH sends on the named shard channels, from any node."),
     subscription(
-        "UNSUBSCRIBE", .channel, begins: false, "[channel [channel ...]]",
-        "Ends this connection's subscriptions to the named channels, or to all channels if none is named."),
+        "UNSUBSCRIBE", kind: .channel, begins: false, arguments: "[channel [channel ...]]",
+        summary: "Ends this connection's subscriptions to the named channels, or to all channels if none is named."),
     subscription(
-        "PUNSUBSCRIBE", .pattern, begins: false, "[pattern [pattern ...]]",
-        "Ends this connection's subscriptions to the named patterns, or to all patterns if none is named."),
+        "PUNSUBSCRIBE", kind: .pattern, begins: false, arguments: "[pattern [pattern ...]]",
+        summary: "Ends this connection's subscriptions to the named patterns, or to all patterns if none is named."),
     subscription(
-        "SUNSUBSCRIBE", .shardChannel, begins: false, "[shardchannel [shardchannel ...]]",
-        "Ends this connection's subscriptions to the named shard channels, or to all of them if none is named."),
-    publishing(
-        "PUBLISH", .channel, "channel message",
-        "Sends a message to a channel's subscribers on all nodes. Replies with the number of local receivers plus the peers that have any."
+        "SUNSUBSCRIBE", kind: .shardChannel, begins: false, arguments: "[shardchannel [shardchannel ...]]",
+        summary: "Ends this connection's subscriptions to the named shard channels, or to all of them if none is named."
     ),
     publishing(
-        "SPUBLISH", .shardChannel, "shardchannel message",
-        "Works like PUBLISH for the subscribers of SSUBSCRIBE. Shard channels have their own namespace, and patterns do not apply."
+        "PUBLISH", kind: .channel, arguments: "channel message",
+        summary:
+            "Sends a message to a channel's subscribers on all nodes. Replies with the number of local receivers plus the peers that have any."
+    ),
+    publishing(
+        "SPUBLISH", kind: .shardChannel, arguments: "shardchannel message",
+        summary:
+            "Works like PUBLISH for the subscribers of SSUBSCRIBE. Shard channels have their own namespace, and patterns do not apply."
     ),
     Command(
         name: "PUBSUB", arity: -2, summary: "Groups the subcommands that show the subscriptions on this node.",
@@ -68,7 +72,7 @@ public struct SubscriptionRequest {
 }
 
 private func subscription(
-    _ name: StaticString, _ kind: Topic.Kind, begins: Bool = true, _ arguments: StaticString, _ summary: StaticString
+    _ name: StaticString, kind: Topic.Kind, begins: Bool = true, arguments: StaticString, summary: StaticString
 ) -> Command {
     Command(
         name: name, arity: begins ? -2 : -1, flags: always.union([.noScript, .subscribes]), arguments: arguments,
@@ -87,7 +91,7 @@ private func subscription(
 }
 
 private func publishing(
-    _ name: StaticString, _ kind: Topic.Kind, _ arguments: StaticString, _ summary: StaticString
+    _ name: StaticString, kind: Topic.Kind, arguments: StaticString, summary: StaticString
 ) -> Command {
     Command(
         name: name, arity: 3, flags: always.union([.fast, .mayReplicate]), arguments: arguments, summary: summary,

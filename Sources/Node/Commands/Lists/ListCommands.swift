@@ -11,17 +11,21 @@ import A2RESP
 let listCommands: [Command] = [
     push(
         "LPUSH",
-        "Inserts elements at the head of a list, one after the other, and replies with the new length. A missing key counts as an empty list.",
-        "1.0.0", .left),
+        summary:
+            "Inserts elements at the head of a list, one after the other, and replies with the new length. A missing key counts as an empty list.",
+        since: "1.0.0", end: .left),
     push(
         "RPUSH",
-        "Inserts elements at the tail of a list and replies with the new length. A missing key counts as an empty list.",
-        "1.0.0", .right),
+        summary:
+            "Inserts elements at the tail of a list and replies with the new length. A missing key counts as an empty list.",
+        since: "1.0.0", end: .right),
     push(
-        "LPUSHX", "Works like LPUSH, but does nothing and replies 0 if the key is missing.", "2.2.0", .left,
+        "LPUSHX", summary: "Works like LPUSH, but does nothing and replies 0 if the key is missing.", since: "2.2.0",
+        end: .left,
         needsList: true),
     push(
-        "RPUSHX", "Works like RPUSH, but does nothing and replies 0 if the key is missing.", "2.2.0", .right,
+        "RPUSHX", summary: "Works like RPUSH, but does nothing and replies 0 if the key is missing.", since: "2.2.0",
+        end: .right,
         needsList: true),
     pop(
         "LPOP",
@@ -84,7 +88,7 @@ let listCommands: [Command] = [
 private let removal: StaticString = "concurrently pushed elements survive"
 
 private func push(
-    _ name: StaticString, _ summary: StaticString, _ since: StaticString, _ end: ListEnd, needsList: Bool = false
+    _ name: StaticString, summary: StaticString, since: StaticString, end: ListEnd, needsList: Bool = false
 ) -> Command {
     Command(
         name: name, arity: -3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],

@@ -41,26 +41,29 @@ let diagnosticCommands: [Command] = [
         group: "server", complexity: "See each subcommand.",
         subcommands: [
             latencyRow(
-                "DOCTOR", 2, "",
-                "Summarizes the recorded spikes as text: their number, average and maximum for each event.",
-                latencyDoctor),
-            latencyRow("GRAPH", 3, "event", "Draws the most recent spikes of one event as a text chart.", latencyGraph),
+                "DOCTOR", arity: 2, arguments: "",
+                summary: "Summarizes the recorded spikes as text: their number, average and maximum for each event.",
+                handler: latencyDoctor),
+            latencyRow(
+                "GRAPH", arity: 3, arguments: "event",
+                summary: "Draws the most recent spikes of one event as a text chart.", handler: latencyGraph),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "2.8.13", group: "server",
                 handler: latencyHelp),
             latencyRow(
-                "HISTOGRAM", -2, "[command [command ...]]", since: "7.0.0",
-                "Shows how many calls of each command finished within each power of two of microseconds.",
-                complexity: "O(1) per command.", latencyHistogram),
+                "HISTOGRAM", arity: -2, arguments: "[command [command ...]]", since: "7.0.0",
+                summary: "Shows how many calls of each command finished within each power of two of microseconds.",
+                complexity: "O(1) per command.", handler: latencyHistogram),
             latencyRow(
-                "HISTORY", 3, "event",
-                "Lists up to 160 recorded spikes of one event, each with its Unix time and milliseconds.",
-                latencyHistory),
+                "HISTORY", arity: 3, arguments: "event",
+                summary: "Lists up to 160 recorded spikes of one event, each with its Unix time and milliseconds.",
+                handler: latencyHistory),
             latencyRow(
-                "LATEST", 2, "",
-                "Shows, for each event with spikes, the time and duration of the last one and the longest duration.",
-                latencyLatest),
+                "LATEST", arity: 2, arguments: "",
+                summary:
+                    "Shows, for each event with spikes, the time and duration of the last one and the longest duration.",
+                handler: latencyLatest),
             Command(
                 name: "RESET", arity: -2, flags: reading, arguments: "[event [event ...]]",
                 summary:
@@ -71,8 +74,8 @@ let diagnosticCommands: [Command] = [
 ]
 
 private func latencyRow(
-    _ name: StaticString, _ arity: Int, _ arguments: StaticString, since: StaticString = "2.8.13",
-    _ summary: StaticString, complexity: StaticString = "O(1)", _ handler: @escaping Handler
+    _ name: StaticString, arity: Int, arguments: StaticString, since: StaticString = "2.8.13",
+    summary: StaticString, complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: reading, arguments: arguments, summary: summary, since: since,

@@ -16,8 +16,8 @@ let profilingCommands: [Command] = [
         since: "8.1.0", group: "server", complexity: "See each subcommand.",
         subcommands: [
             logRow(
-                "GET", 4, "count <SLOW | LARGE-REQUEST | LARGE-REPLY>",
-                "Shows the most recent entries, newest first, as SLOWLOG GET does. A count of -1 shows all.",
+                "GET", arity: 4, arguments: "count <SLOW | LARGE-REQUEST | LARGE-REPLY>",
+                summary: "Shows the most recent entries, newest first, as SLOWLOG GET does. A count of -1 shows all.",
                 tips: "request_policy:all_nodes nondeterministic_output"
             ) { (call) throws(CommandError) in
                 let count = try call.logCount(2)
@@ -25,11 +25,13 @@ let profilingCommands: [Command] = [
             },
             helpRow,
             logRow(
-                "LEN", 3, "<SLOW | LARGE-REQUEST | LARGE-REPLY>", "Reports how many entries a record has.",
+                "LEN", arity: 3, arguments: "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
+                summary: "Reports how many entries a record has.",
                 tips: "request_policy:all_nodes response_policy:agg_sum nondeterministic_output"
             ) { (call) throws(CommandError) in call.reply.integer(try call.log(at: 2).count) },
             logRow(
-                "RESET", 3, "<SLOW | LARGE-REQUEST | LARGE-REPLY>", "Discards the entries of a record.",
+                "RESET", arity: 3, arguments: "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
+                summary: "Discards the entries of a record.",
                 tips: "request_policy:all_nodes response_policy:all_succeeded"
             ) { (call) throws(CommandError) in
                 try call.log(at: 2).removeAll()
@@ -41,9 +43,11 @@ let profilingCommands: [Command] = [
         summary: "Groups the subcommands that find the keys which cost this node the most time and traffic.",
         since: "8.6.0", group: "server", complexity: "See each subcommand.",
         subcommands: [
-            profileRow("GET", 2, "", "Shows the results of the current or the last session, or null.", showProfile),
+            profileRow(
+                "GET", arity: 2, arguments: "",
+                summary: "Shows the results of the current or the last session, or null.", handler: showProfile),
             helpRow,
-            profileRow("RESET", 2, "", "Discards the results of a session that has ended.") {
+            profileRow("RESET", arity: 2, arguments: "", summary: "Discards the results of a session that has ended.") {
                 (call) throws(CommandError) in
                 guard call.replaceProfile(with: nil) else {
                     throw .fixed("ERR hotkey tracking session in progress, stop tracking first")
@@ -51,10 +55,15 @@ let profilingCommands: [Command] = [
                 call.reply.ok()
             },
             profileRow(
-                "START", -4,
-                "METRICS count [CPU] [NET] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]",
-                "Starts a session, during which every command is measured and runs a little slower.", startProfile),
-            profileRow("STOP", 2, "", "Ends the session and keeps its results. Replies null if none is active.") {
+                "START", arity: -4,
+                arguments:
+                    "METRICS count [CPU] [NET] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]",
+                summary: "Starts a session, during which every command is measured and runs a little slower.",
+                handler: startProfile),
+            profileRow(
+                "STOP", arity: 2, arguments: "",
+                summary: "Ends the session and keeps its results. Replies null if none is active."
+            ) {
                 call in
                 let wasActive = call.profile?.isActive == true
                 let now = call.nowMilliseconds
@@ -65,7 +74,7 @@ let profilingCommands: [Command] = [
 ]
 
 private func logRow(
-    _ name: StaticString, _ arity: Int, _ arguments: StaticString, _ summary: StaticString, tips: StaticString,
+    _ name: StaticString, arity: Int, arguments: StaticString, summary: StaticString, tips: StaticString,
     handler: @escaping Handler
 ) -> Command {
     Command(
@@ -74,7 +83,7 @@ private func logRow(
 }
 
 private func profileRow(
-    _ name: StaticString, _ arity: Int, _ arguments: StaticString, _ summary: StaticString, _ handler: @escaping Handler
+    _ name: StaticString, arity: Int, arguments: StaticString, summary: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: [.admin, .noScript], arguments: arguments, summary: summary, since: "8.6.0",

@@ -62,17 +62,21 @@ let serverCommands: [Command] = [
                 since: "4.0.0", group: "server",
                 tips: "nondeterministic_output_order", handler: moduleList),
             moduleRow(
-                "LOAD", -3, "path [arg [arg ...]]", since: "4.0.0", "Always fails, because a2 does not support modules."
+                "LOAD", arity: -3, arguments: "path [arg [arg ...]]", since: "4.0.0",
+                summary: "Always fails, because a2 does not support modules."
             ),
             moduleRow(
-                "LOADEX", -3, "path [CONFIG name value [CONFIG name value ...]] [ARGS args [args ...]]",
-                since: "7.0.0", "Always fails, because a2 does not support modules."),
-            moduleRow("UNLOAD", 3, "name", since: "4.0.0", "Always fails, because a2 does not support modules."),
+                "LOADEX", arity: -3,
+                arguments: "path [CONFIG name value [CONFIG name value ...]] [ARGS args [args ...]]",
+                since: "7.0.0", summary: "Always fails, because a2 does not support modules."),
+            moduleRow(
+                "UNLOAD", arity: 3, arguments: "name", since: "4.0.0",
+                summary: "Always fails, because a2 does not support modules."),
         ]),
 ]
 
 private func moduleRow(
-    _ name: StaticString, _ arity: Int, _ arguments: StaticString, since: StaticString, _ summary: StaticString
+    _ name: StaticString, arity: Int, arguments: StaticString, since: StaticString, summary: StaticString
 ) -> Command {
     Command(
         name: name, arity: arity, flags: [.admin, .noScript, .noAsyncLoading], arguments: arguments,

@@ -20,42 +20,50 @@ let functionCommands: [Command] = [
         complexity: "See each subcommand.",
         subcommands: [
             row(
-                "DELETE", 3, reads.union(.write), "library-name", "Removes the named library from all nodes.", removal,
-                delete),
+                "DELETE", arity: 3, flags: reads.union(.write), arguments: "library-name",
+                summary: "Removes the named library from all nodes.", conflict: removal,
+                handler: delete),
             row(
-                "DUMP", 2, reads, "", "Exports the source of every library in the format that FUNCTION RESTORE reads.",
-                complexity: "O(N) for N bytes of source.", "", dump),
+                "DUMP", arity: 2, flags: reads, arguments: "",
+                summary: "Exports the source of every library in the format that FUNCTION RESTORE reads.",
+                complexity: "O(N) for N bytes of source.", conflict: "", handler: dump),
             row(
-                "FLUSH", -2, reads.union(.write), "[ASYNC | SYNC]",
-                "Removes every library from all nodes. ASYNC and SYNC behave the same.",
-                complexity: "O(N) for N libraries.", removal,
-                flush),
-            row("HELP", 2, [.loading, .stale], "", "Lists the subcommands with their arguments.", "", help),
+                "FLUSH", arity: -2, flags: reads.union(.write), arguments: "[ASYNC | SYNC]",
+                summary: "Removes every library from all nodes. ASYNC and SYNC behave the same.",
+                complexity: "O(N) for N libraries.", conflict: removal,
+                handler: flush),
             row(
-                "KILL", 2, [.noScript, .allowBusy], "",
-                "Stops a long-running function on this node and rolls back its writes.", "", kill),
+                "HELP", arity: 2, flags: [.loading, .stale], arguments: "",
+                summary: "Lists the subcommands with their arguments.", conflict: "", handler: help),
             row(
-                "LIST", -2, reads, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
-                "Shows each library with its functions and their flags. WITHCODE adds the source.",
-                complexity: "O(N) for N functions.", "", list),
+                "KILL", arity: 2, flags: [.noScript, .allowBusy], arguments: "",
+                summary: "Stops a long-running function on this node and rolls back its writes.", conflict: "",
+                handler: kill),
             row(
-                "LOAD", -3, adds, "[REPLACE] function-code",
-                "Checks a library's source, stores it on all nodes, and replies with its name.",
-                complexity: "O(N) for N bytes of source, plus the library's top-level code.", laterStays, load),
+                "LIST", arity: -2, flags: reads, arguments: "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+                summary: "Shows each library with its functions and their flags. WITHCODE adds the source.",
+                complexity: "O(N) for N functions.", conflict: "", handler: list),
             row(
-                "RESTORE", -3, adds, "serialized-value [FLUSH | APPEND | REPLACE]",
-                "Imports the output of FUNCTION DUMP. By default, fails if one of its libraries exists.",
-                complexity: "O(N) for N bytes of source, plus the libraries' top-level code.", laterStays, restore),
+                "LOAD", arity: -3, flags: adds, arguments: "[REPLACE] function-code",
+                summary: "Checks a library's source, stores it on all nodes, and replies with its name.",
+                complexity: "O(N) for N bytes of source, plus the library's top-level code.", conflict: laterStays,
+                handler: load),
             row(
-                "STATS", 2, [.noScript, .allowBusy], "",
-                "Shows the long-running function, if any, and counts the libraries and functions.", "",
-                statistics),
+                "RESTORE", arity: -3, flags: adds, arguments: "serialized-value [FLUSH | APPEND | REPLACE]",
+                summary: "Imports the output of FUNCTION DUMP. By default, fails if one of its libraries exists.",
+                complexity: "O(N) for N bytes of source, plus the libraries' top-level code.", conflict: laterStays,
+                handler: restore),
+            row(
+                "STATS", arity: 2, flags: [.noScript, .allowBusy], arguments: "",
+                summary: "Shows the long-running function, if any, and counts the libraries and functions.",
+                conflict: "",
+                handler: statistics),
         ])
 ]
 
 private func row(
-    _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ arguments: StaticString, _ summary: StaticString,
-    complexity: StaticString = "O(1)", _ conflict: StaticString, _ handler: @escaping Handler
+    _ name: StaticString, arity: Int, flags: CommandFlags, arguments: StaticString, summary: StaticString,
+    complexity: StaticString = "O(1)", conflict: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: "7.0.0",

@@ -9,34 +9,44 @@ let sortedSetAlgebraCommands: [Command] =
     [
         reading(
             "ZUNION",
-            "Lists the members that occur in any of the inputs, ordered by their combined score. Members of a plain set score 1.",
-            sumComplexity,
-            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
-            .union),
+            summary:
+                "Lists the members that occur in any of the inputs, ordered by their combined score. Members of a plain set score 1.",
+            complexity: sumComplexity,
+            arguments:
+                "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
+            operation: .union),
         reading(
             "ZINTER",
-            "Lists the members that occur in all of the inputs, ordered by their combined score. Members of a plain set score 1.",
-            intersectionComplexity,
-            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
-            .intersection),
+            summary:
+                "Lists the members that occur in all of the inputs, ordered by their combined score. Members of a plain set score 1.",
+            complexity: intersectionComplexity,
+            arguments:
+                "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
+            operation: .intersection),
         reading(
-            "ZDIFF", "Lists the members of the first input that occur in none of the others, ordered by score.",
-            differenceComplexity,
-            "numkeys key [key ...] [WITHSCORES]", .difference),
+            "ZDIFF",
+            summary: "Lists the members of the first input that occur in none of the others, ordered by score.",
+            complexity: differenceComplexity,
+            arguments: "numkeys key [key ...] [WITHSCORES]", operation: .difference),
         storing(
-            "ZUNIONSTORE", "Replaces the destination with the result of ZUNION and replies with its size.", "2.0.0",
-            sumComplexity,
-            "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
-            .union),
+            "ZUNIONSTORE", summary: "Replaces the destination with the result of ZUNION and replies with its size.",
+            since: "2.0.0",
+            complexity: sumComplexity,
+            arguments:
+                "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
+            operation: .union),
         storing(
-            "ZINTERSTORE", "Replaces the destination with the result of ZINTER and replies with its size.", "2.0.0",
-            intersectionComplexity,
-            "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
-            .intersection),
+            "ZINTERSTORE", summary: "Replaces the destination with the result of ZINTER and replies with its size.",
+            since: "2.0.0",
+            complexity: intersectionComplexity,
+            arguments:
+                "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
+            operation: .intersection),
         storing(
-            "ZDIFFSTORE", "Replaces the destination with the result of ZDIFF and replies with its size.", "6.2.0",
-            differenceComplexity,
-            "destination numkeys key [key ...]", .difference),
+            "ZDIFFSTORE", summary: "Replaces the destination with the result of ZDIFF and replies with its size.",
+            since: "6.2.0",
+            complexity: differenceComplexity,
+            arguments: "destination numkeys key [key ...]", operation: .difference),
         Command(
             name: "ZINTERCARD", arity: -3, flags: [.readOnly, .movableKeys],
             keys: [KeySpec(countedAt: 1, "RO ACCESS")], arguments: "numkeys key [key ...] [LIMIT limit]",
@@ -63,8 +73,8 @@ private let differenceComplexity: StaticString =
     "O(K*N + M log M) for K inputs, the first of N members, and M members in the result."
 
 private func reading(
-    _ name: StaticString, _ summary: StaticString, _ complexity: StaticString, _ arguments: StaticString,
-    _ operation: SetOperation
+    _ name: StaticString, summary: StaticString, complexity: StaticString, arguments: StaticString,
+    operation: SetOperation
 ) -> Command {
     Command(
         name: name, arity: -3, flags: [.readOnly, .movableKeys], keys: [KeySpec(countedAt: 1, "RO ACCESS")],
@@ -78,8 +88,8 @@ private func reading(
 }
 
 private func storing(
-    _ name: StaticString, _ summary: StaticString, _ since: StaticString, _ complexity: StaticString,
-    _ arguments: StaticString, _ operation: SetOperation
+    _ name: StaticString, summary: StaticString, since: StaticString, complexity: StaticString,
+    arguments: StaticString, operation: SetOperation
 ) -> Command {
     Command(
         name: name, arity: -4, flags: [.write, .copiesElements, .denyOutOfMemory, .movableKeys],

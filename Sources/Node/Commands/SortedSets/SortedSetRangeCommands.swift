@@ -27,46 +27,53 @@ let sortedSetRangeCommands: [Command] = [
             "O(log N + M log M) to store M members of N.",
         conflict: storeConflict, handler: store),
     old(
-        "ZREVRANGE", "Reads the members between two ranks, highest score first, like ZRANGE with REV.", "1.2.0",
-        "key start stop [WITHSCORES]", .places, reversed: true),
+        "ZREVRANGE", summary: "Reads the members between two ranks, highest score first, like ZRANGE with REV.",
+        since: "1.2.0",
+        arguments: "key start stop [WITHSCORES]", kind: .places, reversed: true),
     old(
-        "ZRANGEBYSCORE", "Reads the members between two scores, lowest first, like ZRANGE with BYSCORE.", "1.0.5",
-        "key min max [WITHSCORES] [LIMIT offset count]", .scores, reversed: false),
+        "ZRANGEBYSCORE", summary: "Reads the members between two scores, lowest first, like ZRANGE with BYSCORE.",
+        since: "1.0.5",
+        arguments: "key min max [WITHSCORES] [LIMIT offset count]", kind: .scores, reversed: false),
     old(
-        "ZREVRANGEBYSCORE", "Reads the members between two scores, highest first, like ZRANGE with BYSCORE and REV.",
-        "2.2.0",
-        "key max min [WITHSCORES] [LIMIT offset count]", .scores, reversed: true),
+        "ZREVRANGEBYSCORE",
+        summary: "Reads the members between two scores, highest first, like ZRANGE with BYSCORE and REV.",
+        since: "2.2.0",
+        arguments: "key max min [WITHSCORES] [LIMIT offset count]", kind: .scores, reversed: true),
     old(
         "ZRANGEBYLEX",
-        "Reads the members between two names in byte order, like ZRANGE with BYLEX. All scores must be equal.", "2.8.9",
-        "key min max [LIMIT offset count]", .names, reversed: false),
+        summary: "Reads the members between two names in byte order, like ZRANGE with BYLEX. All scores must be equal.",
+        since: "2.8.9",
+        arguments: "key min max [LIMIT offset count]", kind: .names, reversed: false),
     old(
         "ZREVRANGEBYLEX",
-        "Reads the members between two names in descending byte order, like ZRANGE with BYLEX and REV. All scores must be equal.",
-        "2.8.9",
-        "key max min [LIMIT offset count]", .names, reversed: true),
-    count("ZCOUNT", "Reports how many members lie between two scores.", "2.0.0", .scores),
+        summary:
+            "Reads the members between two names in descending byte order, like ZRANGE with BYLEX and REV. All scores must be equal.",
+        since: "2.8.9",
+        arguments: "key max min [LIMIT offset count]", kind: .names, reversed: true),
+    count("ZCOUNT", summary: "Reports how many members lie between two scores.", since: "2.0.0", kind: .scores),
     count(
-        "ZLEXCOUNT", "Reports how many members lie between two names in byte order. All scores must be equal.", "2.8.9",
-        .names),
+        "ZLEXCOUNT", summary: "Reports how many members lie between two names in byte order. All scores must be equal.",
+        since: "2.8.9",
+        kind: .names),
     removal(
         "ZREMRANGEBYRANK",
-        "Deletes the members between two ranks and replies with their number.",
-        "2.0.0", "key start stop", .places),
+        summary: "Deletes the members between two ranks and replies with their number.",
+        since: "2.0.0", arguments: "key start stop", kind: .places),
     removal(
         "ZREMRANGEBYSCORE",
-        "Deletes the members between two scores and replies with their number.",
-        "1.2.0", "key min max", .scores),
+        summary: "Deletes the members between two scores and replies with their number.",
+        since: "1.2.0", arguments: "key min max", kind: .scores),
     removal(
         "ZREMRANGEBYLEX",
-        "Deletes the members between two names in byte order and replies with their number. All scores must be equal.",
-        "2.8.9", "key min max", .names),
+        summary:
+            "Deletes the members between two names in byte order and replies with their number. All scores must be equal.",
+        since: "2.8.9", arguments: "key min max", kind: .names),
 ]
 
 /// The row of a legacy command that ZRANGE supersedes.
 private func old(
-    _ name: StaticString, _ summary: StaticString, _ since: StaticString, _ arguments: StaticString,
-    _ kind: MemberRange.Kind, reversed: Bool
+    _ name: StaticString, summary: StaticString, since: StaticString, arguments: StaticString,
+    kind: MemberRange.Kind, reversed: Bool
 ) -> Command {
     Command(
         name: name, arity: -4, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: arguments, summary: summary,
@@ -77,7 +84,7 @@ private func old(
 }
 
 private func count(
-    _ name: StaticString, _ summary: StaticString, _ since: StaticString, _ kind: MemberRange.Kind
+    _ name: StaticString, summary: StaticString, since: StaticString, kind: MemberRange.Kind
 ) -> Command {
     Command(
         name: name, arity: 4, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key min max",
@@ -90,8 +97,8 @@ private func count(
 }
 
 private func removal(
-    _ name: StaticString, _ summary: StaticString, _ since: StaticString, _ arguments: StaticString,
-    _ kind: MemberRange.Kind
+    _ name: StaticString, summary: StaticString, since: StaticString, arguments: StaticString,
+    kind: MemberRange.Kind
 ) -> Command {
     Command(
         name: name, arity: 4, flags: [.write], keys: [.one("RW DELETE")], arguments: arguments, summary: summary,

@@ -13,15 +13,16 @@ let groupCommands: [Command] = [
         complexity: "See each subcommand.",
         subcommands: [
             streamRow(
-                "CREATE", -5, [.write, .denyOutOfMemory], .one("RW INSERT", at: 2),
-                "key group id [MKSTREAM] [ENTRIESREAD entries-read]",
-                "Adds a group that reads the entries after an ID; $ means the current end of the stream.",
+                "CREATE", arity: -5, flags: [.write, .denyOutOfMemory], key: .one("RW INSERT", at: 2),
+                arguments: "key group id [MKSTREAM] [ENTRIESREAD entries-read]",
+                summary: "Adds a group that reads the entries after an ID; $ means the current end of the stream.",
                 complexity: "O(W log N) for a stream of N entries written by W nodes.",
                 conflict: "groups with the same name merge; the group receives the entries that neither region had seen"
             ) { (call) throws(CommandError) in try start(&call, creates: true) },
             streamRow(
-                "CREATECONSUMER", 5, [.write, .denyOutOfMemory], .one("RW INSERT", at: 2), "key group consumer",
-                "Registers a consumer name in a group. Replies 0 if the group already has it.",
+                "CREATECONSUMER", arity: 5, flags: [.write, .denyOutOfMemory], key: .one("RW INSERT", at: 2),
+                arguments: "key group consumer",
+                summary: "Registers a consumer name in a group. Replies 0 if the group already has it.",
                 complexity: "O(log N) for a stream of N entries.", since: "6.2.0",
                 conflict: "consumers with the same name merge"
             ) { (call) throws(CommandError) in
@@ -33,8 +34,9 @@ let groupCommands: [Command] = [
                 call.reply.integer(1)
             },
             streamRow(
-                "DELCONSUMER", 5, [.write], .one("RW DELETE", at: 2), "key group consumer",
-                "Removes a consumer, drops its pending entries, and replies with their number.",
+                "DELCONSUMER", arity: 5, flags: [.write], key: .one("RW DELETE", at: 2),
+                arguments: "key group consumer",
+                summary: "Removes a consumer, drops its pending entries, and replies with their number.",
                 complexity: "O(C log C + P log N) for C consumers and P pending entries, in a stream of N entries.",
                 conflict:
                     "a consumer that reads concurrently in another region survives, with the entries delivered there"
@@ -44,8 +46,8 @@ let groupCommands: [Command] = [
                 call.reply.integer(pending ?? 0)
             },
             streamRow(
-                "DESTROY", 4, [.write], .one("RW DELETE", at: 2), "key group",
-                "Removes a group with its consumers and pending entries. The stream keeps its entries.",
+                "DESTROY", arity: 4, flags: [.write], key: .one("RW DELETE", at: 2), arguments: "key group",
+                summary: "Removes a group with its consumers and pending entries. The stream keeps its entries.",
                 complexity: "O(log N) per consumer and pending entry, for a stream of N entries.",
                 conflict:
                     "wins over concurrent reads and CREATE; a concurrent SETID, or a concurrent DESTROY followed by CREATE, keeps the group"
@@ -58,8 +60,9 @@ let groupCommands: [Command] = [
             },
             streamHelpRow,
             streamRow(
-                "SETID", -5, [.write], .one("RW UPDATE", at: 2), "key group id [ENTRIESREAD entries-read]",
-                "Repositions a group, so that it next reads the entries after an ID.",
+                "SETID", arity: -5, flags: [.write], key: .one("RW UPDATE", at: 2),
+                arguments: "key group id [ENTRIESREAD entries-read]",
+                summary: "Repositions a group, so that it next reads the entries after an ID.",
                 complexity: "O(W log N) for a stream of N entries written by W nodes.",
                 conflict: "the later id wins; entries that other regions read concurrently are delivered again"
             ) { (call) throws(CommandError) in try start(&call, creates: false) },

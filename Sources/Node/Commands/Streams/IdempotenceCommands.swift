@@ -8,15 +8,18 @@ import A2RESP
 
 let idempotenceCommands: [Command] = [
     streamRow(
-        "XCFGSET", -2, [.write, .fast], .one("RW UPDATE"), "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]",
-        "Sets for how long a stream recognizes a repeated XADD, and how many idempotent IDs it keeps for each producer. A change discards the known IDs.",
+        "XCFGSET", arity: -2, flags: [.write, .fast], key: .one("RW UPDATE"),
+        arguments: "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]",
+        summary:
+            "Sets for how long a stream recognizes a repeated XADD, and how many idempotent IDs it keeps for each producer. A change discards the known IDs.",
         complexity: "O(M log N) to discard M idempotent IDs, for a stream of N entries.", since: "8.6.0",
-        conflict: "the later call sets both limits", configure),
+        conflict: "the later call sets both limits", handler: configure),
     streamRow(
-        "XIDMPRECORD", 5, [.write, .denyOutOfMemory, .fast], .one("RW UPDATE"), "key pid iid id",
-        "Records an idempotent ID for an existing entry, as XADD with IDMP would have.",
+        "XIDMPRECORD", arity: 5, flags: [.write, .denyOutOfMemory, .fast], key: .one("RW UPDATE"),
+        arguments: "key pid iid id",
+        summary: "Records an idempotent ID for an existing entry, as XADD with IDMP would have.",
         complexity: "O(W log N) for a stream of N entries written by W nodes.", since: "8.6.2",
-        conflict: "the later call wins for the same producer and idempotent ID", record),
+        conflict: "the later call wins for the same producer and idempotent ID", handler: record),
 ]
 
 /// IDMP or IDMPAUTO.
@@ -73,7 +76,7 @@ private func configure(_ call: inout Invocation) throws(CommandError) {
     var duration = Int?.none
     var size = Int?.none
     func read(
-        _ index: Int, into value: inout Int?, _ name: StaticString, _ range: ClosedRange<Int>, _ unit: StaticString
+        _ index: Int, into value: inout Int?, name: StaticString, range: ClosedRange<Int>, unit: StaticString
     ) throws(CommandError) {
         guard value == nil else { throw .built("ERR \(name) specified multiple times") }
         let number = Int(try call.arguments.integer(index + 1))
@@ -83,10 +86,11 @@ private func configure(_ call: inout Invocation) throws(CommandError) {
     for index in stride(from: 2, to: call.arguments.count, by: 2) {
         guard index + 1 < call.arguments.count else { throw .syntax }
         if call.arguments.isWord(index, "idmp-duration") {
-            try read(index, into: &duration, "IDMP-DURATION", IdempotenceLimits.durationRange, "seconds")
+            try read(
+                index, into: &duration, name: "IDMP-DURATION", range: IdempotenceLimits.durationRange, unit: "seconds")
         } else {
             guard call.arguments.isWord(index, "idmp-maxsize") else { throw .syntax }
-            try read(index, into: &size, "IDMP-MAXSIZE", IdempotenceLimits.recordsRange, "entries")
+            try read(index, into: &size, name: "IDMP-MAXSIZE", range: IdempotenceLimits.recordsRange, unit: "entries")
         }
     }
     guard duration != nil || size != nil else { throw .fixed("ERR At least one parameter must be specified") }

@@ -7,8 +7,9 @@ import A2RESP
 
 let pendingCommands: [Command] = [
     streamRow(
-        "XACK", -4, [.write, .fast], .one("RW UPDATE"), "key group id [id ...]",
-        "Marks delivered entries as processed, so that they are no longer pending in the group. Replies with how many were pending.",
+        "XACK", arity: -4, flags: [.write, .fast], key: .one("RW UPDATE"), arguments: "key group id [id ...]",
+        summary:
+            "Marks delivered entries as processed, so that they are no longer pending in the group. Replies with how many were pending.",
         complexity: "O(log N) per ID, for a stream of N entries.",
         conflict: "wins over a concurrent claim; a delivery that has not reached this node yet stays pending"
     ) { (call) throws(CommandError) in
@@ -16,31 +17,38 @@ let pendingCommands: [Command] = [
         call.reply.integer(try call.arguments.streamIDs(3..<call.arguments.count).count { group.acknowledge($0) })
     },
     streamRow(
-        "XPENDING", -3, [.readOnly], .one("RO ACCESS"), "key group [[IDLE min-idle-time] start end count [consumer]]",
-        "Shows a group's delivered but unacknowledged entries: totals by consumer, or details for a range of IDs.",
+        "XPENDING", arity: -3, flags: [.readOnly], key: .one("RO ACCESS"),
+        arguments: "key group [[IDLE min-idle-time] start end count [consumer]]",
+        summary:
+            "Shows a group's delivered but unacknowledged entries: totals by consumer, or details for a range of IDs.",
         complexity:
             "O(log N + P) to examine P pending entries in a stream of N entries. The totals examine all of them.",
-        pending),
+        handler: pending),
     streamRow(
-        "XCLAIM", -6, [.write, .fast], .one("RW UPDATE"),
-        "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
-        "Reassigns the named pending entries to a consumer if they have been idle for at least min-idle-time milliseconds.",
+        "XCLAIM", arity: -6, flags: [.write, .fast], key: .one("RW UPDATE"),
+        arguments:
+            "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
+        summary:
+            "Reassigns the named pending entries to a consumer if they have been idle for at least min-idle-time milliseconds.",
         complexity: "O(W log N) per ID, for a stream of N entries written by W nodes.",
-        conflict: "both consumers get the entry, and the later claim owns it", claim),
+        conflict: "both consumers get the entry, and the later claim owns it", handler: claim),
     streamRow(
-        "XAUTOCLAIM", -6, [.write, .fast], .one("RW DELETE"),
-        "key group consumer min-idle-time start [COUNT count] [JUSTID]",
-        "Scans a group's pending entries from an ID, reassigns the idle ones to a consumer, and replies with a cursor to continue from.",
+        "XAUTOCLAIM", arity: -6, flags: [.write, .fast], key: .one("RW DELETE"),
+        arguments: "key group consumer min-idle-time start [COUNT count] [JUSTID]",
+        summary:
+            "Scans a group's pending entries from an ID, reassigns the idle ones to a consumer, and replies with a cursor to continue from.",
         complexity:
             "O(W log N) per pending entry examined, for a stream of N entries written by W nodes. Examines at most 10 times COUNT.",
         since: "6.2.0",
-        conflict: "regions that call it at least every ten seconds take turns", claimIdle),
+        conflict: "regions that call it at least every ten seconds take turns", handler: claimIdle),
     streamRow(
-        "XNACK", -7, [.write, .fast], .one("RW UPDATE"),
-        "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
-        "Releases pending entries from their consumers, so that any consumer can claim them at once. SILENT lowers the delivery count by one, and FATAL sets it to the maximum.",
+        "XNACK", arity: -7, flags: [.write, .fast], key: .one("RW UPDATE"),
+        arguments: "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
+        summary:
+            "Releases pending entries from their consumers, so that any consumer can claim them at once. SILENT lowers the delivery count by one, and FATAL sets it to the maximum.",
         complexity: "O(log N) per ID, for a stream of N entries.", since: "8.8.0",
-        conflict: "counts as a claim without a consumer: the later claim wins, and XACK wins over both", release),
+        conflict: "counts as a claim without a consumer: the later claim wins, and XACK wins over both",
+        handler: release),
 ]
 
 /// Decides which pending entries this node may claim now.

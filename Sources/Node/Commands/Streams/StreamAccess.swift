@@ -6,9 +6,9 @@ import A2NodeState
 import A2RESP
 
 func streamRow(
-    _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ key: KeySpec, _ arguments: StaticString,
-    _ summary: StaticString, complexity: StaticString, since: StaticString = "5.0.0", conflict: StaticString = "",
-    _ handler: @escaping Handler
+    _ name: StaticString, arity: Int, flags: CommandFlags, key: KeySpec, arguments: StaticString,
+    summary: StaticString, complexity: StaticString, since: StaticString = "5.0.0", conflict: StaticString = "",
+    handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags, keys: [key], arguments: arguments, summary: summary, since: since,

@@ -13,20 +13,21 @@ let streamInfoCommands: [Command] = [
         group: "stream", complexity: "See each subcommand.",
         subcommands: [
             streamRow(
-                "CONSUMERS", 4, [.readOnly], .one("RO ACCESS", at: 2), "key group",
-                "Shows each consumer of a group with its pending count and idle times.",
-                complexity: "O(C log C + P) for C consumers and P pending entries.", consumers),
+                "CONSUMERS", arity: 4, flags: [.readOnly], key: .one("RO ACCESS", at: 2), arguments: "key group",
+                summary: "Shows each consumer of a group with its pending count and idle times.",
+                complexity: "O(C log C + P) for C consumers and P pending entries.", handler: consumers),
             streamRow(
-                "GROUPS", 3, [.readOnly], .one("RO ACCESS", at: 2), "key",
-                "Shows each group of a stream with its position, pending count and lag.",
-                complexity: "O(W log N) per group, for a stream of N entries written by W nodes.", groups),
+                "GROUPS", arity: 3, flags: [.readOnly], key: .one("RO ACCESS", at: 2), arguments: "key",
+                summary: "Shows each group of a stream with its position, pending count and lag.",
+                complexity: "O(W log N) per group, for a stream of N entries written by W nodes.", handler: groups),
             streamHelpRow,
             streamRow(
-                "STREAM", -3, [.readOnly], .one("RO ACCESS", at: 2), "key [FULL [COUNT count]]",
-                "Shows a stream's length, IDs, and first and last entry. FULL adds entries and groups.",
+                "STREAM", arity: -3, flags: [.readOnly], key: .one("RO ACCESS", at: 2),
+                arguments: "key [FULL [COUNT count]]",
+                summary: "Shows a stream's length, IDs, and first and last entry. FULL adds entries and groups.",
                 complexity:
                     "O(G + W log N) for G groups and N entries written by W nodes. FULL also reads all pending entries.",
-                describe),
+                handler: describe),
         ])
 ]
 

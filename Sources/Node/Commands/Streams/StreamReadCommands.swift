@@ -7,22 +7,26 @@ import A2RESP
 
 let streamReadCommands: [Command] = [
     streamRow(
-        "XREAD", -4, [.readOnly, .blocking, .blocksByOption, .movableKeys], KeySpec(streamsFrom: 1, "RO ACCESS"),
-        "[COUNT count] [BLOCK milliseconds] [ORDERED] STREAMS key [key ...] id [id ...]",
-        "Reads the entries that follow a given ID in each stream. With BLOCK, waits if there are none yet.",
+        "XREAD", arity: -4, flags: [.readOnly, .blocking, .blocksByOption, .movableKeys],
+        key: KeySpec(streamsFrom: 1, "RO ACCESS"),
+        arguments: "[COUNT count] [BLOCK milliseconds] [ORDERED] STREAMS key [key ...] id [id ...]",
+        summary: "Reads the entries that follow a given ID in each stream. With BLOCK, waits if there are none yet.",
         complexity: "Per stream, the same as XRANGE.",
         conflict:
             "a stream that several nodes write is read in id order, about one round trip late; ORDERED does so for any stream",
-        read),
+        handler: read),
     streamRow(
-        "XREADGROUP", -7, [.write, .blocking, .blocksByOption, .movableKeys], KeySpec(streamsFrom: 4, "RO ACCESS"),
-        "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]",
-        "Delivers entries to a consumer of a group: undelivered ones for the ID >, otherwise the consumer's pending ones. With BLOCK, waits for new entries.",
+        "XREADGROUP", arity: -7, flags: [.write, .blocking, .blocksByOption, .movableKeys],
+        key: KeySpec(streamsFrom: 4, "RO ACCESS"),
+        arguments:
+            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]",
+        summary:
+            "Delivers entries to a consumer of a group: undelivered ones for the ID >, otherwise the consumer's pending ones. With BLOCK, waits for new entries.",
         complexity:
             "O(log N) per entry delivered, for a stream of N entries. CLAIM, or an ID other than >, also scans the group's pending entries.",
         conflict:
             "regions take turns (pop-turn-ms) so that only one gets each entry; during a network partition both may get it",
-        readAsGroup),
+        handler: readAsGroup),
 ]
 
 private struct ReadRequest {
@@ -189,7 +193,8 @@ private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
             reply.begin(group.stream.cells.key.name, &call.reply)
             call.replyHistory(of: group, after: after, claim, limit: request.limit, turns)
         }
-        let isActive = after == nil && call.handOut(from: group, claim, request, turns, &reply)
+        let isActive =
+            after == nil && call.handOut(from: group, fresh: claim, request: request, turns: turns, streams: &reply)
         if isActive || call.serving == nil { group.see(claim.consumer, isActive: isActive) }
     }
     reply.end(&call, request)
@@ -198,8 +203,8 @@ private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
 extension Invocation {
     /// Returns whether any entry was delivered to the consumer.
     fileprivate func handOut(
-        from group: GroupHandle, _ fresh: StreamClaim, _ request: ReadRequest, _ turns: Turns?,
-        _ streams: inout StreamsReply
+        from group: GroupHandle, fresh: StreamClaim, request: ReadRequest, turns: Turns?,
+        streams: inout StreamsReply
     ) -> Bool {
         let idle =
             request.claimMilliseconds.map { longestIdle(in: group, milliseconds: $0, limit: request.limit) } ?? []

@@ -69,7 +69,7 @@ private func bitfield(_ call: inout Invocation) throws(CommandError) {
     // Only a read-only call counts as a hit or a miss.
     let text = try key.text(of: reach.writeCount == 0 ? key.read() : key.peek())
     try call.requireMemory(valueBytes: reach.lengthMin - text.count)
-    try run(reach, key, text, &call)
+    try run(reach, key: key, text: text, call: &call)
 }
 
 @Sendable
@@ -77,11 +77,11 @@ private func bitfieldReadOnly(_ call: inout Invocation) throws(CommandError) {
     let reach = try BitfieldReach(call.arguments)
     guard reach.writeCount == 0 else { throw .fixed("ERR BITFIELD_RO only supports the GET subcommand") }
     let key = call.key(1)
-    try run(reach, key, try key.text(of: key.read()), &call)
+    try run(reach, key: key, text: try key.text(of: key.read()), call: &call)
 }
 
 private func run(
-    _ reach: BitfieldReach, _ key: KeyHandle, _ text: ByteView, _ call: inout Invocation
+    _ reach: BitfieldReach, key: KeyHandle, text: ByteView, call: inout Invocation
 ) throws(CommandError) {
     call.reply.array(reach.operationCount)
     var parser = BitfieldParser()

@@ -43,7 +43,7 @@ extension Executor {
         case (.queue, let command?):
             session.pointee.transaction?.append(command, arguments)
             reply.pointee.queued()
-        case (.reject(let error), _): reject(error, command, reply, session)
+        case (.reject(let error), _): reject(error, command: command, reply: reply, session: session)
         case (.disconnect, _): return .close
         case (.run, nil), (.queue, nil), (.wait, _), (.forward, _), (.propose, _), (.gather, _): break
         }
@@ -87,8 +87,8 @@ extension Executor {
     }
 
     private mutating func reject(
-        _ error: CommandError, _ command: Command.Reference?, _ reply: UnsafeMutablePointer<ReplyWriter>,
-        _ session: UnsafeMutablePointer<Session>
+        _ error: CommandError, command: Command.Reference?, reply: UnsafeMutablePointer<ReplyWriter>,
+        session: UnsafeMutablePointer<Session>
     ) {
         if let command { statistics.countRejected(command.pointee.index) }
         if let command, command.pointee.flags.contains(.runsTransaction) {

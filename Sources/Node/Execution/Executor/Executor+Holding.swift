@@ -25,8 +25,8 @@ extension Executor {
     /// Locks partitions while `body` writes into a draft, then commits. If `body` needs others that are locked, it is
     /// rolled back and retried with them. Returns nil, or the partitions to hand to the script thread.
     mutating func runHolding(
-        _ named: PartitionSet, _ reply: UnsafeMutablePointer<ReplyWriter>, _ session: UnsafeMutablePointer<Session>,
-        _ body: (inout Self) -> Void
+        _ named: PartitionSet, reply: UnsafeMutablePointer<ReplyWriter>, session: UnsafeMutablePointer<Session>,
+        body: (inout Self) -> Void
     ) -> PartitionSet? {
         let mark = reply.pointee.mark
         let database = session.pointee.database

@@ -142,7 +142,9 @@ extension Executor {
         if takesLong { node.process.reserveForJoin(partition) }
         defer { if takesLong { node.process.reserveForJoin(nil) } }
         return Self.reserving(node.backlog.log, upTo: limit) { limit in
-            joinReserved(partition, walk, staged, body, limit: limit, adoptsOwnWrites: adoptsOwnWrites)
+            joinReserved(
+                partition: partition, walk: walk, staged: staged, body: body, limit: limit,
+                adoptsOwnWrites: adoptsOwnWrites)
         }
     }
 
@@ -165,7 +167,7 @@ extension Executor {
     }
 
     private mutating func joinReserved(
-        _ partition: Int, _ walk: JoinWalk?, _ staged: StagedBase?, _ body: LogBody, limit: Stamp, adoptsOwnWrites: Bool
+        partition: Int, walk: JoinWalk?, staged: StagedBase?, body: LogBody, limit: Stamp, adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
         let state = body.view
         locking.acquire(partition)

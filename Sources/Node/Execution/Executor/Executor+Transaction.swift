@@ -23,7 +23,7 @@ extension Executor {
         var named = transaction.partitions
         named.formUnion(session.pointee.watchedPartitions)
         var effects: [PlacedRequest] = []
-        let needed = runHolding(named, reply, session) { executor in
+        let needed = runHolding(named, reply: reply, session: session) { executor in
             if executor.hasFailedWatch(session) { return reply.pointee.nullArray() }
             effects.removeAll()
             executor.growth = DraftGrowth(requestBytes: transaction.queuedBytes)

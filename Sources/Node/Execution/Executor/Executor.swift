@@ -241,6 +241,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(never)
     private mutating func sampleKey(of call: borrowing Invocation) {
         node.statistics.hotKeys.sample(
-            call.command, call.arguments, database: call.session.database, node.partitions, &samplePace)
+            call.command, arguments: call.arguments, database: call.session.database, partitions: node.partitions,
+            pace: &samplePace)
     }
 }

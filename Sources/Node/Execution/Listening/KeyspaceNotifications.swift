@@ -14,7 +14,7 @@ extension Node {
                 of: key.withView { Slots.partition(of: $0) }, own: replica.node,
                 holdersNotify: events.contains(.fromPeers))
         }
-        Publication.forEachNotification(name, database, key, events, position: backlog.end) {
+        Publication.forEachNotification(name, database: database, key: key, events: events, position: backlog.end) {
             listeners.channels.deliver($0)
             if !nodes.isEmpty { listeners.interest.send($0, among: nodes) }
         }

@@ -35,7 +35,9 @@ public final class KeyspaceScope {
                 changedKeys += listeners.queues.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
             case .event(let name, _, let database, let key):
                 let events = context.pointee.audience.events
-                Publication.forEachNotification(name, database, key, events, position: 0) { publications.append($0) }
+                Publication.forEachNotification(name, database: database, key: key, events: events, position: 0) {
+                    publications.append($0)
+                }
             case .message(let channel, let payload, let isSharded):
                 publications.append(
                     Publication(Topic(isSharded ? .shardChannel : .channel, channel), payload, position: 0))

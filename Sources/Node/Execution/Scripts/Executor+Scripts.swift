@@ -19,7 +19,7 @@ extension Executor {
     ) -> Effect {
         // Nothing is evicted inside a script, so make room before it starts.
         if command.pointee.flags.mayWrite, node.memory.isOverLimit, node.shutGate == nil { _ = isOutOfMemory() }
-        let needed = runHolding(partitions(of: command, arguments), reply, session) {
+        let needed = runHolding(partitions(of: command, arguments), reply: reply, session: session) {
             $0.growth = DraftGrowth(requestBytes: arguments.totalBytes)
             _ = $0.call(command, arguments, reply: reply, session: session)
         }
@@ -36,7 +36,9 @@ extension Executor {
             let script = try ScriptCall(call.command, call.arguments)
             beginLua(script.kind, call, host)
             defer { endLua(host) }
-            if let code = try code(of: script, call, lua) { try run(code, script, call, host, lua) }
+            if let code = try code(of: script, call, lua) {
+                try run(code, script: script, call: call, host: host, lua: lua)
+            }
         } catch { failure = error }
         ticksAtStart = start
         conclude(&call, failure)
@@ -137,8 +139,8 @@ extension Executor {
     }
 
     private mutating func run(
-        _ code: CompiledCode, _ script: ScriptCall, _ call: borrowing Invocation, _ host: ScriptRun,
-        _ lua: ScriptState
+        _ code: CompiledCode, script: ScriptCall, call: borrowing Invocation, host: ScriptRun,
+        lua: ScriptState
     ) throws(CommandError) {
         let isHosted = call.session.strong.isHosted
         let isShort =

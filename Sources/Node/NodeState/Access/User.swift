@@ -121,7 +121,7 @@ public enum Denial: Comparable {
             + "'\(object(command, arguments).text)' \(reason)"
     }
 
-    func error(_ user: User, _ command: CommandSpec.Reference, _ arguments: Arguments, _ place: AccessLog.Place)
+    func error(for user: User, command: CommandSpec.Reference, arguments: Arguments, place: AccessLog.Place)
         -> CommandError
     {
         if case .pattern(let index) = self {

@@ -206,6 +206,6 @@ extension Node {
         let event = AccessLog.Event(
             reason: denial.reason, place: place, object: denial.object(command, arguments), user: user.name)
         users.log.withLock { $0.add(event, session.pointee, command, nowMilliseconds: nowMilliseconds) }
-        return denial.error(user, command, arguments, place)
+        return denial.error(for: user, command: command, arguments: arguments, place: place)
     }
 }

@@ -35,8 +35,8 @@ public struct Publication: Sendable {
 
     /// Visits the messages of one keyspace notification.
     public static func forEachNotification(
-        _ name: StaticString, _ database: Int, _ key: [UInt8], _ events: KeyEvents, position: UInt64,
-        _ body: (Publication) -> Void
+        _ name: StaticString, database: Int, key: [UInt8], events: KeyEvents, position: UInt64,
+        body: (Publication) -> Void
     ) {
         // Some events are named after their command, whose name is in upper case.
         let event = ByteView(name).raw.map(asciiLowercased)

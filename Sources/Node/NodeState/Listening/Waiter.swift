@@ -33,8 +33,8 @@ public final class Waiter: @unchecked Sendable {
     private let claimed = Atomic<Bool>(false)
 
     public init(
-        _ session: borrowing Session, _ arguments: Arguments, protocolVersion: UInt8, _ command: Transaction,
-        keys: Range<Int>, _ type: ValueType, timeoutMilliseconds: Int64, destination: Int?
+        session: borrowing Session, arguments: Arguments, protocolVersion: UInt8, command: Transaction,
+        keys: Range<Int>, type: ValueType, timeoutMilliseconds: Int64, destination: Int?
     ) {
         let database = session.database
         var seen: Set<WaitedKey> = []

@@ -106,8 +106,8 @@ public final class HotKeys: Sendable {
 
     @inline(never)
     public func sample(
-        _ command: CommandSpec.Reference, _ arguments: Arguments, database: Int, _ partitions: PartitionArray,
-        _ pace: inout SamplePace
+        _ command: CommandSpec.Reference, arguments: Arguments, database: Int, partitions: PartitionArray,
+        pace: inout SamplePace
     ) {
         let (weight, lot) = pace.take()
         // MEMORY USAGE, OBJECT and A2.META only inspect a key, and a script's commands are sampled individually.

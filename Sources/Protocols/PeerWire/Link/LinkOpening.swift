@@ -99,12 +99,17 @@ public struct LinkOpening: Sendable {
             case (.dialler, .greetingAwaited, .greeting(let version, let theirNonce)):
                 try check(version)
                 state = .proofAwaited(theirNonce: theirNonce)
-                return .send(.proof(LinkProof(place: place, code: code("dialler proves", [place], nonce, theirNonce))))
+                return .send(
+                    .proof(
+                        LinkProof(
+                            place: place,
+                            code: code(for: "dialler proves", places: [place], diallers: nonce, acceptors: theirNonce)))
+                )
             case (.acceptor, .proofAwaited(let theirNonce), .proof(let proof)):
                 return try answer(proof, theirNonce)
             case (.dialler, .proofAwaited(let theirNonce), .proof(let proof)):
                 let places = [place, proof.place]
-                try check(proof, code("acceptor proves", places, nonce, theirNonce))
+                try check(proof, code(for: "acceptor proves", places: places, diallers: nonce, acceptors: theirNonce))
                 state = .over
                 return .opened(seal(places, nonce, theirNonce), send: nil)
             case (.acceptor, .start, .hello), (.acceptor, .start, .introduction):
@@ -136,10 +141,12 @@ public struct LinkOpening: Sendable {
 
     private mutating func answer(_ proof: LinkProof, _ theirNonce: UInt128) throws(Refusal) -> Step {
         for other in otherKeys
-        where !HMAC.areEqual(proof.code, code("dialler proves", [proof.place], theirNonce, nonce)) {
+        where !HMAC.areEqual(
+            proof.code, code(for: "dialler proves", places: [proof.place], diallers: theirNonce, acceptors: nonce))
+        {
             key = other
         }
-        try check(proof, code("dialler proves", [proof.place], theirNonce, nonce))
+        try check(proof, code(for: "dialler proves", places: [proof.place], diallers: theirNonce, acceptors: nonce))
         guard proof.place.isThat(of: place) else {
             throw Refusal(
                 .elsewhere,
@@ -148,7 +155,8 @@ public struct LinkOpening: Sendable {
         }
         let places = [proof.place, place]
         state = .over
-        let own = LinkProof(place: place, code: code("acceptor proves", places, theirNonce, nonce))
+        let own = LinkProof(
+            place: place, code: code(for: "acceptor proves", places: places, diallers: theirNonce, acceptors: nonce))
         return .opened(seal(places, theirNonce, nonce), send: .proof(own))
     }
 
@@ -174,15 +182,15 @@ public struct LinkOpening: Sendable {
     private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal? {
         // Both ends decide alike: their proofs match only if their bindings are equal.
         guard binding.isEmpty else { return nil }
-        let ofDialler = code("dialler speaks", places, diallers, acceptors)
-        let ofAcceptor = code("acceptor speaks", places, diallers, acceptors)
+        let ofDialler = code(for: "dialler speaks", places: places, diallers: diallers, acceptors: acceptors)
+        let ofAcceptor = code(for: "acceptor speaks", places: places, diallers: diallers, acceptors: acceptors)
         return role == .dialler
             ? LinkSeal(sending: ofDialler, receiving: ofAcceptor) : LinkSeal(sending: ofAcceptor, receiving: ofDialler)
     }
 
     /// `places` are the addresses exchanged so far, the dialler's first.
     private func code(
-        _ purpose: String, _ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128
+        for purpose: String, places: [LinkPlace], diallers: UInt128, acceptors: UInt128
     ) -> [UInt8] {
         var transcript = ByteBuffer()
         // Every field has a fixed or prefixed length, so that the transcript is unambiguous.

@@ -94,7 +94,7 @@ public enum Follower {
             do throws(SystemError) {
                 threads.append(
                     try Thread.start(name: "a2-shard-\(index)", stackBytes: stackBytes) { [shards] in
-                        let follower = ShardFollower(run, shards, index, positions)
+                        let follower = ShardFollower(run: run, shards: shards, index: index, positions: positions)
                         run.retry(shard: index, follower.follow)
                     })
             } catch { run.stop(error.description) }

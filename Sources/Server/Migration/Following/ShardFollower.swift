@@ -18,11 +18,11 @@ final class ShardFollower {
     /// A smaller batch is followed by a short pause, because every batch locks all partitions.
     private static let fullCommandsMin = 64
 
-    init(_ run: FollowRun, _ shards: [SourceShard], _ index: Int, _ positions: SourcePositions) {
+    init(run: FollowRun, shards: [SourceShard], index: Int, positions: SourcePositions) {
         self.run = run
         self.shards = shards
         shard = shards[index]
-        writer = ShardWriter(run, shards[index], index, positions)
+        writer = ShardWriter(run: run, shard: shards[index], index: index, positions: positions)
     }
 
     /// One connection. Never returns normally.

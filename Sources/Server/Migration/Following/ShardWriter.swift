@@ -27,7 +27,7 @@ final class ShardWriter {
     private static let frameKeysMax = 16
     private static let frameBytesMax = 4096
 
-    init(_ run: FollowRun, _ shard: SourceShard, _ index: Int, _ positions: SourcePositions) {
+    init(run: FollowRun, shard: SourceShard, index: Int, positions: SourcePositions) {
         self.run = run
         node = run.host.node
         self.shard = shard
@@ -40,7 +40,7 @@ final class ShardWriter {
     }
 
     var forAnotherThread: @Sendable () -> ShardWriter {
-        { [run, shard, index, positions] in ShardWriter(run, shard, index, positions) }
+        { [run, shard, index, positions] in ShardWriter(run: run, shard: shard, index: index, positions: positions) }
     }
 
     var position: SourcePositions.Shard { positions[index] }

@@ -31,7 +31,7 @@ public final class ReplicaServer {
 
     /// Takes over the socket.
     public static func start(
-        _ host: MigrationHost, _ socket: Int32, _ tls: TLSStream?, _ request: SyncRequest, _ client: ReplicationClient
+        _ host: MigrationHost, socket: Int32, tls: TLSStream?, request: SyncRequest, client: ReplicationClient
     ) {
         let link = ReplicaLink(socket, tls, client)
         let address = client.address
@@ -45,7 +45,9 @@ public final class ReplicaServer {
         do throws(SystemError) {
             _ = try Thread.start(name: "a2-replica") {
                 host.notice("sending a dump to the Redis replica \(address)")
-                do throws(ReplicaFailure) { try ReplicaServer(host, link, request, feed).serve() } catch {
+                do throws(ReplicaFailure) {
+                    try ReplicaServer(host: host, link: link, request: request, feed: feed).serve()
+                } catch {
                     host.notice("closed the link to the Redis replica \(address): \(error.reason)")
                 }
                 host.node.listeners.replicas.remove(feed)
@@ -58,7 +60,7 @@ public final class ReplicaServer {
         }
     }
 
-    private init(_ host: MigrationHost, _ link: ReplicaLink, _ request: SyncRequest, _ feed: ChangeFeed)
+    private init(host: MigrationHost, link: ReplicaLink, request: SyncRequest, feed: ChangeFeed)
         throws(ReplicaFailure)
     {
         self.host = host

@@ -46,7 +46,7 @@ struct Batch: ~Copyable {
             }
             guard connection.pointee.blockBytesMissing == 0 else { return }
             let (count, stop) = parse(connection, loop)
-            run(count, slot, connection, loop)
+            run(count: count, slot: slot, connection: connection, loop: loop)
             if !connection.pointee.blocks.isEmpty, connection.pointee.parser.hasFinishedCommand {
                 connection.pointee.blocks.releaseAll()
             }
@@ -107,7 +107,8 @@ struct Batch: ~Copyable {
         while count < countMax {
             switch connection.pointee.parser.next(view, into: &connection.pointee.arguments, limits: limits) {
             case .command(let range, let end):
-                prepare(count, range, end, view, connection, table, loop.node)
+                prepare(
+                    count, range: range, end: end, view: view, connection: connection, table: table, node: loop.node)
                 count += 1
             case .incomplete: return (count, .incomplete)
             case .failure(let failure): return (count, .failure(failure))
@@ -120,8 +121,8 @@ struct Batch: ~Copyable {
 
     @inline(__always)
     private borrowing func prepare(
-        _ index: Int, _ range: Range<Int>, _ end: Int, _ view: ByteView,
-        _ connection: UnsafeMutablePointer<Connection>, _ table: CommandTable, _ node: Node
+        _ index: Int, range: Range<Int>, end: Int, view: ByteView,
+        connection: UnsafeMutablePointer<Connection>, table: CommandTable, node: Node
     ) {
         let range0 = connection.pointee.arguments[range.lowerBound]
         let name =
@@ -212,8 +213,8 @@ struct Batch: ~Copyable {
     /// The fast path for MULTI, EXEC and the commands between them. Returns false if it does not apply.
     @inline(__always)
     private borrowing func runInTransaction(
-        _ item: Prepared, _ arguments: Arguments, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>,
-        _ loop: EventLoop
+        _ item: Prepared, arguments: Arguments, slot: Int, connection: UnsafeMutablePointer<Connection>,
+        loop: EventLoop
     ) -> Bool {
         guard let command = item.command, item.partition >= 0 || command.pointee.flags.contains(.notQueued),
             let effect = loop.executor.followPlainTransaction(
@@ -222,19 +223,19 @@ struct Batch: ~Copyable {
         connection.pointee.lastCommand = command
         connection.pointee.commandCount &+= 1
         if case .none = effect { return true }
-        loop.carryOut(effect, command, arguments, slot, connection)
+        loop.carryOut(effect, command: command, arguments: arguments, slot: slot, connection: connection)
         return true
     }
 
     /// The slow path, and the command's cost for `CommandLog`.
     @inline(never)
     private borrowing func runMeasured(
-        _ found: Command.Reference?, _ arguments: Arguments, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ found: Command.Reference?, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Bool {
         let bytes = connection.pointee.unsentBytes
         let start = SystemClock.monotonicNanoseconds
-        guard loop.runSlowPath(found, arguments, slot, connection) else { return false }
+        guard loop.runSlowPath(found, arguments: arguments, slot: slot, connection: connection) else { return false }
         guard let found, connection.session.pointee.isAuthenticated else { return true }
         loop.node.statistics.commandLog.note(
             CommandTable.shared.resolve(found, arguments), arguments, connection.session.pointee,
@@ -263,7 +264,7 @@ struct Batch: ~Copyable {
 
     @inline(__always)
     private borrowing func run(
-        _ count: Int, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        count: Int, slot: Int, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) {
         let session = connection.session
         let reply = connection.reply
@@ -289,14 +290,17 @@ struct Batch: ~Copyable {
                 let effect = loop.executor.runSingleKey(
                     command, arguments, partition: item.partition, hash: item.hash, reply: reply, session: session)
                 if case .none = effect { continue }
-                loop.carryOut(effect, command, arguments, slot, connection)
-            } else if isWatched || !runInTransaction(item, arguments, slot, connection, loop) {
+                loop.carryOut(effect, command: command, arguments: arguments, slot: slot, connection: connection)
+            } else if isWatched
+                || !runInTransaction(item, arguments: arguments, slot: slot, connection: connection, loop: loop)
+            {
                 let hasRun =
                     isMeasured
-                    ? runMeasured(item.command, arguments, slot, connection, loop)
+                    ? runMeasured(item.command, arguments: arguments, slot: slot, connection: connection, loop: loop)
                     : loop.spread.isActive
-                        ? loop.spread.runAtHome(item, arguments, slot, connection, loop)
-                        : loop.runSlowPath(item.command, arguments, slot, connection)
+                        ? loop.spread.runAtHome(
+                            item, arguments: arguments, slot: slot, connection: connection, loop: loop)
+                        : loop.runSlowPath(item.command, arguments: arguments, slot: slot, connection: connection)
                 guard hasRun else {
                     if connection.pointee.quorum != nil { announce(index + 1..<count, connection, loop) }
                     // It has not run, and keeps its arguments until it does.

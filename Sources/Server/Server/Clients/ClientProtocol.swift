@@ -57,7 +57,9 @@ extension EventLoop {
             let commands = clientProtocol.decode(&connection.pointee.query)
             guard commands.count > 0 else { break }
             executor.startTiming()
-            if commands.withFirstArguments({ runSlowPath(CommandTable.shared.find($0[0]), $0, slot, connection) }) {
+            if commands.withFirstArguments({
+                runSlowPath(CommandTable.shared.find($0[0]), arguments: $0, slot: slot, connection: connection)
+            }) {
                 clientProtocol.advance()
             }
         }

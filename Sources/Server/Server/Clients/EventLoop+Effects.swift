@@ -18,8 +18,8 @@ extension EventLoop {
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
     func runSlowPath(
-        _ found: Command.Reference?, _ arguments: Arguments, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>
+        _ found: Command.Reference?, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
         let session = connection.session
         let reply = connection.reply
@@ -38,11 +38,20 @@ extension EventLoop {
         }
         var route = route(command, arguments, connection)
         if session.pointee.consistency ?? limits.consistency == .quorum {
-            guard let decided = QuorumClient.follow(route, command, arguments, connection, self) else { return false }
+            guard
+                let decided = QuorumClient.follow(
+                    route, command: command, arguments: arguments, connection: connection, loop: self)
+            else { return false }
             route = decided
         }
-        if spread.follow(route, command, arguments, slot, connection, self) { return false }
-        if strong.defers(route, command, arguments, slot, connection, self) { return false }
+        if spread.follow(route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
+        {
+            return false
+        }
+        if strong.defers(route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
+        {
+            return false
+        }
         if case .wait(let reason) = route {
             // Clients that have given up must not fill maxclients.
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
@@ -58,7 +67,7 @@ extension EventLoop {
         let transaction = session.pointee.transaction
         let mark = reply.pointee.mark
         let modeBefore = session.pointee.replyMode
-        let effect = strong.follow(route, command, arguments, connection, self)
+        let effect = strong.follow(route, command: command, arguments: arguments, connection: connection, loop: self)
         if case .host(.migrate(let request)) = effect {
             serve(.migrate(request), slot, connection)
             return false
@@ -67,9 +76,11 @@ extension EventLoop {
         case (.reject, _): session.pointee.migration = nil
         case (.run, let found?), (.propose, let found?):
             if monitors.isWanted {
-                monitors.publish(found, arguments, after: transaction, connection, &executor.monitoredCalls)
+                monitors.publish(
+                    found, arguments: arguments, after: transaction, connection: connection,
+                    calls: &executor.monitoredCalls)
             }
-            carryOut(effect, found, arguments, slot, connection)
+            carryOut(effect, command: found, arguments: arguments, slot: slot, connection: connection)
         case (.disconnect, _): connection.pointee.abort()
         default: break
         }
@@ -122,17 +133,20 @@ extension EventLoop {
     }
 
     func carryOut(
-        _ effect: Effect, _ command: Command.Reference, _ arguments: Arguments, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>
+        _ effect: Effect, command: Command.Reference, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>
     ) {
         switch effect {
         case .none, .exec, .watch, .unwatch, .rollBack: break
         case .close: connection.pointee.closesAfterReply = true
-        case .walk(let walk): start(walk, command, arguments, slot, connection)
+        case .walk(let walk): start(walk, command: command, arguments: arguments, slot: slot, connection: connection)
         case .host(let request): serve(request, slot, connection)
         case .block(let waiter): block(waiter, slot, connection)
-        case .handOver(let partitions): handOver(Transaction(keeping: command, arguments), partitions, slot, connection)
-        case .awaitTokens(let wait): awaitTokens(wait, Transaction(keeping: command, arguments), slot, connection)
+        case .handOver(let partitions):
+            handOver(
+                Transaction(keeping: command, arguments), partitions: partitions, slot: slot, connection: connection)
+        case .awaitTokens(let wait):
+            awaitTokens(wait, command: Transaction(keeping: command, arguments), slot: slot, connection: connection)
         case .hostList(let requests):
             connection.pointee.deferredRequests = requests
             runDeferred(slot, connection)
@@ -213,8 +227,8 @@ extension EventLoop {
 
     /// Small scans finish at once; the others keep their arguments and continue between turns.
     private func start(
-        _ walk: Walk, _ command: Command.Reference, _ arguments: Arguments, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>
+        _ walk: Walk, command: Command.Reference, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>
     ) {
         if advance(walk) {
             executor.finishWalk(

@@ -9,7 +9,7 @@ import Synchronization
 
 extension EventLoop {
     func awaitTokens(
-        _ wait: TokenWait, _ command: Transaction, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
+        _ wait: TokenWait, command: Transaction, slot: Int, connection: UnsafeMutablePointer<Connection>
     ) {
         suspend(
             slot, connection,

@@ -34,15 +34,15 @@ struct MonitorFeed {
 
     /// Sends the line of a command that has run to all loops. `transaction` was open when the command arrived.
     func publish(
-        _ command: Command.Reference, _ arguments: Arguments, after transaction: Transaction?,
-        _ connection: UnsafeMutablePointer<Connection>, _ calls: inout ScriptCalls?
+        _ command: Command.Reference, arguments: Arguments, after transaction: Transaction?,
+        connection: UnsafeMutablePointer<Connection>, calls: inout ScriptCalls?
     ) {
         if let transaction, command.pointee.flags.contains(.runsTransaction), !transaction.isBroken,
             connection.session.pointee.transaction == nil
         {
-            transaction.forEach { feed($0, $1, connection, &calls) }
+            transaction.forEach { feed($0, arguments: $1, connection: connection, calls: &calls) }
         }
-        feed(command, arguments, connection, &calls)
+        feed(command, arguments: arguments, connection: connection, calls: &calls)
     }
 
     /// For a script that has run at the owner of a strong keyspace. Its own line was sent when it left this node.
@@ -53,8 +53,8 @@ struct MonitorFeed {
     }
 
     private func feed(
-        _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>,
-        _ calls: inout ScriptCalls?
+        _ command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<Connection>,
+        calls: inout ScriptCalls?
     ) {
         let flags = CommandTable.shared.resolve(command, arguments).pointee.flags
         if flags.contains(.skipMonitor) && !flags.contains(.runsScript) || flags.contains(.admin) { return }

@@ -59,8 +59,8 @@ final class QuorumClient {
     /// Returns nil if the command has to wait and be routed again.
     @inline(never)
     static func follow(
-        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments,
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ route: Route, command: Command.Reference?, arguments: Arguments,
+        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Route? {
         var scope: QuorumScope?
         switch (route, command) {

@@ -63,7 +63,7 @@ final class LogControl: Sendable {
     /// The most that `everysec` may lose. Beyond it, writes are held while the disk stalls.
     static let unsyncedMillisecondsMax: Int64 = 2000
 
-    init(_ buffer: LogBuffer, _ keeper: IdentityKeeper, _ notifier: BacklogNotifier, _ logger: Logger)
+    init(buffer: LogBuffer, keeper: IdentityKeeper, notifier: BacklogNotifier, logger: Logger)
         throws(SystemError)
     {
         self.buffer = buffer

@@ -43,8 +43,8 @@ final class Store: Sendable {
     private static let backlogBytesPerMillisecondBits: UInt64 = 22
 
     private init(
-        _ directory: consuming DataDirectory<SystemDisk>, _ identity: consuming IdentityFile<SystemDisk>,
-        _ settings: Settings, _ logger: Logger
+        directory: consuming DataDirectory<SystemDisk>, identity: consuming IdentityFile<SystemDisk>,
+        settings: Settings, logger: Logger
     ) throws(StorageError) {
         self.identity = identity.identity
         self.logger = logger
@@ -79,12 +79,14 @@ final class Store: Sendable {
                 manifest.beganEmptyUnixMilliseconds = SystemClock.wallMilliseconds
                 try manifest.write(to: directory)
                 let identity = try IdentityFile(creating: fresh, in: directory)
-                return try Store(directory, identity, settings, logger)
+                return try Store(directory: directory, identity: identity, settings: settings, logger: logger)
             }
             let identity = try IdentityFile(opening: directory)
             let hasSnapshot = try hasSnapshotWithData(directory)
             refusal = objection(to: identity.identity, path, settings, hasSnapshot: hasSnapshot)
-            if refusal == nil { return try Store(directory, identity, settings, logger) }
+            if refusal == nil {
+                return try Store(directory: directory, identity: identity, settings: settings, logger: logger)
+            }
         } catch {
             throw .storage(error)
         }
@@ -168,7 +170,7 @@ final class Store: Sendable {
         // The new log does not continue any snapshot, so the next start would need another repair.
         if found.start.isIncomplete { shared.log?.snapshots.ask() }
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
-        report(found.start, found.log, load, shared)
+        report(found.start, log: found.log, load: load, shared: shared)
         var recovered = try past(load, found.log)
         recovered.formatLevel = keeper.formatLevel
         return recovered
@@ -287,7 +289,7 @@ final class Store: Sendable {
                 : directory.value.isNew || identity.ending == .clean && kept.hasBookedMeters ? .known : .lost)
     }
 
-    private func report(_ start: StartingPoint, _ log: RecoveredLog, _ load: StoreLoad, _ shared: ProcessState) {
+    private func report(_ start: StartingPoint, log: RecoveredLog, load: StoreLoad, shared: ProcessState) {
         let keys = Int(start.facts?.keys ?? 0)
         if let repair = log.repair {
             logger.error(

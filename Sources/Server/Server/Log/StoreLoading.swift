@@ -70,7 +70,7 @@ struct StoreLoader {
             node: node, cluster: cluster, share: share, of: count, countsOthers: origin?.countsOthers ?? false,
             nowMilliseconds: now)
         if let origin { replayer.hold(origin.holding) }
-        if let snapshot { try reload(snapshot, &replayer, share, count) }
+        if let snapshot { try reload(snapshot, replayer: &replayer, share: share, count: count) }
         for segment in log.segments where segment.end > start {
             for batch in segment.batches where batch.end > start {
                 for entry in batch.entries {
@@ -91,7 +91,7 @@ struct StoreLoader {
     }
 
     private func reload(
-        _ snapshot: SnapshotReader, _ replayer: inout LogReplayer<PartitionLocks>, _ share: Int, _ count: Int
+        _ snapshot: SnapshotReader, replayer: inout LogReplayer<PartitionLocks>, share: Int, count: Int
     ) throws(StoreFailure) {
         var state = ByteBuffer(capacity: 1 << 20)
         for partition in stride(from: share, to: Slots.partitionCount, by: count) {

@@ -71,7 +71,7 @@ extension Connection {
             name: session.pointee.name)
         closesAfterReply = true
         successor = { socket, tls in
-            ReplicaServer.start(MigrationHost(shared), socket, tls, request, client)
+            ReplicaServer.start(MigrationHost(shared), socket: socket, tls: tls, request: request, client: client)
         }
     }
 }

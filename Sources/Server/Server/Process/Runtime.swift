@@ -132,7 +132,7 @@ final class Runtime {
                     try keeper.renewLease(of: buffer, latestMilliseconds: moment, logPosition: 0)
                 } catch { LogControl.die(error, logger) }
             })
-        return try LogControl(buffer, keeper, notifier, logger)
+        return try LogControl(buffer: buffer, keeper: keeper, notifier: notifier, logger: logger)
     }
 
     /// Loads the node from its directory. Call before `start`.

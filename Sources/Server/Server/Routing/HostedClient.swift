@@ -30,9 +30,14 @@ final class HostedClient: ProtocolDriver {
                 let key = arguments[command.pointee.firstKey]
                 let partition = Slots.partition(of: key)
                 let hash = loop.node.partitions[partition].pointee.hash(of: key)
-                if loop.spread.runPlainly(command, arguments, partition, hash, slot, connection, loop) { return true }
+                if loop.spread.runPlainly(
+                    command, arguments: arguments, partition: partition, hash: hash, slot: slot, connection: connection,
+                    loop: loop)
+                {
+                    return true
+                }
             }
-            return loop.runSlowPath(command, arguments, slot, connection)
+            return loop.runSlowPath(command, arguments: arguments, slot: slot, connection: connection)
         }
 
         func unwatch() { loop.executor.unwatch(connection.session) }

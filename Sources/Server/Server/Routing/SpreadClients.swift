@@ -66,13 +66,13 @@ final class SpreadClients {
     /// The fast paths for a command with one key: its partition has its home here, or it joins an open batch.
     @inline(never)
     func runAtHome(
-        _ item: Batch.Prepared, _ arguments: Arguments, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>,
-        _ loop: EventLoop
+        _ item: Batch.Prepared, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>,
+        loop: EventLoop
     ) -> Bool {
         guard !wasLoading, let command = item.command, item.partition >= 0, SlotRoute.followsKey(command),
             connection.pointee.refusal == nil
-        else { return loop.runSlowPath(item.command, arguments, slot, connection) }
+        else { return loop.runSlowPath(item.command, arguments: arguments, slot: slot, connection: connection) }
         if connection.session.pointee.spread.isBatchOpen, item.partition != StoredCode.partition, !loop.isWatched,
             let isFull = forwarder.appendPlainly(
                 command, arguments, session: connection.session, reply: connection.reply, &loop.executor)
@@ -83,8 +83,10 @@ final class SpreadClients {
             return true
         }
         guard routes.atHome.contains(item.partition),
-            runPlainly(command, arguments, item.partition, item.hash, slot, connection, loop)
-        else { return loop.runSlowPath(command, arguments, slot, connection) }
+            runPlainly(
+                command, arguments: arguments, partition: item.partition, hash: item.hash, slot: slot,
+                connection: connection, loop: loop)
+        else { return loop.runSlowPath(command, arguments: arguments, slot: slot, connection: connection) }
         if command.pointee.flags.mayWrite { connection.session.pointee.spread.written.insert(item.partition) }
         return true
     }
@@ -99,8 +101,8 @@ final class SpreadClients {
     /// False if the command needs the slow path.
     @inline(__always)
     func runPlainly(
-        _ command: Command.Reference, _ arguments: Arguments, _ partition: Int, _ hash: UInt64, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ command: Command.Reference, arguments: Arguments, partition: Int, hash: UInt64, slot: Int,
+        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Bool {
         let session = connection.session
         let reply = connection.reply
@@ -110,7 +112,7 @@ final class SpreadClients {
         let effect = loop.executor.runSingleKey(
             command, arguments, partition: partition, hash: hash, reply: reply, session: session)
         if case .none = effect { return true }
-        loop.carryOut(effect, command, arguments, slot, connection)
+        loop.carryOut(effect, command: command, arguments: arguments, slot: slot, connection: connection)
         return true
     }
 
@@ -118,8 +120,8 @@ final class SpreadClients {
     /// after that batch.
     @inline(__always)
     func follow(
-        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ route: Route, command: Command.Reference?, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Bool {
         switch (route, command) {
         case (.wait, _) where connection.session.pointee.spread.isBatchOpen:
@@ -127,8 +129,9 @@ final class SpreadClients {
             return true
         case (.forward(let slotRoute), let command?):
             let isFull = forwarder.append(
-                slotRoute, command, arguments, session: connection.session, reply: connection.reply,
-                consistency: connection.session.pointee.consistency ?? loop.limits.consistency, &loop.executor)
+                slotRoute, command: command, arguments: arguments, session: connection.session, reply: connection.reply,
+                consistency: connection.session.pointee.consistency ?? loop.limits.consistency, executor: &loop.executor
+            )
             isBatchComplete = isFull || connection.pointee.clientProtocol != nil
         default: break
         }

@@ -8,10 +8,10 @@ import A2RESP
 
 extension EventLoop {
     func handOver(
-        _ command: Transaction, _ partitions: PartitionSet, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
+        _ command: Transaction, partitions: PartitionSet, slot: Int, connection: UnsafeMutablePointer<Connection>
     ) {
         let job = ScriptJob(
-            connection.session.pointee.place, command, partitions, node,
+            client: connection.session.pointee.place, command: command, partitions: partitions, node: node,
             awaitsLibraries: executor.takeAwaitsLibraries())
         // Copy the fields that the loop reads while the script thread has the session.
         let own = connection.session

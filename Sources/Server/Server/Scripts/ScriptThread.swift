@@ -26,7 +26,7 @@ final class ScriptJob: @unchecked Sendable {
     var needsDisk = false
 
     init(
-        _ client: ClientAddress, _ command: Transaction, _ partitions: PartitionSet, _ node: Node, awaitsLibraries: Bool
+        client: ClientAddress, command: Transaction, partitions: PartitionSet, node: Node, awaitsLibraries: Bool
     ) {
         self.awaitsLibraries = awaitsLibraries
         self.client = client

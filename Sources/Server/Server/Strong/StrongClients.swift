@@ -47,12 +47,13 @@ final class StrongClients {
     /// Whether the command has to be routed again later, after the client's open request or the keyspaces that it spans.
     @inline(__always)
     func defers(
-        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ route: Route, command: Command.Reference?, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Bool {
         switch (route, command) {
         case (.wait, _) where connection.session.pointee.strong.openKeyspace != nil: send(slot, connection, loop)
-        case (.gather(let keyspaces), let command?): gather(command, arguments, from: keyspaces, slot, connection, loop)
+        case (.gather(let keyspaces), let command?):
+            gather(command, arguments: arguments, from: keyspaces, slot: slot, connection: connection, loop: loop)
         default: return false
         }
         return true
@@ -61,8 +62,8 @@ final class StrongClients {
     /// `Executor.follow`, and what strong keyspaces add to it.
     @inline(__always)
     func follow(
-        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments,
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ route: Route, command: Command.Reference?, arguments: Arguments,
+        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Effect {
         guard loop.node.cluster.keyspaces.generation != 0, let command, mayConcernKeyspace(route, command, connection)
         else {
@@ -110,8 +111,8 @@ final class StrongClients {
     }
 
     private func gather(
-        _ command: Command.Reference, _ arguments: Arguments, from keyspaces: [Keyspace], _ slot: Int,
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ command: Command.Reference, arguments: Arguments, from keyspaces: [Keyspace], slot: Int,
+        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) {
         remoteSession.gather(
             command, arguments, from: keyspaces, session: connection.session, reply: connection.reply,

@@ -5,7 +5,7 @@ extension ParsedArguments {
     public func integer(_ flag: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
         guard let text = value(flag) else { return nil }
         guard let number = A2Options.integer(text), range.contains(number) else {
-            throw refusal(flag, text, "a whole number" + Self.bounds(range))
+            throw refusal(flag: flag, text: text, wanted: "a whole number" + Self.bounds(range))
         }
         return number
     }
@@ -13,7 +13,7 @@ extension ParsedArguments {
     public func number(_ flag: String, in range: ClosedRange<Double>) throws(UsageError) -> Double? {
         guard let text = value(flag) else { return nil }
         guard let number = Double(text), number.isFinite, range.contains(number) else {
-            throw refusal(flag, text, "a number" + Self.bounds(range))
+            throw refusal(flag: flag, text: text, wanted: "a number" + Self.bounds(range))
         }
         return number
     }
@@ -22,7 +22,7 @@ extension ParsedArguments {
     public func bytes(_ flag: String, in range: ClosedRange<Int> = 0...Int.max) throws(UsageError) -> Int? {
         guard let text = value(flag) else { return nil }
         guard let number = memoryBytes(text), range.contains(number) else {
-            throw refusal(flag, text, "a size such as 512, 64kb or 1gb" + Self.bounds(range))
+            throw refusal(flag: flag, text: text, wanted: "a size such as 512, 64kb or 1gb" + Self.bounds(range))
         }
         return number
     }
@@ -34,8 +34,8 @@ extension ParsedArguments {
         guard let text = value(flag) else { return nil }
         guard let duration = parseDuration(text), range.contains(duration) else {
             throw refusal(
-                flag, text,
-                "a time such as 500ms, 10s or 2m"
+                flag: flag, text: text,
+                wanted: "a time such as 500ms, 10s or 2m"
                     + Self.bounds(durationText(range.lowerBound), durationText(range.upperBound)))
         }
         return duration
@@ -46,7 +46,9 @@ extension ParsedArguments {
         guard let text = value(flag) else { return nil }
         let words = invoked.flag(named: flag)?.words ?? []
         if words.contains(text) { return text }
-        throw refusal(flag, text, "one of " + words.joined(separator: ", "), Self.didYouMean(text, words))
+        throw refusal(
+            flag: flag, text: text, wanted: "one of " + words.joined(separator: ", "),
+            hint: Self.didYouMean(text, words))
     }
 
     /// The comma-separated words of all occurrences of the flag.
@@ -54,7 +56,7 @@ extension ParsedArguments {
         values(flag).flatMap { $0.split(separator: ",").map(String.init) }
     }
 
-    private func refusal(_ flag: String, _ text: String, _ wanted: String, _ hint: String = "") -> UsageError {
+    private func refusal(flag: String, text: String, wanted: String, hint: String = "") -> UsageError {
         usage("--\(flag) takes \(wanted), not '\(text)'" + hint)
     }
 

@@ -79,8 +79,8 @@ public struct OptionRow: Sendable {
     public let summary: String
 
     init(
-        _ option: Option, section: String, _ kind: OptionKind, _ defaultText: String, alias: String? = nil,
-        changeable: Bool = false, secret: Bool = false, commandLineOnly: Bool = false, _ summary: String
+        _ option: Option, section: String, kind: OptionKind, defaultText: String, alias: String? = nil,
+        changeable: Bool = false, secret: Bool = false, commandLineOnly: Bool = false, summary: String
     ) {
         self.option = option
         self.name = option.name

@@ -28,7 +28,7 @@ enum InvitationVerbs {
                 throw UsageError("--zone: \(error)")
             }
         }
-        return try invite(name, identity, host, survey, tool)
+        return try invite(name, identity: identity, host: host, survey: survey, tool: tool)
     }
 
     static func replace(_ tool: Tool) throws -> Int32 {
@@ -52,11 +52,11 @@ enum InvitationVerbs {
             identity["zone"] = row.zone
             identity["weight"] = "\(row.weight)"
         }
-        return try invite(old.name, identity, host, survey, tool)
+        return try invite(old.name, identity: identity, host: host, survey: survey, tool: tool)
     }
 
     private static func invite(
-        _ name: String, _ identity: [String: String], _ host: InvitingNode, _ survey: MemberSurvey, _ tool: Tool
+        _ name: String, identity: [String: String], host: InvitingNode, survey: MemberSurvey, tool: Tool
     ) throws -> Int32 {
         let lifetime = try tool.arguments.duration("expires", in: .seconds(1) ... .seconds(86_400)) ?? .seconds(900)
         let others = survey.members.filter { $0.name != name && $0.id != survey.first.id }.map(\.peerAddress)

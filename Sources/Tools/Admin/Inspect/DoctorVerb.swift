@@ -178,10 +178,12 @@ private enum ClusterCheck {
         let placements = Dictionary(nodes.compactMap(\.placement).map { ($0.region, $0) }) { first, _ in first }
         for (_, placement) in placements.sorted(by: { $0.key < $1.key }) { PlacementCheck.run(placement, &findings) }
         guard nodes.count > 1 else { return }
-        compare(nodes, "a2_version", "versions", isFailure: false, &findings)
-        compare(nodes, "a2_cluster", "cluster", isFailure: true, &findings)
-        if placements.isEmpty { compare(nodes, "maxmemory", "maxmemory", isFailure: false, &findings) }
-        compare(nodes, "maxmemory_policy", "eviction", isFailure: false, &findings)
+        compare(nodes, field: "a2_version", check: "versions", isFailure: false, findings: &findings)
+        compare(nodes, field: "a2_cluster", check: "cluster", isFailure: true, findings: &findings)
+        if placements.isEmpty {
+            compare(nodes, field: "maxmemory", check: "maxmemory", isFailure: false, findings: &findings)
+        }
+        compare(nodes, field: "maxmemory_policy", check: "eviction", isFailure: false, findings: &findings)
         let ids = Dictionary(grouping: nodes) { $0.info["a2_node_id"] ?? "?" }
         for (id, same) in ids.sorted(by: { $0.key < $1.key }) where same.count > 1 {
             findings.add(
@@ -209,7 +211,7 @@ private enum ClusterCheck {
     }
 
     private static func compare(
-        _ nodes: [Node], _ field: String, _ check: String, isFailure: Bool, _ findings: inout Findings
+        _ nodes: [Node], field: String, check: String, isFailure: Bool, findings: inout Findings
     ) {
         let values = Set(nodes.map { $0.info[field] ?? "?" })
         if values.count == 1 { return findings.add(.fine, check, "all \(values.first ?? "")") }

@@ -54,7 +54,7 @@ final class ChaosCluster {
     /// The plan changes ten seconds after the members, and the partitions move after that.
     private static let changePatienceFactor: Int64 = 3
 
-    init(_ layout: LocalCluster.Layout, _ options: BenchOptions, _ board: ChaosBoard, _ interruption: Interruption?)
+    init(layout: LocalCluster.Layout, options: BenchOptions, board: ChaosBoard, interruption: Interruption?)
         throws(BenchFailure)
     {
         self.layout = layout

@@ -24,7 +24,7 @@ struct ChaosVerb {
         let layout = options.localLayout ?? LocalCluster.Layout(regions: 3, nodesPerRegion: 3)
         options.show(
             "seed \(options.seed), \(layout.regions)x\(layout.nodesPerRegion) nodes, \(options.chaos.copies) copies\n")
-        let cluster = try ChaosCluster(layout, options, board, interruption)
+        let cluster = try ChaosCluster(layout: layout, options: options, board: board, interruption: interruption)
         try prepare(cluster)
         let schedule = ChaosSchedule(cluster, faults: options.chaos.faults, seed: options.seed, show: options.show)
         var report = ChaosReport(seed: options.seed)

@@ -69,7 +69,7 @@ struct ConvergeVerb {
         let driver = try PartitionDriver(
             nodes, options.partitions, prefix: prefix, observer: observer, timeoutSeconds: options.drainSeconds)
         let (result, drained) = try load(plan, observer, driver) { result throws(BenchFailure) in
-            try drain(connections, nodes, plan, &result)
+            try drain(connections, nodes: nodes, plan: plan, result: &result)
         }
         var report = ConvergeReport(options: options, nodes: nodes, result: result, pairs: observer.results)
         report.resolutionMicroseconds = observer.resolutionMicroseconds
@@ -127,7 +127,7 @@ struct ConvergeVerb {
 
     /// Waits until all nodes are equal, and also reports the duration of the last check.
     private func drain(
-        _ connections: ConvergeConnections, _ nodes: [ConvergeNode], _ plan: LoadPlan, _ result: inout LoadResult
+        _ connections: ConvergeConnections, nodes: [ConvergeNode], plan: LoadPlan, result: inout LoadResult
     ) throws(BenchFailure) -> Drain {
         let start = result.endNanoseconds
         while true {

@@ -68,14 +68,14 @@ final class VisibilityObserver: Sendable {
             }
             for number in 0..<count where board.finishedCount < board.plan.threads && !board.isStopped {
                 sequence += 1
-                try observe(number, sequence, connections, board)
+                try observe(number, sequence: sequence, connections: connections, board: board)
                 Pause.seconds(Self.pauseSeconds)
             }
         }
     }
 
     private func observe(
-        _ number: Int, _ sequence: Int64, _ connections: ConvergeConnections, _ board: RunBoard
+        _ number: Int, sequence: Int64, connections: ConvergeConnections, board: RunBoard
     ) throws(BenchFailure) {
         let (from, to) = pairs.withLock { ($0[number].from, $0[number].to) }
         if isCut(from, to) { return }

@@ -86,9 +86,9 @@ private struct TypedFormat {
         case .bigNumber(let digits):
             output.append("(big number) ")
             output.append(digits)
-        case .array(let elements): return list(elements, ")", "array", indent, endsLine)
-        case .set(let elements): return list(elements, "~", "set", indent, endsLine)
-        case .push(let elements): return list(elements, ")", "push", indent, endsLine)
+        case .array(let elements): return list(elements, sign: ")", kind: "array", indent: indent, endsLine: endsLine)
+        case .set(let elements): return list(elements, sign: "~", kind: "set", indent: indent, endsLine: endsLine)
+        case .push(let elements): return list(elements, sign: ")", kind: "push", indent: indent, endsLine: endsLine)
         case .map(let pairs): return map(pairs, indent, endsLine)
         case .attributed(_, let value): return write(value, indent: indent, endsLine: endsLine)
         }
@@ -96,14 +96,14 @@ private struct TypedFormat {
     }
 
     private func list(
-        _ elements: [ReplyValue], _ sign: String, _ kind: String, _ indent: String, _ endsLine: Bool
+        _ elements: [ReplyValue], sign: String, kind: String, indent: String, endsLine: Bool
     ) {
         if elements.isEmpty { return empty(kind, endsLine) }
         let digits = String(elements.count).utf8.count
         let deeper = indent + String(repeating: " ", count: digits + 2)
         for (index, element) in elements.enumerated() {
             if output.isStopped { return }
-            number(index, digits, sign, indent)
+            number(index, digits: digits, sign: sign, indent: indent)
             write(element, indent: deeper, endsLine: endsLine || index + 1 < elements.count)
         }
     }
@@ -114,7 +114,7 @@ private struct TypedFormat {
         let deeper = indent + String(repeating: " ", count: digits + 2)
         for (index, pair) in pairs.enumerated() {
             if output.isStopped { return }
-            number(index, digits, "#", indent)
+            number(index, digits: digits, sign: "#", indent: indent)
             write(pair.key, indent: deeper, endsLine: false)
             // A multi-line value starts below its key.
             output.append(" => " + (isLong(pair.value) ? "\n" + deeper : ""))
@@ -132,7 +132,7 @@ private struct TypedFormat {
     }
 
     /// The first element shares its parent's line.
-    private func number(_ index: Int, _ digits: Int, _ sign: String, _ indent: String) {
+    private func number(_ index: Int, digits: Int, sign: String, indent: String) {
         let text = String(index + 1)
         let padding = String(repeating: " ", count: max(digits - text.utf8.count, 0))
         output.append((index == 0 ? "" : indent) + padding + text + sign + " ")

@@ -16,13 +16,13 @@ enum KeyModes {
     ) throws(CallFailure) {
         let shards = try session.shardsToWalk()
         guard let own = session.connection else { throw .client(.closed("not connected")) }
-        try walk(own, session, plan, body)
-        for shard in shards { try walk(try session.connection(to: shard), session, plan, body) }
+        try walk(own, session: session, plan: plan, body: body)
+        for shard in shards { try walk(try session.connection(to: shard), session: session, plan: plan, body: body) }
     }
 
     private static func walk(
-        _ holder: Connection, _ session: ConsoleSession, _ plan: ConsolePlan,
-        _ body: ([[UInt8]], Connection) throws(CallFailure) -> Void
+        _ holder: Connection, session: ConsoleSession, plan: ConsolePlan,
+        body: ([[UInt8]], Connection) throws(CallFailure) -> Void
     ) throws(CallFailure) {
         var cursor: [UInt8] = [0x30]
         repeat {
@@ -106,10 +106,12 @@ enum KeyModes {
                 }
                 keyCount += 1
                 nameBytes += key.count
-                note(&tallies[type, default: Tally()], type, key, answers[index].integer ?? 0, measure, session)
+                note(
+                    &tallies[type, default: Tally()], type: type, key: key, size: answers[index].integer ?? 0,
+                    measure: measure, session: session)
             }
         }
-        summarize(session, tallies, keyCount, nameBytes, measure)
+        summarize(session, tallies: tallies, keyCount: keyCount, nameBytes: nameBytes, measure: measure)
         return ExitStatus.success
     }
 
@@ -137,8 +139,8 @@ enum KeyModes {
     private static func superlative(_ measure: Measure) -> String { measure == .frequency ? "Most used" : "Largest" }
 
     private static func note(
-        _ tally: inout Tally, _ type: String, _ key: [UInt8], _ size: Int64, _ measure: Measure,
-        _ session: ConsoleSession
+        _ tally: inout Tally, type: String, key: [UInt8], size: Int64, measure: Measure,
+        session: ConsoleSession
     ) {
         guard tally.add(size, key, keeping: measure == .frequency ? 16 : 5) else { return }
         if session.isTerminalOutput, session.settings.format == nil, !session.settings.isQuiet {
@@ -149,7 +151,7 @@ enum KeyModes {
     }
 
     private static func summarize(
-        _ session: ConsoleSession, _ tallies: [String: Tally], _ keyCount: Int64, _ nameBytes: Int, _ measure: Measure
+        _ session: ConsoleSession, tallies: [String: Tally], keyCount: Int64, nameBytes: Int, measure: Measure
     ) {
         let types = tallies.keys.sorted()
         if session.format == .json {

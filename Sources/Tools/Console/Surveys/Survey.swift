@@ -77,7 +77,7 @@ final class SurveyRun {
             asked[node.address] = one
             one.link.advance(now)
             if one.isAwaited, let outcome = one.link.outcome {
-                take(outcome, one, node, now)
+                take(outcome, of: one, node: node, now: now)
                 isNew = true
             }
             guard !one.isAwaited, now >= one.dueMilliseconds else { continue }
@@ -97,7 +97,7 @@ final class SurveyRun {
         return isNew
     }
 
-    private func take(_ outcome: ClusterLink.Outcome, _ one: Asked, _ node: NodeReading, _ now: Int64) {
+    private func take(_ outcome: ClusterLink.Outcome, of one: Asked, node: NodeReading, now: Int64) {
         one.isAwaited = false
         one.failure = nil
         var pause: Int64?

@@ -50,7 +50,8 @@ final class HistorySurvey: Survey {
             let author = parts[1].hasPrefix("node ") && parts.count > 4 ? String(parts[1].dropFirst(5)) : nil
             if author != nil { parts.removeSubrange(1...2) }
             return Self.row(
-                parts[0], author.map(reading.label(ofReplica:)) ?? "", parts[1], parts[2...].joined(separator: "  "))
+                time: parts[0], author: author.map(reading.label(ofReplica:)) ?? "", change: parts[1],
+                value: parts[2...].joined(separator: "  "))
         }
         return ViewList(
             name: "history",
@@ -65,7 +66,7 @@ final class HistorySurvey: Survey {
         ViewColumn(title: "CHANGE"), ViewColumn(title: "VALUE AFTERWARDS"),
     ]
 
-    private static func row(_ time: String, _ author: String, _ change: String, _ value: String) -> ViewList.Row {
+    private static func row(time: String, author: String, change: String, value: String) -> ViewList.Row {
         ViewList.Row(
             cells: [ViewCell(time, .dim), ViewCell(author), ViewCell(change, .keyword), ViewCell(value)],
             json: ["time": .text(time), "node": .text(author), "change": .text(change), "value": .text(value)])
@@ -88,8 +89,8 @@ final class HistorySurvey: Survey {
         }
         let rows = changes.sorted { $0.key > $1.key }.map { stamp, change in
             Self.row(
-                ViewNumber.moment(unixMilliseconds: stamp.unixMilliseconds),
-                reading.label(ofReplica: "\(stamp.replica)"), change, "")
+                time: ViewNumber.moment(unixMilliseconds: stamp.unixMilliseconds),
+                author: reading.label(ofReplica: "\(stamp.replica)"), change: change, value: "")
         }
         let directory = directories.values.filter { !$0.isEmpty }.min() ?? "DIR"
         let command =

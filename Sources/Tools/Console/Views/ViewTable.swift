@@ -161,9 +161,9 @@ struct ViewTable {
         }
         var lines: [ViewLine] = []
         if hasTitles {
-            lines.append(line(columns.map { ViewCell($0.title, .dim) }, shown, widths, style))
+            lines.append(line(columns.map { ViewCell($0.title, .dim) }, shown: shown, widths: widths, style: style))
         }
-        for row in rows { lines.append(line(row, shown, widths, style)) }
+        for row in rows { lines.append(line(row, shown: shown, widths: widths, style: style)) }
         return lines
     }
 
@@ -172,7 +172,7 @@ struct ViewTable {
         return max(texts.max() ?? 0, hasTitles ? ViewText.width(columns[column].title) : 0)
     }
 
-    private func line(_ row: [ViewCell], _ shown: [Int], _ widths: [Int], _ style: ViewStyle) -> ViewLine {
+    private func line(_ row: [ViewCell], shown: [Int], widths: [Int], style: ViewStyle) -> ViewLine {
         var cells = indent > 0 ? [ViewCell(String(repeating: " ", count: indent))] : []
         for (place, column) in shown.enumerated() where column < row.count {
             if place > 0 { cells.append(ViewCell(String(repeating: " ", count: Self.gap))) }

@@ -165,13 +165,13 @@ struct LogPrinter {
             case .state(let partition, let flags, let state):
                 statistics.noteEntry("state", entry.content.count)
                 let how = flags.contains(.replaces) ? "replaces" : "joined"
-                other("state", partition, "\(how), \(state.count) bytes", place)
+                other("state", partition: partition, text: "\(how), \(state.count) bytes", place: place)
             case .keyStates(let partition, let states):
                 statistics.noteEntry("key-states", entry.content.count)
-                other("key-states", partition, "\(states.count) bytes", place)
+                other("key-states", partition: partition, text: "\(states.count) bytes", place: place)
             case .event(let event):
                 statistics.noteEntry("event", entry.content.count)
-                other("event", nil, LogText.line(event), place)
+                other("event", partition: nil, text: LogText.line(event), place: place)
             }
         }
     }
@@ -228,7 +228,7 @@ struct LogPrinter {
         if !tool.isQuiet { for record in shown { tool.print("    " + record.line) } }
     }
 
-    private mutating func other(_ kind: String, _ partition: Int?, _ text: String, _ place: LogPlace) {
+    private mutating func other(_ kind: String, partition: Int?, text: String, place: LogPlace) {
         if countsOnly || filter.isForFrames { return }
         if let wanted = filter.partition, wanted != partition { return }
         printed += 1

@@ -213,7 +213,7 @@ public enum ImportVerb {
             tool.note(
                 "not copied: writes made during the import, ACL users and cached scripts; a2 migrate misses no writes")
         }
-        print(report, writer, output, tool)
+        print(report, writer: writer, output: output, tool: tool)
         return report.isComplete || tool.has("skip-unsupported") ? status : ExitStatus.negative
     }
 
@@ -234,7 +234,7 @@ public enum ImportVerb {
         return report
     }
 
-    private static func print(_ report: ImportReport, _ writer: NodeWriter?, _ output: String?, _ tool: Tool) {
+    private static func print(_ report: ImportReport, writer: NodeWriter?, output: String?, tool: Tool) {
         for (type, count) in report.skipped.sorted(by: { $0.key < $1.key }) { tool.warn("skipped \(count): \(type)") }
         for key in report.skippedKeys { tool.warn("skipped the key \(key)") }
         if !report.isComplete {

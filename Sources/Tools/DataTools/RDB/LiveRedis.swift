@@ -59,7 +59,7 @@ public struct LiveRedis: ImportSource {
                     let names = try asking { () throws(ClientError) in try fetcher.scan(database, &cursor) }.filter {
                         $0.withView { rules.wants($0) && seen.insert(Fingerprint.of($0)).inserted }
                     }
-                    try read(names, in: database, fetcher, &report, body)
+                    try read(names, in: database, fetcher: fetcher, report: &report, body: body)
                     progress.show("\(report.keys) keys")
                 }
             }
@@ -82,15 +82,17 @@ public struct LiveRedis: ImportSource {
                     return shard.slots.contains { $0 ~= slot }
                 }
                 for start in stride(from: 0, to: names.count, by: 256) {
-                    try read(Array(names[start..<min(start + 256, names.count)]), in: database, fetcher, &report, body)
+                    try read(
+                        Array(names[start..<min(start + 256, names.count)]), in: database, fetcher: fetcher,
+                        report: &report, body: body)
                 }
             }
         }
     }
 
     private func read(
-        _ names: [[UInt8]], in database: Int, _ fetcher: KeyFetcher, _ report: inout ImportReport,
-        _ body: (ImportedKey) throws(ToolFailure) -> Void
+        _ names: [[UInt8]], in database: Int, fetcher: KeyFetcher, report: inout ImportReport,
+        body: (ImportedKey) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
         let dumps = try asking { () throws(ClientError) in try fetcher.dumps(of: names, in: database) }
         for case (let name, let dump?) in zip(names, dumps) {

@@ -44,7 +44,7 @@ final class DirectorySnapshot: SnapshotSource {
         header = own.header
         node = try ScratchNode(identity, start.snapshot)
         origin = node.origin
-        try replay(start, log, as: latest, identity, tool)
+        try replay(start, log: log, as: latest, identity: identity, tool: tool)
         for keyspace in try OpenKeyspace.all(in: node.state(OpenKeyspace.catalogPartition)) {
             if let (database, key) = only, !key.withView({ keyspace.contains(CellPlace(database: database, key: $0)) })
             {
@@ -60,7 +60,7 @@ final class DirectorySnapshot: SnapshotSource {
     }
 
     private func replay(
-        _ start: StartingPoint, _ log: RecoveredLog, as latest: Replica, _ identity: Identity, _ tool: Tool
+        _ start: StartingPoint, log: RecoveredLog, as latest: Replica, identity: Identity, tool: Tool
     ) throws {
         let progress = Progress(tool, "reading \(path)")
         var replayer = try node.load(0..<Slots.partitionCount, nowMilliseconds: SystemClock.wallMilliseconds, progress)

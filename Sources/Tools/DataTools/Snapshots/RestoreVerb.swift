@@ -53,11 +53,13 @@ public enum RestoreVerb {
                 "\(source.name) has \(held.count) partitions of a spread cluster: its other nodes must have the rest")
         }
         let isChanged = separated != nil || tool.has("as-new-writes")
-        return try restore(rest, isChanged ? try SnapshotSurvey(rest, tool) : survey, path, tool, strong: separated)
+        return try restore(
+            rest, survey: isChanged ? try SnapshotSurvey(rest, tool) : survey, path: path, tool: tool, strong: separated
+        )
     }
 
     static func restore(
-        _ source: any SnapshotSource, _ survey: SnapshotSurvey, _ path: String, _ tool: Tool,
+        _ source: any SnapshotSource, survey: SnapshotSurvey, path: String, tool: Tool,
         strong: SeparatedSnapshot? = nil
     ) throws -> Int32 {
         let plan = try RestorePlan(survey, tool)

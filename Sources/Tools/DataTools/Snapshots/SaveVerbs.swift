@@ -50,7 +50,7 @@ public enum SaveVerb {
         let partitions = try source.partitions(tool)
         if format == .resp { source = source.restricted(to: partitions) }
         let header = try source.description.header
-        let target = try SnapshotOpening.target(path, format, header, SystemClock.wallMilliseconds)
+        let target = try SnapshotOpening.target(path, format: format, header: header, now: SystemClock.wallMilliseconds)
         let counter = KeyCounter(passingTo: target)
         let footer = try source.copy(to: counter)
         report(tool, path: path, header: header, footer: footer, keyCount: counter.keyCount)
@@ -107,7 +107,7 @@ public enum ConvertVerb {
         // The other formats record which partitions they have.
         if format == .resp { source = source.restricted(to: try source.partitions(tool)) }
         let header = try source.description.header
-        let target = try SnapshotOpening.target(path, format, header, SystemClock.wallMilliseconds)
+        let target = try SnapshotOpening.target(path, format: format, header: header, now: SystemClock.wallMilliseconds)
         let counter = KeyCounter(passingTo: target)
         let footer = try copy(source, to: counter, tool)
         if let target = target as? RESPTarget {

@@ -109,7 +109,7 @@ public enum SnapshotOpening {
         return try file(text)
     }
 
-    static func target(_ path: String?, _ format: SnapshotFormat, _ header: SnapshotHeader, _ now: Int64)
+    static func target(_ path: String?, format: SnapshotFormat, header: SnapshotHeader, now: Int64)
         throws(ToolFailure) -> any SnapshotTarget
     {
         switch format {

@@ -38,7 +38,7 @@ public enum HistoryVerb {
         if let keyspace {
             try replay(keyspace, key, show)
         } else {
-            try replay(archive, key, from: from, tool, show)
+            try replay(archive, key: key, from: from, tool: tool, show: show)
         }
         guard count > 0 else {
             let since = from == .min ? "" : " since \(TimeText.utc(from))"
@@ -49,7 +49,7 @@ public enum HistoryVerb {
     }
 
     private static func replay(
-        _ archive: LogArchive, _ key: DatabaseKey, from: Int64, _ tool: Tool, _ show: @escaping (KeyVersion) -> Void
+        _ archive: LogArchive, key: DatabaseKey, from: Int64, tool: Tool, show: @escaping (KeyVersion) -> Void
     ) throws {
         let partition = key.key.withView { Slots.partition(of: $0) }
         let earlier = archive.starts.prefix { $0.unixMilliseconds < from }

@@ -73,7 +73,7 @@ final class PastSnapshot: SnapshotSource {
     private static let shareBytes = 512 << 20
 
     init(
-        _ archive: LogArchive, _ histories: [KeyspaceHistory], _ moment: UndoMoment, _ keys: KeySelection, _ tool: Tool
+        archive: LogArchive, histories: [KeyspaceHistory], moment: UndoMoment, keys: KeySelection, tool: Tool
     )
         throws
     {

@@ -32,7 +32,7 @@ enum UndoVerb {
                 throw refusal("that flush removed keys only from the databases \(flushed.sorted())")
             }
         }
-        let past = try PastSnapshot(archive, histories, moment, keys, tool)
+        let past = try PastSnapshot(archive: archive, histories: histories, moment: moment, keys: keys, tool: tool)
         for keyspace in try target?.present.keyspaces()
             ?? OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition))
         where keys.overlaps(keyspace.definition) && !past.strong.covers(keyspace.definition) {
@@ -95,7 +95,7 @@ enum UndoVerb {
         let survey = try SnapshotSurvey(renewed, tool)
         if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
         try tool.accept(past.absent.complement, of: past.name)
-        let status = try RestoreVerb.restore(renewed, survey, path, tool)
+        let status = try RestoreVerb.restore(renewed, survey: survey, path: path, tool: tool)
         tool.note("\(path) starts a new cluster: start it without the old peers, and not on an old peer port")
         return status
     }
