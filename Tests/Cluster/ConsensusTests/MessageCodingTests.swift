@@ -53,8 +53,8 @@ import Testing
             .inquiry, .offer, .message(number: number(), .voting(keyspace, .owner(report))), .closed,
         ]
         return [
-            .ping(sentMilliseconds: Int64(number())), .pong(sentMilliseconds: Int64(number())), .application([]),
-            .application([3]),
+            .ping(sentMilliseconds: Int64(number())), .pong(sentMilliseconds: Int64(number())), .addressed([]),
+            .addressed([3]),
         ]
             + messages.map { .voting(keyspace, $0) }
             + contents.map { .relayed(RelayedMessage(source: 3, target: 1, link: 9, content: $0)) }
@@ -93,12 +93,12 @@ import Testing
         let items = [LogItem(ballot: ballot, .payload([5])), LogItem(ballot: ballot, .payload(large))]
         let piece = SnapshotPiece(snapshotIndex: 1, offset: 0, chunks: [[3], large], nextOffset: 9)
         let messages: [DirectMessage] = [
-            .application(large), .ping(sentMilliseconds: 1),
+            .addressed(large), .ping(sentMilliseconds: 1),
             .voting(Self.keyspace, .entries(ballot, previous: .start, items)),
             .voting(
                 Self.keyspace, .accept(Accept(ballot: ballot, previous: .start, items: items, commit: 3, round: 4))),
-            .voting(Self.keyspace, .snapshotPiece(ballot, piece)), .application([1]),
-            .relayed(RelayedMessage(source: 1, target: 2, link: 3, content: .message(number: 4, .application(large)))),
+            .voting(Self.keyspace, .snapshotPiece(ballot, piece)), .addressed([1]),
+            .relayed(RelayedMessage(source: 1, target: 2, link: 3, content: .message(number: 4, .addressed(large)))),
         ]
         var sender = MessageSender()
         var received = [DirectMessage]()

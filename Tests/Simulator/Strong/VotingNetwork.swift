@@ -1,7 +1,7 @@
 /// The direct links of simulated nodes. Every message passes through the real codec.
 ///
 /// A link is FIFO, as TCP is. The protocol's own messages may also vanish from it, which is harsher than TCP. A lost
-/// application message ends the connection, because the origins rely on hearing of that.
+/// addressed message ends the connection, because the origins rely on hearing of that.
 import A2Base
 import A2Consensus
 
@@ -97,7 +97,7 @@ final class VotingNetwork {
         guard let connection = adopted[Self.key(from.node, node)], connection.isOpen else { return }
         let to = world.machine(node)
         let isBlocked = blocked.contains(Self.key(from.node, node))
-        if case .application = message {
+        if case .addressed = message {
             if isBlocked, !exchange(&connection.hasLostMessage, with: true) {
                 world.after(world.delay(200_000)) { [unowned self] in if connection.isOpen { reset(from, to) } }
             }

@@ -13,7 +13,7 @@ import A2Base
 
 enum DirectMessageKind: UInt8 {
     case ping = 1
-    case pong, application, piece, lastPiece, relayed
+    case pong, addressed, piece, lastPiece, relayed
     case probe = 16
     case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
     case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
@@ -56,8 +56,8 @@ extension DirectMessage {
         case .pong(let milliseconds):
             out.append(Kind.pong.rawValue)
             out.append(varint: Int(milliseconds))
-        case .application(let bytes):
-            out.append(Kind.application.rawValue)
+        case .addressed(let bytes):
+            out.append(Kind.addressed.rawValue)
             out.append(bytes)
         case .voting(let keyspace, let message):
             let kindOffset = out.count
@@ -92,7 +92,7 @@ extension DirectMessage {
             case nil, .piece, .lastPiece: throw Malformed()
             case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
             case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
-            case .application: .application(reader.view(reader.remaining).array)
+            case .addressed: .addressed(reader.view(reader.remaining).array)
             case .relayed: .relayed(try RelayedMessage(reading: &reader))
             case let kind?: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
             }
@@ -258,7 +258,7 @@ extension ByteBuffer {
 extension ByteReader {
     fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
         switch kind {
-        case .probe, .ping, .pong, .application, .piece, .lastPiece, .relayed: .probe
+        case .probe, .ping, .pong, .addressed, .piece, .lastPiece, .relayed: .probe
         case .probeReply: .probeReply(voterID(), promised: ballot())
         case .prepare: .prepare(ballot())
         case .promise:

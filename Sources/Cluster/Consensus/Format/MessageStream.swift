@@ -101,7 +101,7 @@ extension DirectMessage {
     /// The bytes with which the encoding ends. Only they can be large, because a large entry or chunk ends its message.
     fileprivate var tail: [UInt8]? {
         switch self {
-        case .application(let bytes): bytes
+        case .addressed(let bytes): bytes
         case .voting(_, .accept(let accept)): accept.items.last?.payload
         case .voting(_, .entries(_, _, let items)): items.last?.payload
         case .voting(_, .snapshotPiece(_, let piece)): piece.chunks.last
@@ -125,7 +125,7 @@ extension DirectMessage {
             guard case .message(let number, let message) = relayed.content else { return self }
             relayed.content = .message(number: number, message.with(tail: tail))
             return .relayed(relayed)
-        default: return .application(tail)
+        default: return .addressed(tail)
         }
     }
 }

@@ -5,7 +5,7 @@ public enum DirectMessage: Equatable, Sendable {
     case ping(sentMilliseconds: Int64)
     case pong(sentMilliseconds: Int64)
     /// A request or a reply, opaque to the protocol.
-    case application([UInt8])
+    case addressed([UInt8])
     case voting(KeyspaceID, VotingMessage)
     indirect case relayed(RelayedMessage)
 }

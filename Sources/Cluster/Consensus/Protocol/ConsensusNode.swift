@@ -266,7 +266,7 @@ public final class ConsensusNode {
         context.links[Int(node)]?.heardMilliseconds = context.now
         switch message {
         case .voting(let keyspace, let message): participant(keyspace)?.receive(message, from: node)
-        case .application(let bytes): context.output.events.append(.received(bytes, from: link.end))
+        case .addressed(let bytes): context.output.events.append(.received(bytes, from: link.end))
         case .relayed(let relayed): take(relayed, from: node)
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent), to: node)
         case .pong(let sent):

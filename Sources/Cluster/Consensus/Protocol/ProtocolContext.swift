@@ -94,7 +94,7 @@ final class ProtocolContext {
     }
 
     func deliver(_ message: AddressedMessage) {
-        guard message.node == node else { return send(.application(message.bytes), to: message.node) }
+        guard message.node == node else { return send(.addressed(message.bytes), to: message.node) }
         output.events.append(.received(message.bytes, from: LinkEnd(node: node)))
     }
 

@@ -181,7 +181,7 @@ final class DirectOutput: Sendable {
         let isSmall = messages.reduce(0) { $0 + $1.count } <= Self.immediateBytesMax
         return state.withLock { state in
             let isImmediate = isSmall && state.isEmpty
-            for message in messages { state.sender.queue(.application(message)) }
+            for message in messages { state.sender.queue(.addressed(message)) }
             let count = isImmediate ? state.send() : 0
             return (count, state.canSend || state.failure != nil)
         }
