@@ -44,20 +44,7 @@ extension EventLoop {
             else { return false }
             route = decided
         }
-        if spread.follow(route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
-        {
-            return false
-        }
-        if strong.defers(route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
-        {
-            return false
-        }
-        if case .wait(let reason) = route {
-            // Clients that have given up must not fill maxclients.
-            if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
-            suspend(slot, connection, .paused)
-            return false
-        }
+        if defers(route, command: command, arguments: arguments, slot: slot, connection: connection) { return false }
         if command != nil {
             connection.pointee.lastCommand = command
             connection.pointee.commandCount &+= 1
@@ -91,6 +78,25 @@ extension EventLoop {
         if spread.isBatchComplete { spread.send(slot, connection, self) }
         if strong.isRequestComplete { strong.send(slot, connection, self) }
         if listens { deliverClientEvents() } else { followUsers() }
+        return true
+    }
+
+    /// Whether the command cannot run here now. If so, its client has been set to wait.
+    @inline(__always)
+    private func defers(
+        _ route: Route, command: Command.Reference?, arguments: Arguments, slot: Int,
+        connection: UnsafeMutablePointer<Connection>
+    ) -> Bool {
+        if spread.follow(route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
+            || strong.defers(
+                route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
+        {
+            return true
+        }
+        guard case .wait(let reason) = route else { return false }
+        // Clients that have given up must not fill maxclients.
+        if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
+        suspend(slot, connection, .paused)
         return true
     }
 
