@@ -1,5 +1,5 @@
-/// Mistakes that Redis, Valkey or KeyDB have published, tried here. Memory before AUTH stands in ClientLimitsTests, the peer port in
-/// PeerFuzzTests, Lua in ScriptAndStreamTests.
+/// Mistakes that Redis, Valkey or KeyDB have published, tried here. Memory before AUTH is in ClientLimitsTests, the
+/// peer port in PeerFuzzTests, Lua in ScriptAndStreamTests.
 import A2TestSupport
 import Testing
 
@@ -29,7 +29,7 @@ extension EndToEnd {
 
         private static func many(_ text: String, _ count: Int) -> String { String(repeating: text, count: count) }
 
-        @Test("The node answers, and goes on") func published() throws {
+        @Test("The node answers, and keeps running") func published() throws {
             let server = try startSubject()
             for row in Self.rows {
                 let replies = try server.connect().pipeline((["FLUSHALL"] + row.commands).map(words))

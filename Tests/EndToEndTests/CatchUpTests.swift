@@ -25,7 +25,7 @@ extension EndToEnd {
             let isBack = try poll(forSeconds: 40) { try mesh.info(0, "a2_log_peers") == 0 }
             #expect(isBack)
             #expect(try mesh.connect(1).call("GET", "counter:7").string == "80")
-            // And the stream goes on as before.
+            // The stream continues as before.
             _ = try mesh.connect(0).call("SET", "after", "that")
             try mesh.waitUntilEqual()
         }
@@ -53,7 +53,7 @@ extension EndToEnd {
             #expect(try mesh.info(2, "a2_keys_repaired") - repaired < 1600, "\(mesh.log(2))")
         }
 
-        @Test("A peer that stands still falls behind and is served from the log when it goes on")
+        @Test("A paused peer falls behind and is served from the log when it resumes")
         func stopped() throws {
             let mesh = try DurableMesh(2)
             try mesh.waitUntilEqual()
@@ -68,7 +68,7 @@ extension EndToEnd {
         }
 
         @Test(
-            "A peer that was down for more than the backlog goes on where it stood, whatever ended it",
+            "A peer that was down for more than the backlog resumes at its position, whatever ended it",
             arguments: [SIGTERM, SIGKILL])
         func down(signal: Int32) throws {
             let mesh = try DurableMesh(2)

@@ -1,5 +1,5 @@
 import A2TestSupport
-/// What one client may cost: replies it does not read, memory, descriptors.
+/// Limits on the cost of one client: replies it does not read, memory, descriptors.
 import Foundation
 import Testing
 

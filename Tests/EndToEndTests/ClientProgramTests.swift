@@ -38,7 +38,7 @@ extension EndToEnd {
         @Test("redis-cli takes its hints and help from COMMAND DOCS", arguments: ["-2", "-3"])
         func help(version: String) throws {
             let server = try startSubject()
-            // It builds its help from the reply and ends itself on a reply of types it does not expect.
+            // redis-cli builds its help from the reply and exits on a reply of types it does not expect.
             for topic in ["@string", "@generic", "@connection", "@transactions", "SET", "getrange"] {
                 let result = try cli(server, [version, "help", topic])
                 #expect(result.exit == .exited(0), "help \(topic): \(result.output)")

@@ -21,7 +21,7 @@ import Testing
         ["--node-id", "\(own + 1)", "--peer-port", "\(ports[own])", "--peer", "127.0.0.1:\(ports[1 - own])"]
     }
 
-    @Test("Behind a peer whose clock is ahead no stamp is given that the disk does not know of")
+    @Test("With a peer whose clock is ahead no stamp is given that the disk does not know of")
     func peerAhead() throws {
         let directory = try TemporaryDirectory()
         let other = try TemporaryDirectory()
@@ -69,7 +69,7 @@ import Testing
         server.end(SIGTERM)
     }
 
-    @Test("A clock that is set back stops nothing: timeouts, expiry, rates and the log go on")
+    @Test("A clock that is set back stops nothing: timeouts, expiry, rates and the log continue")
     func clockSetBack() throws {
         let directory = try TemporaryDirectory()
         let server = try DurableServer(in: directory, environment: try shimmed(directory, seconds: 0))
@@ -77,7 +77,7 @@ import Testing
         let other = try server.connect()
         #expect(try client.call("SET", "before", "1") == .ok)
         _ = try directory.write("-3600", to: "offset")
-        // The hour is waited for by nobody.
+        // Nothing waits for the hour to pass.
         client.timeoutSeconds = 20
         #expect(try client.call("SET", "fleeting", "1", "PX", "1") == .ok)
         #expect(try client.call("WAIT", "1", "100") == .integer(0))
@@ -92,7 +92,7 @@ import Testing
         server.end(SIGTERM)
     }
 
-    @Test("Nodes whose clocks are all set back go on telling each other what they write")
+    @Test("Nodes whose clocks are all set back keep replicating")
     func allSetBack() throws {
         let directories = [try TemporaryDirectory(), try TemporaryDirectory()]
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]

@@ -48,7 +48,7 @@ extension EndToEnd {
             try setLinks(mesh, "DOWN")
             var rest = rows.map { ArraySlice($0.steps) }
             while rest.contains(where: { !$0.isEmpty }) {
-                // Everybody's next step, up to the next sync.
+                // Every node's next step, up to the next sync.
                 while rest.contains(where: { !$0.isEmpty && $0.first != "sync" }) {
                     for (number, steps) in rest.enumerated() {
                         let count = Conflict.stepsAtOnce(steps)

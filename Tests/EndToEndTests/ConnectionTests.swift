@@ -1,11 +1,11 @@
 import A2TestSupport
-/// What a server does with its connections: how many, how long, how much, and who watches.
+/// A server's connections: their number, timeouts, limits and monitors.
 import Glibc
 import Testing
 
 extension EndToEnd {
     @Suite struct Connections {
-        @Test("One client too many is told so and closed")
+        @Test("One client too many gets an error and is closed")
         func maxclients() throws {
             let pair = try ServerPair(.init(settings: [("maxclients", "10")]))
             var answers: [String] = []
@@ -109,7 +109,7 @@ extension EndToEnd {
             #expect(lines[1] == lines[0])
         }
 
-        @Test("Who sends ahead before the password, and who forgets it later, gets every answer")
+        @Test("A client that sends ahead before the password, or forgets it later, gets every answer")
         func repliesAroundAuthentication() throws {
             let server = try startSubject(.init(password: "secret"))
             let client = try RESPClient(port: server.port)
@@ -143,7 +143,7 @@ extension EndToEnd {
             }
         }
 
-        @Test("Clients that went before they were accepted are not taken for strangers of other machines")
+        @Test("Clients that went before they were accepted are not taken for clients of other machines")
         func goneBeforeAccepted() throws {
             let server = try startSubject(.init(threads: 1))
             let admin = try server.connect()

@@ -6,7 +6,9 @@ import Testing
 
 extension EndToEnd {
     @Suite struct Copies {
-        @Test("A copy is refused while its original runs and says so, and goes on where that had come once it is gone")
+        @Test(
+            "A copy is refused while its original runs and says so, and continues from the original's position once it is gone"
+        )
         func refused() throws {
             let mesh = try DurableMesh(2)
             try mesh.waitUntilEqual()
@@ -34,7 +36,7 @@ extension EndToEnd {
                 (try? RESPClient(port: port).call("SET", "copied", "yes")) == .ok
             }
             #expect(isTaken && !copy.output.contains("no timestamp is used twice"), "\(copy.output)")
-            // What its original wrote after the copy was made is its own past.
+            // The copy adopts the writes that its original made after the copying.
             let counted = try RESPClient(port: port).call("INCR", "count")
             #expect(counted == .integer(3), "\(copy.output)\n\(mesh.log(0))")
             let isEqual = try poll(forSeconds: 40) {

@@ -1,10 +1,10 @@
-/// HTTP, cluster clients and generated files, with Python's clients: the steps stand in operation.py.
+/// HTTP, cluster clients and generated files, with Python's clients: the steps are in operation.py.
 import Testing
 
 extension EndToEnd {
     @Suite struct Deployment {
         @Test(
-            "It runs where others expect it to",
+            "A node works with the usual deployment tools",
             arguments: [
                 "gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy",
                 "careful_console", "unauthenticated_bodies", "links_only_read", "monitoring_only", "second_address",

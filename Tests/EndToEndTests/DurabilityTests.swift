@@ -1,5 +1,5 @@
 import A2TestSupport
-/// What a node keeps over its end: ordered, or by SIGKILL; from the log alone, and from snapshots with the log behind
+/// The data that survives an orderly stop or SIGKILL; from the log alone, and from snapshots with the log after
 /// them. What only a disk that loses unsynced writes shows is tested elsewhere: SIGKILL keeps what the system holds.
 import Foundation
 import Glibc

@@ -3,13 +3,13 @@ import A2TestSupport
 /// How every subcommand ends: scripts act on nothing else.
 ///
 /// 0 it is as asked; 1 the answer is no, or the server says so; 2 the arguments make no sense, a file that is not there
-/// among them; 3 nobody there; 4 a password; 5 damaged data; 6 a configuration.
+/// among them; 3 unreachable; 4 a password; 5 damaged data; 6 a configuration.
 import Foundation
 import Testing
 
 extension EndToEnd {
     @Suite struct ExitStatusTests {
-        /// Two nodes that differ, one that wants a password, a port where nobody listens, and files of every kind.
+        /// Two nodes that differ, one that wants a password, a port where nothing listens, and files of every kind.
         private final class Scene {
             let directory: TemporaryDirectory
             let node: ServerProcess

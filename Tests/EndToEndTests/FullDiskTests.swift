@@ -1,6 +1,6 @@
 import A2TestSupport
-/// A disk that is full for a while: writes are refused with the reason, reads go on, and writes are taken again by
-/// themselves once there is room.
+/// A disk that is full for a while: writes are refused with the reason, reads continue, and writes are accepted again
+/// by themselves once there is room.
 import Foundation
 import Glibc
 import Testing
@@ -191,7 +191,7 @@ import Testing
 
         let writer = try peer.connect()
         let value = String(repeating: "x", count: 1_100_000)
-        // Those before the large one fill most of a batch, and are what finds no room first, or it is.
+        // The smaller values fill most of a batch, so either they or the large one meet the full disk first.
         let smaller = String(repeating: "x", count: 95_000)
         for round in 0..<12 {
             for key in 0..<10 { writer.enqueue(["SET", "small:\(round):\(key)", smaller].map { Array($0.utf8) }) }

@@ -58,7 +58,7 @@ extension EndToEnd {
                     } else {
                         sent[index] = stream.count
                     }
-                    // A broken reply is not within its rights, but this stream may not be the one to tell.
+                    // A broken reply is never allowed, but this stream may be unable to prove one.
                     if random.below(2) == 0 { _ = try? clients[index].unexpectedBytes() }
                 }
             }
@@ -118,7 +118,7 @@ struct StreamFuzzer {
             stream.insert(contentsOf: StreamFuzzer.tokens[random.below(StreamFuzzer.tokens.count)].utf8, at: at)
         case 6: stream.removeSubrange(at...)
         case 7:
-            // Another number where a number stands.
+            // Replaces a number by another.
             guard let digit = stream[at...].firstIndex(where: { $0 >= 48 && $0 <= 57 }) else { return }
             stream.replaceSubrange(digit...digit, with: String(random.next() >> UInt64(random.below(64))).utf8)
         default:

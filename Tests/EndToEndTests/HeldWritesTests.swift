@@ -1,10 +1,10 @@
 import A2TestSupport
-/// What the disk has not been told makes clients' writes wait, and their replies, and nothing else does.
+/// Data that is not durable yet makes clients' writes wait, and their replies, and nothing else does.
 import Foundation
 import Testing
 
 @Suite(.blocking) struct HeldWritesTests {
-    @Test("No write is given a stamp behind the lease on the disk; it waits for the next lease, and reads do not")
+    @Test("No write is given a stamp beyond the lease on the disk; it waits for the next lease, and reads do not")
     func endOfLease() throws {
         let directory = try TemporaryDirectory()
         let still = directory.file("still")
@@ -145,7 +145,7 @@ import Testing
             client.enqueue(["INCR", "counter"].map { Array($0.utf8) })
             try client.flush()
         }
-        // Long enough for a loop that stands still to be missed.
+        // Long enough for a stalled loop to be noticed.
         #expect(manager.hears("WATCHDOG=1", count: manager.messages.count + 12))
         for client in clients { #expect(client.takeAvailable().isEmpty) }
         #expect(!server.process.output.contains("event loops are stalled"))
@@ -209,7 +209,7 @@ import Testing
         server.end(SIGTERM)
     }
 
-    @Test("Who sets `always` is owed that from the next write on, and who takes it back is not")
+    @Test("Setting `always` applies from the next write on, and so does unsetting it")
     func changedWhileRunning() throws {
         let directory = try TemporaryDirectory()
         let server = try DurableServer(in: directory, ["--fsync", "no"])

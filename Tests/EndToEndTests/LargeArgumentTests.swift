@@ -54,7 +54,7 @@ extension EndToEnd {
             #expect(try client.receive() == .ok)
         }
 
-        @Test("Queued commands count as memory, and are let go with their client")
+        @Test("Queued commands count as memory, and are freed with their client")
         func queuedCommands() throws {
             let server = try startSubject(.init(settings: [("maxmemory", "10mb")], threads: 1))
             let client = try server.connect()

@@ -1,5 +1,5 @@
 import A2TestSupport
-/// Which node is behind an address: translated addresses, a stranger who passes links on, and nodes that move.
+/// The identity of the node at an address: translated addresses, an attacker who forwards links, and nodes that move.
 import Glibc
 import Testing
 
@@ -26,7 +26,7 @@ extension EndToEnd {
             #expect(try poll(forSeconds: 40) { try reading.call("GET", value).string == value }, "\(reader.log)")
         }
 
-        @Test("Behind a translation of addresses a node is reached by --advertise, in both directions")
+        @Test("With NAT a node is reached by --advertise, in both directions")
         func translated() throws {
             let port = try ServerProcess.freePort()
             let outside = try PortForwarder(to: port)
@@ -39,7 +39,7 @@ extension EndToEnd {
             #expect(outside.connectionCount > 0)
         }
 
-        @Test("A stranger at a member's former address who passes its links on to another member gets none")
+        @Test("An attacker at a member's former address who passes its links on to another member gets none")
         func relay() throws {
             let member = try OperatedServer.serving(["--node-id", "3"] + secret)
             let stranger = try PortForwarder(to: try peerPort(member))

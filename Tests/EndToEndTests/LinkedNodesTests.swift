@@ -1,5 +1,5 @@
 import A2TestSupport
-/// Two nodes as two processes: what crosses the link between them, also when one stands still or goes.
+/// Two nodes as two processes: what crosses the link between them, also when one is paused or stops.
 import Glibc
 import Testing
 
@@ -46,11 +46,11 @@ extension EndToEnd {
                 #expect(try second.call("WAIT", "1", "20000") == .integer(1))
                 #expect(try first.call("GET", "b").string == "\(round)")
             }
-            // Nobody else is there.
+            // There is no other peer.
             #expect(try first.call("WAIT", "2", "50") == .integer(1))
         }
 
-        @Test("A node that stands still holds up nobody: its link is dropped, and mended when it goes on")
+        @Test("A paused node delays no other: its link is dropped, and restored when it resumes")
         func standstill() throws {
             let pair = try Pair()
             let first = try pair.first.connect()
@@ -89,7 +89,7 @@ extension EndToEnd {
             #expect(try second.call("WAIT", "1", "20000") == .integer(1))
         }
 
-        @Test("A node that ends has sent what it was told to write")
+        @Test("A node that ends has sent the writes that it accepted")
         func farewell() throws {
             let pair = try Pair()
             let first = try pair.first.connect()

@@ -39,7 +39,7 @@ extension EndToEnd {
             #expect(try mesh.connect(1).call("STRLEN", "large:0") == .integer(500_000))
         }
 
-        @Test("A node killed and started empty takes everything back before it writes, its own past included")
+        @Test("A node killed and started empty fetches all data before it writes, its earlier writes included")
         func emptyRestart() throws {
             let mesh = try Mesh(3)
             try mesh.waitUntilAllWritable()
@@ -144,7 +144,7 @@ extension EndToEnd {
             }
         }
 
-        @Test("A node of another cluster, or without the secret, is refused and told why")
+        @Test("A node of another cluster, or without the secret, is refused with the reason")
         func refusals() throws {
             let directory = try TemporaryDirectory()
             let secret = try directory.write("0123456789abcdef0123\n", to: "secret")
@@ -160,7 +160,8 @@ extension EndToEnd {
                     .a2, .init(settings: [(name: "node-id", value: "2"), (name: "peer", value: seed)] + settings))
                 #expect(poll(forSeconds: 40) { stranger.log.contains(reason) }, "\(reason):\n\(stranger.log)")
             }
-            // The one who refuses says so at once, and of further ones how many there were; nobody has said its name.
+            // The refusing node logs the first refusal at once, and counts the later ones; no dialler has sent its
+            // name.
             #expect(try mesh.node(0).log.contains("--cluster"))
             #expect(try !mesh.node(0).log.contains("node 2"))
         }

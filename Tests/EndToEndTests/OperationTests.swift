@@ -49,7 +49,7 @@ extension EndToEnd {
         @Test("With few open files allowed a start lowers maxclients and says so; with too few it ends")
         func openFiles() throws {
             let a2 = try TestEnvironment.a2Binary()
-            // Root may raise any limit, unless it is told that it may not.
+            // Root may raise any limit, unless that capability is dropped.
             let bounds = getuid() == 0 ? "exec setpriv --bounding-set=-sys_resource" : "exec"
             func arguments(_ limit: Int, _ port: Int) -> [String] {
                 let serve = "serve --ephemeral --threads 2 --port \(port)"

@@ -1,4 +1,5 @@
-/// Strangers and a member gone mad at the peer port: two other nodes keep their link, their data and their size.
+/// Unauthenticated peers and a faulty member at the peer port: two other nodes keep their link, their data and their
+/// size.
 ///
 /// `A2_FUZZ_SECONDS` sets how long, `A2_FUZZ_SEED` where to begin.
 import A2Base
@@ -26,7 +27,7 @@ extension EndToEnd {
             listener = try LoopbackSocket(backlog: 16)
         }
 
-        @Test("Whatever a stranger or a member says, the other nodes keep their link, their data and their size")
+        @Test("Whatever an outsider or a member sends, the other nodes keep their link, their data and their size")
         func peerMessages() throws {
             defer { close(listener.descriptor) }
             try mesh.waitUntilAllWritable()
@@ -40,12 +41,12 @@ extension EndToEnd {
             var seed = firstSeed
             while !deadline.hasPassed || seed < firstSeed + 10 {
                 var maker = MessageMaker(random: SeededRandom(seed: seed))
-                // They are dialled: nobody answers there.
+                // The node dials these addresses, where nothing listens.
                 maker.hosts = ["127.0.0.1"]
                 maker.ports = 1...9
                 do {
                     if seed % 2 == 0 { try speakAsStranger(&maker) } else { try speakAsMember(&maker) }
-                    // What one node writes the other has at once: no link between them has gone.
+                    // A write reaches the other node at once, so no link between them has broken.
                     let value = "\(seed)"
                     #expect(try first.call("SET", "fuzz:\(seed % 50)", value) == .ok, "seed \(seed)")
                     let hasArrived = try poll(forSeconds: 40) {
@@ -81,7 +82,7 @@ extension EndToEnd {
                 try say(isOpening ? kinds[maker.random.below(kinds.count)] : nil, speaker, &maker)
                 if maker.random.below(8) == 0 { speaker.say(raw: maker.bytes(3000)) }
             }
-            // It may hear how links are opened, and why it is refused.
+            // An unauthenticated peer may learn how links are opened, and why it is refused.
             let told = try? speaker.hear(seconds: 0) { message -> String? in
                 switch message {
                 case .greeting, .refuse: nil

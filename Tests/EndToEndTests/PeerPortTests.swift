@@ -92,7 +92,7 @@ extension EndToEnd {
             }
         }
 
-        @Test("SIGTERM ends a node soon, also while strangers hold its peer port")
+        @Test("SIGTERM ends a node soon, also while unauthenticated peers hold its peer port")
         func termination() throws {
             let server = try OperatedServer.serving()
             let port = try #require(try info(server, "a2_peer_port").flatMap { Int($0) })

@@ -24,7 +24,7 @@ final class PeerSpeaker {
         self.init(try RESPClient(port: port), .dialler, port: port, key: key)
     }
 
-    /// Nil where nobody dials within the time.
+    /// Nil if no node dials within the time.
     convenience init?(accepting listener: LoopbackSocket, key: [UInt8] = [], seconds: Double) {
         var waiting = pollfd(fd: listener.descriptor, events: Int16(POLLIN), revents: 0)
         guard Glibc.poll(&waiting, 1, Int32(seconds * 1000)) > 0 else { return nil }

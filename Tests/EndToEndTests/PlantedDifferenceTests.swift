@@ -11,7 +11,7 @@ import Testing
 struct PlantedDifference: Sendable, CustomTestStringConvertible {
     let testDescription: String
     var seed: UInt64 = 1
-    /// What the finding may be about.
+    /// The commands that the finding may be about.
     let shownBy: Set<String>?
     /// How many steps it must shrink to.
     let steps: Int

@@ -1,5 +1,5 @@
 import A2TestSupport
-/// What systems before this one got wrong, and the test that keeps each of it from coming back. Those that had none are
+/// Bugs of earlier systems, and the test that keeps each from coming back. Those that had none are
 /// below; the others:
 ///
 ///     a delete, then a new value within the time peers lag
@@ -18,7 +18,7 @@ import A2TestSupport
 ///         ReplicationScenarioTests "A peer that has fallen out …"
 ///     two dial each other and send all twice; everything again
 ///         ReplicationScenarioTests "Two nodes that dial each …"
-///     acknowledgements nobody reads, comparison nobody starts
+///     unread acknowledgements, a comparison that never starts
 ///         ReplicationScenarioTests "Acknowledgements are used, …"
 ///     healthy peers suspected, the suspected never asked
 ///         FailureDetectorTests

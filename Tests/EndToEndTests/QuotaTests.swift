@@ -1,4 +1,4 @@
-/// Quotas on real processes, with cuts and kills: the steps stand in quotas.py.
+/// Quotas on real processes, with cuts and kills: the steps are in quotas.py.
 import Testing
 
 extension EndToEnd {

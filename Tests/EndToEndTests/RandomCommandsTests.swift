@@ -1,7 +1,7 @@
 /// Seeded random commands against a redis-server: every reply is compared.
 ///
 /// The bounded run is part of every test run. `A2_DIFF_SEED=n` plays one seed, `A2_DIFF_COMMANDS=n` sets how
-/// many commands, `A2_DIFF_MINUTES=n` goes on with new seeds for that long, `A2_DIFF_ONLY=SET,GET` leaves the
+/// many commands, `A2_DIFF_MINUTES=n` continues with new seeds for that long, `A2_DIFF_ONLY=SET,GET` leaves the
 /// other commands out.
 import A2Base
 import A2TestSupport
@@ -63,7 +63,7 @@ extension EndToEnd {
         }
 
         /// The clients use node 1, while nodes 2 and 3 hand the keyspace back and forth.
-        @Test("They are answered the same in a strong database, through a node that is not the owner")
+        @Test("Random commands are answered the same in a strong database, through a node that is not the owner")
         func likeRedisWhenStrong() throws {
             let plan = DifferencePlan.current
             let mesh = try startStrongDatabase()
@@ -121,7 +121,7 @@ extension EndToEnd {
             }
         }
 
-        @Test("They are answered the same on spread data, through one node of five, with tagged keys")
+        @Test("Random commands are answered the same on spread data, through one node of five, with tagged keys")
         func likeRedisWhenSpread() throws {
             let plan = DifferencePlan.current
             // With one copy no delay can change a home, which would fail the EXEC of a WATCH.

@@ -9,7 +9,7 @@ extension EndToEnd {
             try client.call("CONFIG", "GET", name).elements?.last?.string
         }
 
-        @Test("SIGHUP takes over what changed, tells what must wait, and leaves what CONFIG SET said")
+        @Test("SIGHUP applies what changed, logs what must wait, and leaves what CONFIG SET said")
         func reload() throws {
             let server = try OperatedServer.serving(configuration: "maxclients = 50\nhz = 10\ndatabases = 16\n")
             let client = try server.connect()
@@ -104,7 +104,7 @@ extension EndToEnd {
             #expect(try value("timeout", reader) == "90")
         }
 
-        @Test("CONFIG REWRITE without a file says what Redis says; a file that cannot be written is told")
+        @Test("CONFIG REWRITE without a file says what Redis says; a file that cannot be written is reported")
         func rewriteRefused() throws {
             let server = try OperatedServer.serving()
             let redis = try ServerProcess.start(.redis)

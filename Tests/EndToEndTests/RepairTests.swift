@@ -36,7 +36,7 @@ import Testing
         let client = try server.connect()
         #expect(try poll(forSeconds: 40) { try client.call("SET", "count", "1") == .ok })
         try moveFirstSegmentIntoSnapshot(client, directory)
-        // Its frame follows one that only the snapshot has.
+        // The increment's frame follows one that only the snapshot has.
         #expect(try client.call("INCR", "count") == .integer(2))
         #expect(try client.call("WAIT", "1", "40000") == .integer(1))
         server.end(SIGTERM)

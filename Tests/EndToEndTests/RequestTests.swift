@@ -34,7 +34,7 @@ private let rawRequests: [RawRequest] = [
     RawRequest("*1\r\n$4\r\nPINGxx"), RawRequest("*1\r\n$0\r\n\r\n"),
     RawRequest("*2\r\n$4\r\nECHO\r\n$3\r\n\r\n\r\r\n"),
     RawRequest("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n\u{0}\r\n"),
-    // What is not.
+    // Malformed requests.
     RawRequest("*abc\r\n", closes: true), RawRequest("*\r\n", closes: true), RawRequest("*1a\r\n", closes: true),
     RawRequest("*2147483648\r\n", closes: true),
     RawRequest("*99999999999999999999\r\n", closes: true), RawRequest("* 1\r\n", closes: true),

@@ -1,5 +1,5 @@
 import A2TestSupport
-/// TLS, encrypted links and users on real processes. Python has the TLS client, so the steps stand in security.py.
+/// TLS, encrypted links and users on real processes. Python has the TLS client, so the steps are in security.py.
 import Foundation
 import Testing
 
@@ -28,7 +28,7 @@ extension EndToEnd {
             #expect(failures == [])
         }
 
-        @Test("Refusals have the texts of Redis 7.2, and stand in the log") func texts() throws {
+        @Test("Refusals have the texts of Redis 7.2, and appear in the log") func texts() throws {
             let server = try startSubject()
             let operating = try server.connect()
             let client = try server.connect()

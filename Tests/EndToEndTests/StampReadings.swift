@@ -6,7 +6,7 @@ import Testing
 func nowMilliseconds() -> Int64 { Int64(Date().timeIntervalSince1970 * 1000) }
 
 extension TemporaryDirectory {
-    /// What the identity says of the lease: `Identity.swift` has the format.
+    /// The lease in the identity file: `Identity.swift` has the format.
     func leaseMilliseconds() throws -> Int64 {
         let bytes = try Data(contentsOf: URL(fileURLWithPath: file("data") + "/identity"))
         func number(_ offset: Int) -> Int64 {

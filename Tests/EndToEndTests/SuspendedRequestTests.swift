@@ -1,5 +1,5 @@
 import A2TestSupport
-/// Requests that wait before they run (CLIENT PAUSE, a log that is behind), or behind a command that waits, run as they
+/// Requests that wait before they run (CLIENT PAUSE, a log that is behind), or after a command that waits, run as they
 /// were sent. Their values are requests themselves, so that a value read as a request would show.
 import Foundation
 import Testing
@@ -81,7 +81,7 @@ import Testing
         server.end(SIGKILL)
     }
 
-    @Test("Requests behind a command that waits keep their arguments")
+    @Test("Requests after a command that waits keep their arguments")
     func behindWaiting() throws {
         let server = try startSubject()
         let admin = try server.connect()
@@ -108,7 +108,7 @@ import Testing
     func releasedArguments() throws {
         let server = try startSubject(.init(threads: 1))
         let client = try server.connect()
-        // What follows each in the same read is the beginning of the next, so that no moment finds nothing begun.
+        // Each read ends with the beginning of the next request, so that one is always incomplete.
         let head = bytes("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2000000\r\n")
         let request = head + [UInt8](repeating: 120, count: 2_000_000)
         client.enqueue(raw: request)

@@ -61,7 +61,7 @@ private func tool(_ line: String, status: Int32 = 0, says words: String..., at p
 
 extension EndToEnd {
     @Suite struct Undo {
-        @Test("A FLUSHALL among writes on three nodes is taken back, and no newer write is touched")
+        @Test("A FLUSHALL among writes on three nodes is undone, and no newer write is touched")
         func flushOnThreeNodes() throws {
             let mesh = try DurableMesh(3, extra: keepsPast)
             let clients = try (0..<3).map(mesh.connect)

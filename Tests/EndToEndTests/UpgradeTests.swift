@@ -6,7 +6,7 @@ import Testing
 
 extension EndToEnd {
     @Suite struct Upgrades {
-        @Test("Nodes are upgraded one by one and one is taken back, without an error or a lost write")
+        @Test("Nodes are upgraded one by one and one is rolled back, without an error or a lost write")
         func rolling() throws { try runSteps("rolling", of: "upgrades.py") }
 
         @Test("A node starts from the kept directory of each level, and merges the recorded link as it did then")

@@ -1,7 +1,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
-/// What must hold in every run, at every moment it is looked at.
+/// The invariants of every run, which hold at each check.
 import A2PeerWire
 
 extension Simulation {
@@ -57,7 +57,7 @@ extension Simulation {
         if values[0] != values[1] { fail("node \(node) shows half a MULTI: \(values.map { text($0) })") }
     }
 
-    /// A node's versions are exactly what it has applied, and its cuts are nowhere ahead of anybody.
+    /// A node's versions are exactly what it has applied, and its cuts are nowhere ahead of any member.
     mutating func checkVersions(_ node: Int, _ partition: Int) {
         let here = nodes[node].partition(partition)
         for stamp in here.pointee.versions.stamps {
@@ -96,7 +96,7 @@ extension Simulation {
         }
     }
 
-    /// Quiet and settled, nobody remembers more than keys and values.
+    /// Quiet and settled, no node remembers more than keys and values.
     mutating func checkMemory() {
         checkStamps()
         for node in 0..<memberCount {

@@ -1,4 +1,4 @@
-/// What must hold in every run of a cluster, at every moment it is looked at, and when it has come to rest.
+/// The invariants of a cluster, at each check during a run and once it is quiet.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -83,7 +83,7 @@ extension Cluster {
 
     /// Keys that are only ever written together are the same wherever one looks.
     func checkPair(_ index: Int, _ node: ClusterNode) {
-        // The slices of a state are of different moments: the two agree again when the frames behind it have come.
+        // The slices of a state are of different moments: the two agree again when the frames after it have come.
         let partition = Workload.pair[0].withView { Slots.partition(of: $0) }
         guard node.phase(partition).isHeld else { return }
         let versions = node.versions(partition)
@@ -94,7 +94,7 @@ extension Cluster {
         if values[0] != values[1] { fail("\(slots[index].number) shows half a MULTI: \(values.map { text($0) })") }
     }
 
-    /// Who has a remove shows nothing of what its client had seen, however that had come to the client's node.
+    /// A node that has a remove shows nothing of what its client had seen, however that had come to the client's node.
     func checkReplaced(_ index: Int, _ node: ClusterNode, _ when: String) {
         for key in Self.replacedKeys where plan.replaces {
             let partition = key.withView { Slots.partition(of: $0) }
@@ -121,8 +121,8 @@ extension Cluster {
         }
     }
 
-    /// Whoever has acknowledged all of a backlog has all that was written to it, or has lost its memory since. What a
-    /// node wrote in a former life never stood in this backlog: it has that back from some, and others may lack it yet.
+    /// A peer that has acknowledged all of a backlog has all that was written to it, or has lost its memory since. What
+    /// a node wrote in a former life was never in this backlog: it has that back from some, and others may lack it yet.
     private func checkAcknowledgements(_ index: Int, _ node: ClusterNode) {
         let count = node.core.node.cluster.acknowledgements.count(.applied, upTo: node.core.node.backlog.end)
         if count == 0 { return }
@@ -198,8 +198,8 @@ extension Cluster {
         node.formerReplica = node.replica
     }
 
-    /// A new process of a replica has gone on from an earlier frame: nobody may have what came behind it. What the new
-    /// process has written may lie among the stamps that were lost, if its clock is behind.
+    /// A new process of a replica has continued from an earlier frame: no node may have what came after it. What the
+    /// new process has written may lie among the stamps that were lost, if its clock is behind.
     private func lose(
         _ replica: Replica, _ partition: Int, from: Stamp, to: Stamp, before life: Int, of slot: Int
     ) {
@@ -290,7 +290,7 @@ extension Cluster {
             guard let node = slots[index].node, node.takesWrites, !isSpread || !spreading.hasLostDisk else { continue }
             let counted = node.report.counted
             for other in members where other != index {
-                // Who still asks for its past has lost what it announced before.
+                // A node that still fetches its earlier writes has lost what it announced before.
                 guard let peer = slots[other].node, peer.takesWrites || slots[other].keepsWhatItSays,
                     counted.contains(peer.replica)
                 else { continue }
@@ -373,7 +373,7 @@ extension Cluster {
             }
             let sentBefore = node.core.sent.count
             if let history = historyLeft(index, node) { return "\(name) remembers \(history)" }
-            // That ran the node's maintenance, after the earlier nodes had been compared with it.
+            // The check ran the node's maintenance, after the earlier nodes had been compared with it.
             if node.core.sent.count > sentBefore { return "\(name) has just written during maintenance" }
         }
         return nil
@@ -391,7 +391,7 @@ extension Cluster {
             history += History(of: node.core.partition(partition).pointee)
         }
         history.keptStrings = 0
-        // A remove of what a crash has lost everywhere is remembered: nobody can say that it will never come.
+        // A remove of what a crash has lost everywhere is remembered: no node can know that it will never come.
         // A node that has counted a peer, and stopped before its disk had that peer, keeps its history for the next one.
         if !node.core.partition(0).pointee.isStandalone, !node.network.hasEverMet { return nil }
         if counts.crashes > 0 {
@@ -423,7 +423,7 @@ extension Cluster {
             if count > Self.turnsAtRestMax { fail("node \(slots[index].number) does \(count) turns a second at rest") }
         }
         check("after comparing")
-        // The cuts may have come into somebody's log once more.
+        // The cuts may have come into a node's log once more.
         for _ in 0..<10 where plan.durablePercent > 0 && reasonForUnrest() != nil { advance(to: now + 200) }
         // A deadline may pass at any time.
         var reason = reasonForUnrest()
@@ -434,10 +434,10 @@ extension Cluster {
         if let reason { fail("not at rest after comparing: \(reason)") }
     }
 
-    /// Whoever leaves has told all that it wrote: somebody who runs, or one who has gone down since and may have told
-    /// the leaver just before that he has everything. The last of a cluster has nobody to tell.
+    /// A leaver has sent all its writes to a running peer, or to one that has gone down since and may have confirmed to
+    /// the leaver just before that it has everything. The last node of a cluster is exempt.
     func checkDeparture(_ index: Int, _ node: ClusterNode) {
-        // Who is leaving as well hands it on, or stays.
+        // A peer that is leaving too passes the writes on, or stays.
         let others = slots.compactMap(\.node).filter { $0 !== node && (!$0.isOutside || $0.isHandingOver) }
         let present = node.report.peers.filter { ["member", "joining"].contains($0.membership) }
         if present.isEmpty, !node.report.peers.isEmpty || node.settings.seeds.isEmpty { return }

@@ -9,8 +9,8 @@ import A2Membership
 import A2NodeState
 import A2RESP
 
-/// What clients have been told is done: increments of counters that nobody resets, elements that nobody removes, and
-/// words at the end of texts that nobody writes otherwise.
+/// The acknowledged writes: increments of counters that are never reset, elements that are never removed, and
+/// words at the end of texts that get no other writes.
 struct Ledger {
     struct Entry {
         let key: Int
@@ -21,7 +21,7 @@ struct Ledger {
         let stamp: Stamp
         let amount: Int64
         let element: [UInt8]
-        /// Its author lost it before anybody had it, and has gone on without it.
+        /// The author lost the write before any peer had it, and has continued without it.
         var isLost = false
     }
 
@@ -31,12 +31,12 @@ struct Ledger {
     static let keys = counters + sets + texts
     static let partitions = keys.map { $0.withView { Slots.partition(of: $0) } }
     var entries: [Entry] = []
-    /// Packed words stand together where the last of them stands.
+    /// Packed words are adjacent, at the position of the last.
     var packs: [(key: Int, frame: Stamp, range: ClosedRange<Stamp>)] = []
 
     static func isText(_ key: Int) -> Bool { key >= counters.count + sets.count }
 
-    /// What a node with these versions must show.
+    /// The value that a node with these versions must show.
     func expected(_ key: Int, _ versions: VersionVector) -> VisibleValue? {
         let seen = entries.filter { $0.key == key && !$0.isLost && versions.covers($0.stamp) }
         if seen.isEmpty { return nil }
@@ -153,7 +153,7 @@ extension Cluster {
         if node.core.run([Array("SET".utf8), key, value]) != .ok { fail("SET of \(size) bytes failed") }
     }
 
-    /// More at once than the backlog holds, so that whoever has not read it by now has lost its place.
+    /// More at once than the backlog holds, so that a peer that has not read it by now has lost its place.
     private func overrun(_ index: Int, _ node: ClusterNode) {
         guard serves(node, [Self.bigKeys[0]]) else { return }
         note("\(slots[index].number) writes a backlog full")
@@ -165,7 +165,7 @@ extension Cluster {
 
     static let bigKeys = ["{a}big", "n1big", "n3big"].map { Array($0.utf8) }
 
-    /// More than a bucket holds, so that a state is told in several pieces.
+    /// More than a bucket holds, so that a state is sent in several pieces.
     static let replacedKeys = (0..<48).map { Array("{a}r\($0)".utf8) }
 
     /// Replaces or deletes what the node shows.

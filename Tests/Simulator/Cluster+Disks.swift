@@ -111,7 +111,7 @@ extension Cluster {
 
     // MARK: running
 
-    /// Twice as often as needed. No stamp lies behind what was reserved.
+    /// Runs twice as often as needed. No stamp lies beyond what was reserved.
     func renewLease(_ index: Int) {
         guard let disk = slots[index].disk, let node = slots[index].node else { return }
         var latest = moment(index).unixMilliseconds
@@ -129,13 +129,13 @@ extension Cluster {
     func drain(_ index: Int) {
         guard let node = slots[index].node else { return }
         guard slots[index].disk != nil else {
-            // What peers send may make a node write a frame of its own.
+            // A peer's message may make a node write a frame of its own.
             node.core.drainBacklog()
             noteName(index, node)
             return readOwnFrames(index, node)
         }
         if slots[index].disk?.sync == .always, node.stack.hasAllOwnWrites { slots[index].disk?.isWhole = true }
-        // A server renews it when a peer's stamp comes, and a gift may follow that at once.
+        // A server renews it when a peer's stamp comes, and a quota transfer may follow that at once.
         if plan.hasQuotas { renewLease(index) }
         let entries = node.core.takeEntries()
         if entries.isEmpty { return }
@@ -296,7 +296,7 @@ extension Cluster {
         slots[index].disk = disk
     }
 
-    /// What a copy of the directory holds that is made while the process runs is what a crash would leave.
+    /// A copy of a running node's directory holds what a crash would leave.
     func copyDisk(_ index: Int) {
         guard let node = slots[index].node, !node.isOutside, node.takesWrites else { return }
         drain(index)
@@ -332,7 +332,7 @@ extension Cluster {
         if let disk = slots[index].disk { slots[index].disk = ClusterDisk(replica: disk.founder, sync: disk.sync) }
     }
 
-    /// A line that tells the operator what only a node that starts empty can mend.
+    /// A line that reports a fault which only an empty restart repairs.
     func obeyOperator(_ index: Int, _ node: ClusterNode, _ text: String) {
         guard plan.durablePercent > 0, !node.isOutside else { return }
         let isOut =

@@ -1,6 +1,6 @@
 import A2Base
 import A2Commands
-/// What goes wrong in a cluster, and how all of it ends.
+/// The faults of a cluster, and how they end.
 import A2Membership
 import A2NodeState
 import A2Replication
@@ -50,7 +50,7 @@ extension Cluster {
 
     private var someMilliseconds: Int64 { [50, 300, 1500, 6000][random.below(4)] + Int64(random.below(500)) }
 
-    /// One end is told, or rather finds out; the other waits for what never comes.
+    /// One end notices; the other waits for what never comes.
     private func halfOpen(_ number: Int) {
         note("connection \(number) is half open")
         connections[number].isSilent = true
@@ -92,7 +92,7 @@ extension Cluster {
         connections[number].pipes[end].delayMilliseconds = [0, 10, 100, 400][random.below(4)]
     }
 
-    /// A connection too many: the dialler's replication is told of it as if it had asked.
+    /// A connection too many: the dialler's replication is notified of it as if it had asked.
     private func connectTwice() {
         guard let number = anyConnection else { return }
         let ends = connections[number].ends
@@ -179,7 +179,7 @@ extension Cluster {
     /// The process of a node that has left ends.
     func stop(_ index: Int, returns: Bool) {
         guard let node = slots[index].node, node.isOutside else { return }
-        // It gives its partitions away first.
+        // The node gives its partitions away first.
         if isSpread, node.isAskedToLeave, !node.hasLeft { return queue.insert(.stop(node: index), at: now + 1000) }
         note("node \(slots[index].number) ends")
         if node.hasLeft { spreading.left.insert(index) }
@@ -225,7 +225,7 @@ extension Cluster {
         queue.insert(.stop(node: index), at: now + 6000)
     }
 
-    /// One that is not running any more is shut out, by anybody.
+    /// Any member expels a node that is no longer running.
     private func expel() {
         let gone = slots.indices.filter { slots[$0].node == nil && slots[$0].isToRestart }
         guard members.count > 1, let index = gone.first ?? members.last, let by = members.first, by != index else {
@@ -257,7 +257,7 @@ extension Cluster {
         note("the clock of node \(slots[index].number) is \(minutes) minutes off")
     }
 
-    /// Of somebody who was expelled an incarnation may have turned up that was not known then: the operator says it
+    /// An incarnation of an expelled node may have turned up that was not known then: the operator expels it
     /// once more.
     private func expelTheGone() {
         guard let first = members.first, let node = slots[first].node else { return }
@@ -355,7 +355,7 @@ extension Cluster {
             }
         }
         if plan.profile == .skewed {
-            // What was written under a clock that led by minutes is held until its time has come.
+            // A frame written under a clock that led by minutes is held until its time has come.
             advance(to: now + 3000)
             sleep()
         }

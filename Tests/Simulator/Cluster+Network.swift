@@ -7,7 +7,7 @@ extension Cluster {
     func dial(_ index: Int, _ target: Int, _ address: PeerAddress) {
         guard let node = slots[index].node else { return }
         counts.dials += 1
-        // The name is looked up now: whoever has the address now answers.
+        // The name is looked up now: the node that has the address now answers.
         let to = slots.firstIndex { $0.address == address }
         let isReachable = to.map { !cuts[index][$0] && !cuts[$0][index] } ?? false
         let milliseconds = isReachable ? 1 + 2 * (to.map { delays[index][$0] } ?? 0) : 300 + Int64(random.below(900))
@@ -111,7 +111,7 @@ extension Cluster {
         guard receiver.isOpen, let node = running(receiver.node, receiver.life),
             let at = node.index(link: receiver.link)
         else {
-            // Nobody is there: what comes is answered with a reset.
+            // Nothing listens there, so any data is answered with a reset.
             let isNews = !connection.pipes[end].isEmpty
             connection.pipes[end].discard()
             if isNews, connection.ends[end].isOpen, !connection.isSilent {
@@ -155,7 +155,7 @@ extension Cluster {
         node.links[at].isClosing = true
         let number = node.links[at].connection
         let end = node.links[at].end
-        // It is given a second for it; what is not through by then is not said.
+        // The link gets a second to flush its output; the rest is lost.
         if let output = node.network.output(link: link), !cuts[index][connections[number].ends[1 - end].node] {
             while !output.pointee.isEmpty {
                 send(output, size: min(output.pointee.count, 1 << 16), connection: number, end: end)

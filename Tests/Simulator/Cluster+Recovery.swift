@@ -1,6 +1,6 @@
 import A2Base
 import A2Commands
-/// What must hold of a node that has come back from its disk, before anybody has told it anything.
+/// The invariants of a node that has recovered from its disk, before it receives any message.
 import A2Execution
 import A2Keyspace
 import A2NodeState
@@ -33,7 +33,7 @@ extension Cluster {
         checkPair(index, node)
         if chance(40) { checkAgain(name, node: node, disk: disk, lease: lease) }
         if disk.isWhole { checkWhole(index, node) }
-        // It stands where its former life stood.
+        // The node is as far as its previous process was.
         for pair in coveredOnDisk where pair.other == index && pair.otherLife == node.life - 1 {
             covered.insert(CutPair(node: pair.node, life: pair.life, other: index, otherLife: node.life))
         }
@@ -82,7 +82,7 @@ extension Cluster {
         }
     }
 
-    /// Nothing that was told to anybody is missing.
+    /// Nothing that was sent or acknowledged is missing.
     private func checkWhole(_ index: Int, _ node: ClusterNode) {
         for other in members where other != index {
             guard let peer = slots[other].node, peer.cluster.id == node.cluster.id else { continue }

@@ -1,7 +1,7 @@
 /// Whole nodes with the shipping replication between them: a simulated network, simulated clocks, one seed.
 ///
 /// What a process would do for its node is done here: dialling, moving bytes, calling `turn` when it is wanted. What
-/// goes wrong stands in `Cluster+Faults`, the clients in `Cluster+Clients`, what must hold in `Cluster+Checks`.
+/// goes wrong is in `Cluster+Faults`, the clients in `Cluster+Clients`, what must hold in `Cluster+Checks`.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -15,9 +15,9 @@ import A2Replication
 public final class Cluster {
     public internal(set) var failures: [String] = []
     public internal(set) var counts = Counts()
-    /// What happens, line by line, for whoever replays a seed.
+    /// Receives a line for each event, for the replay of a seed.
     public var trace: ((String) -> Void)?
-    /// What every node remembers of this key is told at every check.
+    /// Each check prints every node's state of this key.
     public var watchedKey: [UInt8]?
     /// When a node's upkeep last wrote a frame.
     private(set) var amendedAt = Int64.min
@@ -98,9 +98,9 @@ public final class Cluster {
         var lives = 0
         var node: ClusterNode?
         var crashedAt: Int64?
-        /// It is to come back by itself.
+        /// The node will restart by itself.
         var isToRestart = false
-        /// It left or was expelled, and has not come back.
+        /// The node left or was expelled, and has not come back.
         var isGone = false
         /// The operator starts it again, empty.
         var comesBack = false
@@ -113,7 +113,7 @@ public final class Cluster {
         /// The highest level that the installed binary reads.
         var release = FormatLevel.base
 
-        /// What this process has announced is there, whatever happened to the one before.
+        /// Everything that this process has announced is there, whatever happened to the one before.
         var keepsWhatItSays: Bool { disk?.isCopy == false && lifeSetBack != lives }
     }
 
@@ -255,7 +255,7 @@ public final class Cluster {
     private func startFounder(_ index: Int) {
         if plan.profile == .founding, chance(40) { return planReturn(index) }
         let others = (0..<plan.nodes).filter { $0 != index }
-        // Whom it is told of; the rest it must learn.
+        // The node's configured peers; it has to discover the rest.
         let seeds = chance(50) ? others : others.filter { $0 == (index + 1) % plan.nodes || chance(40) }
         start(index, seeds: seeds)
     }
@@ -310,7 +310,7 @@ public final class Cluster {
         planTurn(index, in: 0)
     }
 
-    /// A process that has nothing to go on from.
+    /// A process that starts empty.
     private func bear(_ index: Int, _ settings: ReplicationSettings) -> ClusterNode {
         ClusterNode(
             settings: settings, life: slots[index].lives, backlogBytes: plan.backlogBytes, hasQuotas: plan.hasQuotas,
@@ -361,7 +361,7 @@ public final class Cluster {
         if isSpread { notePhases(index, node) }
     }
 
-    /// What the node's replication wants done.
+    /// Carries out the actions that the node's replication requests.
     func obey(_ index: Int) {
         guard let node = slots[index].node else { return }
         noteName(index, node)
@@ -434,7 +434,7 @@ public final class Cluster {
 
     /// A node has just begun to take writes, so no peer of its cluster may know more of its past. One case is allowed: the
     /// node has lost its disk, says that it is unsure, and only an absent peer knows that its name was used. That peer
-    /// would refuse it later. The operator here starts it again before it has written, and the run goes on.
+    /// would refuse it later. The operator here starts it again before it has written, and the run continues.
     private func checkPast(_ index: Int, _ node: ClusterNode) {
         guard node.life > 1 else { return }
         let hasLostDisk = slots[index].disk.map { $0.firstLife > 1 || slots[index].lifeSetBack > 0 } ?? true

@@ -8,7 +8,7 @@ import A2Keyspace
 import A2NodeState
 import A2PeerWire
 
-/// Rules of whoever keeps a node's log to leave out, so that the tests can show that each is needed.
+/// Rules of a node's log writer to leave out, so that the tests can show that each is needed.
 public struct DiskFaults: OptionSet, Sendable {
     public let rawValue: UInt16
     public init(rawValue: UInt16) { self.rawValue = rawValue }
@@ -24,7 +24,7 @@ public struct DiskFaults: OptionSet, Sendable {
     public static let leasesByWallClock = DiskFaults(rawValue: 32)
     /// The log before a snapshot's walk is dropped before the log has the walk's end.
     public static let dropsLogEarly = DiskFaults(rawValue: 64)
-    /// Whoever stops in order has everything, even if he did not know his past yet.
+    /// An orderly stop marks the disk as complete, even if the node still lacked its earlier writes.
     public static let stopsMakeWhole = DiskFaults(rawValue: 128)
     /// A snapshot's part of a partition is headed by what the partition has when the part is done.
     public static let headsWalksLate = DiskFaults(rawValue: 256)
@@ -33,7 +33,7 @@ public struct DiskFaults: OptionSet, Sendable {
 struct ClusterDisk {
     enum Sync: String { case always, often, everySecond, slow, never }
 
-    /// What was entered between two looks, and what of the watched partitions the node had then.
+    /// The log entries between two polls, and the versions of the watched partitions at that time.
     struct Batch {
         var entries: [SimEntry]
         let versions: [VersionVector]
@@ -62,7 +62,7 @@ struct ClusterDisk {
     var hasBookedMeters = true
     var knownIncarnation: UInt128?
     var leaseMilliseconds: Int64 = 0
-    /// All that was told to anybody is on the disk.
+    /// All that was sent or acknowledged is on the disk.
     var isWhole = false
     var isCopy = false
 
@@ -81,10 +81,10 @@ struct ClusterDisk {
     var isCut = false
     /// The versions of the batch before all that are kept, and all that was synced when the process ended.
     var floor: [VersionVector] = []
-    /// Where the clocks of the watched partitions stood when the process ended: up to there fences may have promised that
+    /// The clocks of the watched partitions when the process ended: up to there fences may have promised that
     /// nothing more is written.
     var moments: [Int64] = []
-    /// What the node showed at the end of its process, where nothing of it was lost.
+    /// The values that the node showed at the end of its process, if nothing was lost.
     var shown: (at: Int64, views: [KeyView])?
 
     init(replica: Replica, sync: Sync) {
@@ -93,7 +93,7 @@ struct ClusterDisk {
         self.sync = sync
     }
 
-    /// What of the watched partitions would be there after a crash; nil before anything is.
+    /// The versions of the watched partitions that would survive a crash; nil before any would.
     var synced: [VersionVector]? {
         if batchesSynced > batchesDropped { return batches[batchesSynced - batchesDropped - 1].versions }
         return floor.isEmpty ? nil : floor

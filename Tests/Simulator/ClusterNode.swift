@@ -1,5 +1,5 @@
 /// One process of a cluster: a node with its data, a client's executor and its replication, from start to end.
-/// Whoever comes back after a crash is another one of these: nothing is left of the former but its address.
+/// A node that restarts after a crash is a new instance: nothing is left of the former but its address.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -58,25 +58,25 @@ final class ClusterNode {
     var nextTurn = Int64.max
     var turns = 0
     var lines: [Line] = []
-    /// It gave up its membership, or was shut out: it takes no part in what all must agree on.
+    /// The node has left or was expelled: it takes no part in what all must agree on.
     var isOutside = false
     /// A peer has refused it, and it is about to be ended and emptied. Others may take it, so its gate may be open; its
     /// clients have been sent elsewhere.
     var isGivenUp = false
     var isAskedToLeave = false
-    /// Its holding when it was last looked at.
+    /// The node's holding at the last check.
     var formerHolding = Holding.everything
     /// The partitions that this process has dropped.
     var dropped = PartitionSet()
-    /// Asked to leave, and not gone before all it has is with somebody else.
+    /// Asked to leave, and not gone before all it has is with another node.
     var isHandingOver: Bool { core.node.writeGate?.text.hasPrefix("READONLY this node is leaving") == true }
     /// The hand-over is complete. No member will link with this process again.
     var hasLeft: Bool { lines.contains { $0.text.hasSuffix("it has left the cluster and can be stopped") } }
     /// A member refuses it for its name: the operator has to start it empty.
     var isRefused = false
-    /// It has lost the only copy of a partition, and may join once the operator has given that up.
+    /// The node has lost the only copy of a partition, and may join once the operator has given that up.
     var needsExpel = false
-    /// What it has last given to be kept.
+    /// The cluster state that the node last asked to persist.
     var cluster: KeptCluster
     var isUnsure: Bool
     /// The name it was last seen under.
@@ -86,9 +86,9 @@ final class ClusterNode {
 
     /// A snapshot being written, where there is a disk.
     var walk: ClusterWalk?
-    /// What it had when it came back from its disk, by watched partition.
+    /// The versions that the node recovered from its disk, by watched partition.
     var recovered: [Int: VersionVector] = [:]
-    /// Its disk had all it ever told anybody.
+    /// The node's disk had everything that it ever sent or acknowledged.
     var isWhole = false
 
     convenience init(
@@ -120,7 +120,7 @@ final class ClusterNode {
 
     var network: PeerNetwork { stack.network }
     var replica: Replica { core.node.replica }
-    /// It has all data of its cluster.
+    /// The node has all data of its cluster.
     var isComplete: Bool { cluster.id != nil && !cluster.isLoading }
     var takesWrites: Bool { core.node.writeGate == nil && !core.node.isLoading }
 

@@ -1,4 +1,4 @@
-/// What a run of a cluster is made of: how many nodes, how long, and what may go wrong. Percentages are of a die
+/// The parameters of a cluster's run: how many nodes, how long, and what may go wrong. Percentages are of a die
 /// that is thrown whenever something is disturbed.
 import A2Base
 import A2CRDT
@@ -62,7 +62,7 @@ public struct ClusterPlan: Sendable {
     public var disturbMilliseconds = 300
     public var backlogBytes = 1 << 16
     public var outputBytesMax = 1 << 20
-    /// So much of a partition's state is written at a time; the sender goes on in between.
+    /// So much of a partition's state is written at a time; the sender continues in between.
     public var stateMessageBytesMax = 1 << 18
     /// Pipes that take a few bytes a millisecond.
     public var slowPipesPercent = 0
@@ -146,7 +146,7 @@ public struct ClusterPlan: Sendable {
         case .skewed:
             faults = [(.leap, 2), (.reset, 1), (.isolate, 1)]
             skewMilliseconds = 100
-            // What was written before a leap was noticed settles when its time has come.
+            // A write made before a leap was noticed settles when its time has come.
             restMilliseconds = 12 * 60_000
         case .flips: faults = [(.flip, 4), (.reset, 1)]
         case .everything:

@@ -1,4 +1,4 @@
-/// What is to happen in a cluster, in order of time; at one moment in the order of asking.
+/// The future events of a cluster, by time, and at equal times in order of insertion.
 struct EventQueue {
     enum Event {
         /// A node's replication wants to be called.

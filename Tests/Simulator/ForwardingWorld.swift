@@ -55,7 +55,7 @@ public final class ForwardingWorld {
         }
     }
 
-    /// It alone writes its keys, so each reply is known in advance, up to the writes that were uncertain.
+    /// A user alone writes its keys, so each reply is known in advance, up to the writes that were uncertain.
     private final class User {
         let node: Int
         let client: ScratchClient

@@ -251,7 +251,7 @@ public struct MessageMaker {
         return buffer.array
     }
 
-    /// What is in the envelope of a message, changed in a few places.
+    /// Changes the content of a message's envelope in a few places.
     public mutating func damage(_ content: inout [UInt8]) {
         for _ in 0..<1 + random.below(4) where !content.isEmpty {
             let index = random.below(content.count)

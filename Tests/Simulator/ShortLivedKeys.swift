@@ -100,7 +100,7 @@ extension Cluster {
 
     // MARK: sessions
 
-    /// Its keeper is this node, or a peer whose heartbeats arrive.
+    /// The key's keeper is this node, or a peer whose heartbeats arrive.
     private func openSession(_ index: Int, _ node: ClusterNode) {
         let heard = node.report.peers.filter {
             $0.incoming == "up" && $0.silentMilliseconds ?? .max < 1000 && $0.lagMilliseconds ?? .max < 1000

@@ -23,7 +23,7 @@ public final class SimDisk: Disk {
     }
 
     private final class Node {
-        /// What readers see, what survives, and what lies between.
+        /// The contents that readers see, those that survive a crash, and the writes in between.
         var current: [UInt8] = []
         var durable: [UInt8] = []
         var pending: [Change] = []
@@ -331,7 +331,7 @@ public final class SimDisk: Disk {
                 if let node, seen.insert(ObjectIdentifier(node)).inserted { settle(node) }
             }
         }
-        // What stands in a directory that is gone is gone with it.
+        // The entries of a lost directory are lost with it.
         for path in durableDirectories.sorted() where !durableDirectories.contains(Self.parent(path)) {
             durableDirectories.remove(path)
         }
@@ -354,7 +354,7 @@ public final class SimDisk: Disk {
             } else if survives {
                 Self.apply(change, to: &node.durable)
             }
-            // Whatever comes later was lost together with this one.
+            // All later changes were lost together with this one.
             if mood == 2, !survives { break }
         }
         node.pending = []

@@ -1,4 +1,4 @@
-/// What a node has entered into its log, in one piece.
+/// The entries of a node's log, in one piece.
 import A2Base
 
 public struct SimLog {

@@ -11,7 +11,7 @@ import A2PeerWire
 import A2RESP
 import A2Replication
 
-/// Lends what nobody else can reach.
+/// Takes no locks: the simulator has one thread.
 public struct PlainLending: PartitionLocking {
     public init() {}
     public func acquire(_ partition: Int) {}
@@ -19,16 +19,16 @@ public struct PlainLending: PartitionLocking {
     public func ticks() -> UInt64 { 0 }
 }
 
-/// What anybody sees of a key at some time.
+/// A key as clients see it at some time.
 public struct KeyView: Equatable, Sendable {
     public var value: VisibleValue?
     public var deadline: Int64?
 }
 
-/// A frame as it stands in its origin's backlog.
+/// A frame as it is stored in its origin's backlog.
 public struct SentFrame: Sendable {
     public let position: UInt64
-    /// Which of the frames that stand there together.
+    /// The frame's index among those at this position.
     public let number: Int
     public let header: FrameHeader
     /// Without those whose patches it only packs.
@@ -36,7 +36,7 @@ public struct SentFrame: Sendable {
     public let packs: [(key: DatabaseKey, range: ClosedRange<Stamp>)]
 }
 
-/// A heartbeat as it stands among its origin's frames.
+/// A heartbeat as it is stored among its origin's frames.
 public struct Beat: Sendable {
     public let framesBefore: Int
     public let fences: VersionVector
@@ -47,13 +47,13 @@ public struct Beat: Sendable {
 public struct SimEntry: Equatable, Sendable {
     public let kind: Int
     public let content: [UInt8]
-    /// The position in the backlog behind it.
+    /// The position in the backlog after the entry.
     public let end: UInt64
-    /// What follows is in the log with it or not at all.
+    /// The next entry is logged atomically with this one.
     public var continues = false
 }
 
-/// Whoever takes entries out of the log buffer: the node itself, where one thread does everything.
+/// The reader of the log buffer: the node itself, where one thread does everything.
 private final class Reader: @unchecked Sendable {
     weak var node: SimNode?
 }
@@ -64,12 +64,12 @@ public final class SimNode {
     public var executor: Executor<PlainLending>
     /// Where it is set, every COPY, RENAME and STORE runs in parts. It is called before the last step.
     public var afterParts: ((inout Executor<PlainLending>) -> Void)?
-    /// What the node's monotonic clock shows to a command.
+    /// The time that the node's monotonic clock shows to a command.
     public var steadyMilliseconds: Int64 = 0
     public private(set) var sent: [SentFrame] = []
     /// Of each partition, the stamps of all frames sent.
     public private(set) var stamps: [Int: Set<Stamp>] = [:]
-    /// What went wrong while reading back the own backlog.
+    /// The errors from reading back the node's own backlog.
     public private(set) var failures: [String] = []
     public var packsWritten: Int { sent.reduce(0) { $0 + $1.packs.count } }
     public private(set) var beats: [Beat] = []
@@ -87,7 +87,7 @@ public final class SimNode {
     private var parser = RequestParser()
     private var list = ArgumentList()
     private var readPosition: UInt64
-    /// What has been entered into the log and not yet been taken from here.
+    /// The log entries that have not been taken yet.
     private var entries: [SimEntry] = []
     private var openGroups = 0
 
@@ -95,7 +95,7 @@ public final class SimNode {
     private static let databases = 2
     public static let backlogBytes = 1 << 20
 
-    /// A backlog that is small is overrun now and then by whoever does not read it.
+    /// A small backlog sometimes overruns a slow reader.
     /// With `packing` nil the seed chooses, so that the nodes of one cluster differ.
     public init(
         replica: Replica, counted: [Replica], seed: UInt64, backlogBytes: Int = SimNode.backlogBytes,
@@ -136,7 +136,7 @@ public final class SimNode {
         session.initialize(to: Session(id: 1, isAuthenticated: true))
         reply = .allocate(capacity: 1)
         reply.initialize(to: ReplyWriter())
-        // Whoever nobody counts applies everything and never settles.
+        // A node that no member counts applies everything and never settles.
         if counted.contains(replica) { stability.count(counted) }
         reader.node = self
     }
@@ -159,10 +159,10 @@ public final class SimNode {
 
     public func partition(_ index: Int) -> UnsafeMutablePointer<Partition> { node.partitions[index] }
 
-    /// What clients see goes by this.
+    /// The time that determines what clients see.
     public var now: Int64 { executor.context.pointee.nowMilliseconds }
 
-    /// The latest time by which anybody may have judged what is in these partitions: stamps may be ahead of the clock.
+    /// The latest time by which any node may have judged what is in these partitions: stamps may be ahead of the clock.
     public func moment(_ partitions: [Int]) -> Int64 {
         partitions.reduce(now) {
             max($0, node.partitions[$1].pointee.momentMilliseconds)
@@ -223,7 +223,7 @@ public final class SimNode {
 
     // MARK: stability
 
-    /// Promises to write nothing more up to now, and tells what has been applied here.
+    /// Promises to write nothing more up to now, and reports what has been applied here.
     public func beat() {
         let sinceEpoch = UInt64(max(executor.context.pointee.nowMilliseconds - Stamp.epochMilliseconds, 0))
         let tick = sinceEpoch << Stamp.counterBits
@@ -234,7 +234,7 @@ public final class SimNode {
         adopt()
     }
 
-    /// Takes in what a node has told, all of whose earlier frames are here.
+    /// Applies the heartbeat of a node whose earlier frames have all arrived.
     public func hear(_ beat: Beat, from other: Replica) {
         fences.advance(to: beat.fences[other])
         stability.note(applied: beat.fences, cut: beat.cut, by: other)
@@ -302,7 +302,7 @@ public final class SimNode {
     /// How far the backlog has been looked at.
     public var drainedPosition: UInt64 { readPosition }
 
-    /// What has been entered into the log since this was last asked.
+    /// Returns the log entries since the last call.
     public func takeEntries() -> [SimEntry] {
         drainBacklog()
         defer { entries = [] }
@@ -331,8 +331,8 @@ public final class SimNode {
         stamps[header.partition, default: []].insert(header.stamp)
     }
 
-    /// The next frames that this node wrote, of those at `position` and behind it: one, or the several of a MULTI,
-    /// decoded from their bytes. Nil behind the last.
+    /// The next frames that this node wrote, of those at `position` and after it: one, or the several of a MULTI,
+    /// decoded from their bytes. Nil after the last.
     public func readFrames(at position: UInt64) -> (frames: [(header: FrameHeader, records: [UInt8])], next: UInt64)? {
         var bytes = ByteBuffer()
         var position = position
@@ -344,7 +344,7 @@ public final class SimNode {
                 guard let entry = node.backlog.entryForLog(at: position), entry.kind == .ownLarge else {
                     preconditionFailure("the simulator's backlog is too small")
                 }
-                // The checker still needs its stamp. Zeros stand in the place of the records, which are gone.
+                // The checker still needs its stamp. Zeros replace the records, which are gone.
                 node.backlog.copy(position, entry.length, into: &bytes)
                 bytes.append([UInt8](repeating: 0, count: 1 << 22))
                 if let frame = try? FrameCodec.decode(bytes.view) { return ([(frame.header, [])], entry.next) }

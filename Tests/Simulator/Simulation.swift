@@ -90,7 +90,7 @@ public struct Simulation {
         for _ in members {
             var row: [Link] = []
             for _ in members { row.append(Link(percent: [15, 60, 100][random.below(3)])) }
-            // The shadow may hear of one much later than of another: nobody waits for it.
+            // The shadow may hear of one much later than of another: no member waits for it.
             row.append(Link(percent: [1, 15, 100][random.below(3)]))
             links.append(row)
         }
@@ -104,7 +104,7 @@ public struct Simulation {
 
     mutating func chance(_ percent: Int) -> Bool { random.below(100) < percent }
 
-    /// What happens, line by line, for whoever replays a seed.
+    /// Receives a line for each event, for the replay of a seed.
     public var trace: ((String) -> Void)?
 
     mutating func fail(_ text: String) {
@@ -191,7 +191,7 @@ public struct Simulation {
         let origin = random.below(memberCount)
         let node = random.below(nodes.count)
         guard !links[origin][node].isCut, chance(links[origin][node].percent) else { return }
-        // Sometimes the next frame is lost and one behind it arrives.
+        // Sometimes the next frame is lost and a later one arrives.
         let ahead = plan.networkFails && chance(10) ? 1 + random.below(3) : 0
         deliver(from: origin, to: node, ahead: ahead)
     }
@@ -267,7 +267,7 @@ public struct Simulation {
         if views(node, at: now) != before { fail("a repeated frame changed something") }
     }
 
-    /// Delivers everything to everybody.
+    /// Delivers everything to every node.
     mutating func synchronize() {
         var goesOn = true
         while goesOn, failures.isEmpty {

@@ -2,7 +2,7 @@
 import A2Base
 import A2RESP
 
-/// What the keys for collections hold, beside what two regions make of them at the same time.
+/// The contents of the keys for collections, apart from what two regions make of them at the same time.
 public enum CollectionTypes: Sendable, CaseIterable {
     case setsAndHashes, listsAndSortedSets
     /// Sets, and hashes whose fields have deadlines.
@@ -14,17 +14,17 @@ public enum CollectionTypes: Sendable, CaseIterable {
 struct Workload {
     /// Two partitions; any command goes to any of these.
     static let keys = ["{a}c", "{a}d", "{a}s", "{a}h", "{a}m", "{b}c", "{b}m"].map { Array($0.utf8) }
-    /// Only ever written together, by MULTI: whoever sees one sees the other.
+    /// Only ever written together, by MULTI: a reader that sees one sees the other.
     static let pair = ["{a}p1", "{a}p2"].map { Array($0.utf8) }
     static let partitions = [Slots.partition("{a}"), Slots.partition("{b}")]
 
     var random: SeededRandom
     var types = CollectionTypes.setsAndHashes
     var now: Int64 = 0
-    /// What keys have held at some time, as DUMP replies it.
+    /// Earlier values of keys, as DUMP payloads.
     private(set) var dumps: [[UInt8]: [UInt8]] = [:]
 
-    /// What an undo does to one key: a former value comes back. Returns the key.
+    /// Restores a former value of one key, as an undo does. Returns the key.
     mutating func putBack(on node: SimNode) -> [UInt8] {
         let key = Self.keys[random.below(Self.keys.count)]
         if dumps[key] == nil || chance(30), case .bulk(let dump) = node.run([Array("DUMP".utf8), key]) {

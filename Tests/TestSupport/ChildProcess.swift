@@ -45,7 +45,7 @@ public final class ChildProcess: Sendable {
     public var isRunning: Bool { exitStatus == nil }
 
     public func signal(_ number: Int32) {
-        // A pid that was reaped may belong to somebody else by now.
+        // A pid that was reaped may belong to another process by now.
         guard isRunning else { return }
         kill(identifier, number)
         // Threads that are running may answer until the whole process has stopped.

@@ -1,4 +1,4 @@
-/// The conflicts of collections and HyperLogLogs. The elements of a reply stand beside each other, with a space between.
+/// The conflicts of collections and HyperLogLogs. The elements of a reply are separated by spaces.
 
 extension Conflict {
     static let collections = hashes + sets + sortedSets + lists + hyperLogLogs + wholeCollections + large

@@ -2,7 +2,7 @@
 /// and on three, and the end-to-end tests on real processes whose links are cut and healed.
 ///
 ///     S1, C1, E1 and U1 to U11   the rules as they are numbered where the design was made; those of
-///                                collections stand in CollectionConflicts
+///                                collections are in CollectionConflicts
 ///     tie, Z3                    need one instant on two nodes: only in SimulatorTests/ConflictTableTests
 ///     others                     rules that follow from those, for every command that writes
 public struct Conflict: Sendable, CustomStringConvertible {
@@ -14,7 +14,7 @@ public struct Conflict: Sendable, CustomStringConvertible {
     public let steps: [String]
     /// "GET k": what every node answers in the end.
     public let shows: [(command: String, reply: String)]
-    /// It touches other keys than its own.
+    /// The row touches other keys than its own.
     public let isAlone: Bool
 
     public var description: String { name }

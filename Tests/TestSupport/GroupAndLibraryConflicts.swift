@@ -1,4 +1,4 @@
-/// What two regions get that use one stream, one group or one library at the same time.
+/// The outcomes when two regions use one stream, one group or one library at the same time.
 
 public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
     public let description: String
@@ -8,7 +8,8 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
     /// After the link has healed, on any node: a command, and the texts of its reply.
     public let answers: [(command: [String], texts: String)]
 
-    /// Commands stand between semicolons. `lib:f=1` is a library whose function f returns 1; `s` is the row's own key.
+    /// Commands are separated by semicolons. `lib:f=1` is a library whose function f returns 1; `s` is the row's own
+    /// key.
     private init(
         _ name: String, before: String, first: String, second: String, answers: KeyValuePairs<String, String>
     ) {
@@ -35,7 +36,7 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
         "name g consumers \(consumers) pending \(pending) last-delivered-id \(last) entries-read \(read)lag \(lag)"
     }
 
-    /// They can all run in one cut; the FLUSH stands first, so that it has seen no later row's write.
+    /// All rows can run in one network partition; the FLUSH is first, so that it has seen no later row's write.
     public static let all = [
         Self(
             "F4", before: "FUNCTION LOAD old:f0=1", first: "FUNCTION FLUSH; FUNCTION LOAD two:f2=1",

@@ -1,4 +1,4 @@
-/// A port of 127.0.0.1 whose connections lead to another one: a translation of addresses, or a stranger in the middle.
+/// A port of 127.0.0.1 whose connections lead to another one: a translation of addresses, or an attacker in the middle.
 import Foundation
 import Glibc
 import Synchronization
@@ -23,7 +23,7 @@ public final class PortForwarder: Sendable {
         }.start()
     }
 
-    /// Nobody is accepted any more; connections go on until one of their ends closes.
+    /// Stops accepting; connections continue until one of their ends closes.
     deinit { shutdown(listener, Int32(SHUT_RDWR)) }
 
     /// How many have come so far.

@@ -57,7 +57,7 @@ public final class PseudoTerminal {
         }
     }
 
-    /// Waits until the output holds `text`, behind what was waited for before; returns what was shown until then.
+    /// Waits until the output holds `text`, after what was waited for before; returns what was shown until then.
     @discardableResult
     public func wait(for text: String, seconds: Double = 40) throws -> ArraySlice<UInt8> {
         let end = Date().addingTimeInterval(seconds)
@@ -113,7 +113,7 @@ public final class PseudoTerminal {
     /// Whether the process has been stopped, as by Ctrl-Z.
     public var isStopped: Bool {
         let text = (try? String(contentsOfFile: "/proc/\(identifier)/stat", encoding: .utf8)) ?? ""
-        // Behind the name, which may hold anything, stands the state.
+        // The state follows the name, which may contain any character.
         return text.split(separator: ")").last?.hasPrefix(" T") ?? false
     }
 

@@ -133,7 +133,7 @@ public final class RESPClient {
 
     // MARK: Replies
 
-    /// What is here already, as it came, for who does not use `receive`.
+    /// The raw bytes that have arrived, for callers that do not use `receive`.
     public func takeAvailable() -> [UInt8] {
         withUnsafeTemporaryAllocation(byteCount: 1 << 16, alignment: 16) { space in
             let count = recv(descriptor, space.baseAddress, space.count, Int32(MSG_DONTWAIT))
@@ -241,7 +241,7 @@ public final class RESPClient {
                 sentCount = 0
             }
         } else if errno == EPIPE || errno == ECONNRESET {
-            // What the server said before it closed is still to be read.
+            // Data that the server sent before it closed is still to be read.
             outgoing.removeAll()
             sentCount = 0
         } else if errno != EAGAIN, errno != EINTR {

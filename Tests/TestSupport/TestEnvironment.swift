@@ -1,4 +1,4 @@
-/// What a test run is told from outside, and where it finds the programs it drives.
+/// The external settings of a test run, and where it finds the programs it drives.
 ///
 /// Nothing here skips a test: a missing program is an error that names the command which installs it.
 import Foundation

@@ -79,7 +79,7 @@ enum CodeRules {
         return nil
     }
 
-    /// In C a function's brace stands at no depth, behind its parameters.
+    /// In C a function's brace is at the top level, after its parameters.
     private static func cFunctions(in file: SourceFile) -> [Function] {
         let tokens = file.tokens
         var found: [Function] = []
@@ -159,7 +159,7 @@ enum CodeRules {
         for (previous, token) in zip(file.tokens, file.tokens.dropFirst()) {
             guard token.isSign("!"), !token.followsSpace else { continue }
             let isValue = previous.kind != .sign || [")", "]", "}", ">", "?", "!"].contains(previous.text)
-            // `!=` stands behind a space; `return!x` does not occur in formatted code.
+            // `!=` follows a space; `return!x` does not occur in formatted code.
             if isValue { found.append(Violation(file, token.line, "'\(previous.text)!' traps without a word")) }
         }
         return found

@@ -144,7 +144,7 @@ enum CommandRules {
         return rows.map(\.name).filter { !seen.insert($0).inserted }
     }
 
-    /// Where a row stands in the sources: the literal after `name:`, or first in a call that makes the row; a
+    /// The location of a row in the sources: the literal after `name:`, or first in a call that makes the row; a
     /// subcommand's after its parent's.
     static func location(of name: String, in files: [SourceFile]) -> String {
         let words = name.split(separator: " ").map { String($0) }

@@ -6,12 +6,12 @@ import Testing
     /// The parts of a quoted line that are always the same, of all lines of an entry.
     static func fragments(of term: String) -> [String] {
         term.split(separator: "...").flatMap { part in
-            // Where an entry has several lines, they stand behind semicolons.
+            // Where an entry has several lines, they are separated by semicolons.
             part.components(separatedBy: "; ").map { $0.trimmingCharacters(in: .whitespaces.union(["."])) }
         }.filter { $0.count > 2 }
     }
 
-    /// What stands in string literals, those that "+" joins over several lines put together.
+    /// Joins the string literals that "+" continues over several lines.
     static func joined(_ text: String) -> String { text.replacing(/"\s*\n\s*\+ "/, with: "") }
 
     @Test("Every log line that a2-replication(7) explains is one that a2 writes")

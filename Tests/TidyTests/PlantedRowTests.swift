@@ -54,7 +54,7 @@ import Testing
     @Test("Brackets that do not match", arguments: ["[a", "a]", "<a ]", "<a | b", "[<a]>"])
     func brackets(text: String) { #expect(ArgumentSyntax(text) == nil) }
 
-    @Test("Repeated names, and the line a row stands on")
+    @Test("Repeated names, and the line of a row")
     func names() {
         let row = CommandRow(
             Command(name: "KILL", arity: 1, summary: "S.", since: "1.0.0", group: "server").spec, parent: "CLIENT")

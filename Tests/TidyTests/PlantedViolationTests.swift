@@ -1,4 +1,4 @@
-/// The rules themselves: each finds what is planted for it, on the line where it stands, and nothing more.
+/// The rules themselves: each finds what is planted for it, on the right line, and nothing more.
 import Testing
 
 @Suite struct PlantedViolationTests {

@@ -7,7 +7,7 @@ import Testing
 
     init() throws { readme = try #require(SourceTree.all.first { $0.path == "README.md" }) }
 
-    /// The targets of `[text](path)` that are no addresses, without what stands after #.
+    /// The targets of `[text](path)` that are no addresses, without the part after #.
     static func links(in line: Substring) -> [String] {
         line.split(separator: "](").dropFirst().compactMap { rest in
             guard let end = rest.firstIndex(of: ")") else { return nil }
@@ -37,7 +37,7 @@ import Testing
         #expect(loading.tokens.contains { $0.kind == .literal && $0.text == path })
     }
 
-    @Test("A link is found wherever it stands")
+    @Test("A link is found wherever it is")
     func planted() {
         #expect(Self.links(in: "[a](b/c.swift) and [d](e#f), [g](https://h), [i](#j)") == ["b/c.swift", "e"])
     }

@@ -51,7 +51,7 @@ struct Exemptions: Sendable {
 
     func allows(_ path: String) -> Bool { reasons.contains { $0.key == path } }
 
-    /// What remains of `violations`, and the exemptions that excuse nothing.
+    /// The violations that are not exempt, and the exemptions that excuse nothing.
     func apply(to violations: [Violation]) -> [String] {
         let stale = reasons.filter { entry in !violations.contains { $0.path == entry.key } }
         return violations.filter { !allows($0.path) }.map(\.description)
@@ -81,7 +81,7 @@ enum SourceTree {
         for folder in ["Sources", "Tests", "completions", "man", ".ci"] {
             let found = FileManager.default.enumerator(atPath: "\(root)/\(folder)")
             while let name = found?.nextObject() as? String {
-                // What tools leave behind belongs to nobody.
+                // Caches and backup files are not part of the project.
                 if !name.contains("__pycache__"), !name.hasSuffix("~") { paths.append("\(folder)/\(name)") }
             }
         }

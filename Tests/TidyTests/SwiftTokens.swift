@@ -1,13 +1,13 @@
 /// Swift source as tokens, comments taken out: what the rules about source text look at.
 ///
-/// Words, string literals and single signs are all that a rule needs to tell code from text that only looks like
+/// Words, string literals and single signs are all that a rule needs to distinguish code from text that only looks like
 /// code. C is close enough that the same reader serves it. Regex literals are not known; the project has none.
 
 struct Token: Equatable, Sendable {
     enum Kind: Equatable, Sendable {
         /// Identifier, keyword or number.
         case word
-        /// A string literal; `text` is what stands between its quotes, interpolations as they are written.
+        /// A string literal; `text` is the part between its quotes, interpolations as they are written.
         case literal
         /// One character of anything else.
         case sign
@@ -17,7 +17,7 @@ struct Token: Equatable, Sendable {
     let text: String
     /// From 1.
     let line: Int
-    /// White space, a comment or the start of the file stands before it.
+    /// White space, a comment or the start of the file precedes the token.
     let followsSpace: Bool
     /// First on its line.
     let startsLine: Bool

@@ -8,7 +8,7 @@ enum TextRules {
         return [Violation(file, fileLinesMax + 1, "\(file.lines.count) lines; at most \(fileLinesMax)")]
     }
 
-    /// The first line tells what the file is.
+    /// The first line says what the file is.
     static func opening(_ file: SourceFile) -> [Violation] {
         let first = file.lines.first ?? ""
         let isComment = first.hasPrefix("// ") || first.hasPrefix("/// ") || file.isC && first.hasPrefix("/*")
@@ -76,7 +76,7 @@ enum TextRules {
 
     private static let machineFolders = ["work", "home", "root", "Users", "mnt", "workspace"]
 
-    /// Absolute paths of somebody's machine; those of any Linux, such as /proc and /tmp, are no business of it.
+    /// Absolute paths of a developer's machine; those of any Linux, such as /proc and /tmp, are allowed.
     static func machinePaths(_ file: SourceFile) -> [Violation] {
         var found: [Violation] = []
         for (index, line) in file.lines.enumerated() where line.utf8.contains(UInt8(ascii: "/")) {

@@ -1,4 +1,4 @@
-/// What holds for every file, and the files that may do otherwise, each with its reason.
+/// The rules for every file, and the files that may do otherwise, each with its reason.
 import Testing
 
 @Suite struct TidyTests {
@@ -64,7 +64,7 @@ import Testing
             "Sources/Data/Keyspace/Table/CountedBlock.swift":
                 "the same, for a value that the node has promised to keep",
             "Sources/Support/OS/HugePages.swift":
-                "without memory there is nothing to go on with, and the reason must be seen",
+                "without memory the process cannot continue, and the reason must be seen",
             "Tests/Data/CRDTTests/Cluster.swift": "a record that its own encoder wrote",
         ])
         check(SourceTree.swift, except: exemptions) { CodeRules.word("fatal" + "Error", $0) }
@@ -84,12 +84,12 @@ import Testing
 
     @Test("Where sharing between threads is promised, not proven") func uncheckedSharing() {
         let exemptions = Exemptions([
-            "Sources/Protocols/RDB/Crc64.swift": "a table that is complete before anybody reads it",
+            "Sources/Protocols/RDB/Crc64.swift": "a table that is complete before any thread reads it",
             "Sources/Support/Base/Guarded.swift":
-                "an address that only ThreadSanitizer's build has, and nobody reads behind",
-            "Sources/Node/Commands/Dispatch/Rows.swift": "rows that are complete before anybody reads them",
-            "Sources/Node/NodeState/Requests/CommandSpec.swift": "rows that are complete before anybody reads them",
-            "Sources/Node/NodeState/Requests/CommandTable.swift": "rows that are complete before anybody reads them",
+                "an address that only ThreadSanitizer's build has, and that is never dereferenced",
+            "Sources/Node/Commands/Dispatch/Rows.swift": "rows that are complete before any thread reads them",
+            "Sources/Node/NodeState/Requests/CommandSpec.swift": "rows that are complete before any thread reads them",
+            "Sources/Node/NodeState/Requests/CommandTable.swift": "rows that are complete before any thread reads them",
             "Sources/Data/Keyspace/Quotas/QuotaHandle.swift":
                 "the node keeps its coordinator, and the held partition its accounts",
             "Sources/Node/Commands/Dispatch/Invocation.swift":
@@ -105,7 +105,7 @@ import Testing
                 "a loop hands it to one thread and keeps no reference",
             "Sources/Support/OS/HugePages.swift": "guarded by its lock",
             "Sources/Support/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
-            "Sources/Data/Backlog/LargeFrames.swift": "bytes that nobody changes any more",
+            "Sources/Data/Backlog/LargeFrames.swift": "bytes that no longer change",
             "Sources/Data/Backlog/Backlog.swift": "positions are atomic, bytes belong to who reserved them",
             "Sources/Support/TLS/TLSContext.swift": "nothing changes it once it is made",
             "Sources/Server/Server/Log/IdentityKeeper.swift": "guarded by its lock",
@@ -116,7 +116,7 @@ import Testing
             "Sources/Server/Server/Strong/DirectSocket.swift":
                 "it travels by mail, and its TLS session is behind a lock",
             "Sources/Server/Server/Log/Store.swift": "of a directory's own nothing ever changes",
-            "Sources/Data/Storage/Directory/Disk.swift": "bytes of a file, which nobody changes",
+            "Sources/Data/Storage/Directory/Disk.swift": "bytes of a file, which never change",
             "Tests/Node/CommandsTests/NodeHarness.swift": "one thread runs the commands under test",
             "Tests/Node/CommandsTests/ServerCommandTests.swift": "one thread runs the commands under test",
             "Tests/Support/OSTests/LockTests.swift": "guarded by the lock under test",

@@ -17,7 +17,7 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
     case unreachable
     /// No known peer hears it.
     case suspect
-    /// It stayed suspect long enough that it, or another peer, could have refuted that.
+    /// The peer stayed suspect long enough that it, or another peer, could have refuted that.
     case dead
 
     public var name: String {

@@ -90,7 +90,7 @@ struct PeerHearing: Sendable {
     mutating func learn(_ report: PeerReport, saidAtMilliseconds: Int64, _ present: Int64, _ timing: DetectorTiming) {
         if report.incarnation > incarnation {
             incarnation = report.incarnation
-            // It has been heard under a higher incarnation, which refutes any suspicion of a lower one.
+            // The peer has been heard under a higher incarnation, which refutes any suspicion of a lower one.
             if report.health == .alive, suspectedAtMilliseconds != nil { trust(saidAtMilliseconds) }
         }
         if let age = report.heardMilliseconds { trust(saidAtMilliseconds - Int64(age)) }

@@ -9,7 +9,7 @@ import A2PeerWire
 public struct Shareholder: Sendable {
     public enum Presence: Equatable, Sendable {
         case present(Replica)
-        /// It has departed, but may not know that and keep spending.
+        /// The node has departed, but may not know that and keep spending.
         case gone(isOff: Bool)
         case retired
     }
@@ -20,7 +20,7 @@ public struct Shareholder: Sendable {
     public private(set) var record = ShareRecord()
     /// The node had another data directory before, and has not recorded that loss yet.
     public let hasUnnotedLoss: Bool
-    /// It left by A2.LEAVE, and its share never had unrecorded spending.
+    /// The node left by A2.LEAVE, and its share never had unrecorded spending.
     public let hasLeftInOrder: Bool
 
     /// `rows` must not be empty. `incarnation` is set if the rows are the calling process' own.

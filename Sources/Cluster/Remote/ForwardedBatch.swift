@@ -32,7 +32,7 @@ final class ForwardedBatch {
     }
 
     struct Piece {
-        /// Its item in `body`.
+        /// The piece's item in `body`.
         var bytes: Range<Int>
         var target: Target
         var mayWrite = false
@@ -54,7 +54,7 @@ final class ForwardedBatch {
         var merge: ReplyMerge
     }
 
-    /// A SCAN goes on to the next home while it has found fewer keys than it asks for.
+    /// A SCAN continues at the next home while it has found fewer keys than it asks for.
     private struct Scan {
         var words: [[UInt8]]
         var missingCount: Int64
@@ -65,7 +65,7 @@ final class ForwardedBatch {
     var pieces: [Piece] = []
     private(set) var scripts: [Script] = []
     private(set) var plan = ReplyPlan()
-    /// It has one command, which may wait for an event: a blocking command or WAIT.
+    /// The batch has one command, which may wait for an event: a blocking command or WAIT.
     private(set) var mayBlock = false
     /// No further command may join.
     private(set) var isComplete = false

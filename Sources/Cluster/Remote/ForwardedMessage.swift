@@ -97,7 +97,7 @@ public struct ForwardedMessage {
         case stopped
     }
 
-    /// They follow those of `StrongMessageKind`.
+    /// The raw values follow those of `StrongMessageKind`.
     private enum Kind: UInt8 {
         case request = 32
         case cancel, release, askVersions, awaitVersions

@@ -25,7 +25,7 @@ public enum ForwarderEvent {
     case invalidated(ClientAddress, keys: [[UInt8]]?)
     /// Every client has to drop its cache.
     case trackingLost
-    /// Its node sends no heartbeats, and other nodes are ready to take over its partitions.
+    /// The link's node sends no heartbeats, and other nodes are ready to take over its partitions.
     case silent(LinkEnd)
 }
 
@@ -78,7 +78,7 @@ public final class Forwarder {
             session.pointee.spread.isBatchOpen = true
             session.pointee.refreshNeedsSlowPath()
         }
-        // It began to watch before the data was spread.
+        // The client began to watch before the data was spread.
         if session.pointee.isWatching { client(of: session).watchLink = nil }
         batch.append(
             slotRoute, command: command, arguments: arguments, session: session, reply: reply, code: &code,

@@ -28,7 +28,7 @@ public final class CatalogKeeper {
         var position: UInt64 = 0
         var search: PrefixSearch?
         var applicant: Applicant?
-        /// The protocol has been told of this stage.
+        /// The protocol has been notified of this stage.
         var isPosted = false
         var hasWarned = false
 

@@ -19,7 +19,7 @@ struct KeyspaceCreator {
 
     private enum Verdict {
         case refused(String)
-        /// It lost against a concurrent wish, which may be the same.
+        /// The request lost against a concurrent wish, which may be the same.
         case outranked
     }
 

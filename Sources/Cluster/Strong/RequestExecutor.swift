@@ -71,7 +71,8 @@ final class RequestExecutor {
 
     // MARK: Running
 
-    /// `watch` is the token under which the request slot watches keys here. `ballot` is nil for a read of a committed state.
+    /// `watch` is the token under which the request slot watches keys here. `ballot` is nil for a read of a committed
+    /// state.
     func run(_ request: StrongRequest, _ id: RequestID, watch: inout WatchToken?, ballot: Ballot?) -> Result {
         let session = client.session
         let reply = client.reply
@@ -112,7 +113,7 @@ final class RequestExecutor {
         return .finished(.done(replies: replies.array, watch: run.token))
     }
 
-    /// Those of the last run.
+    /// Returns the script calls and read keys of the last request.
     func takeDetails() -> RunDetails {
         var details = RunDetails(calls: executor.monitoredCalls.take()?.map(\.words) ?? [])
         if let scope = executor.keyspaces.scope, !scope.readKeys.isEmpty {

@@ -1,5 +1,5 @@
-/// The last request of each request slot that may have written, and its outcome. Rows are part of the replicated state, so
-/// that a retry finds its outcome on any owner and never runs twice.
+/// The last request of each request slot that may have written, and its outcome. Rows are part of the replicated state,
+/// so that a retry finds its outcome on any owner and never runs twice.
 ///
 ///     row = slotKey(8) number(8) outcome      the outcome is counted, and empty once it is forgotten
 import A2Base

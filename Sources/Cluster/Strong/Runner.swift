@@ -9,7 +9,7 @@ import A2Membership
 import A2NodeState
 
 public final class Runner {
-    /// A committed entry or a snapshot does not continue the state. The voter must not go on.
+    /// A committed entry or a snapshot does not continue the state. The voter has to stop.
     public struct Failure: Error {
         public let keyspace: KeyspaceID
         public let reason: ReplayFailure

@@ -43,12 +43,12 @@ enum Outcome {
     case cancelled
     /// Nothing has run; this is the error for every item.
     case refused([UInt8])
-    /// It has run, and its replies need too much memory.
+    /// The request has run, and its replies need too much memory.
     case overflowed
     case needsScripts
     /// Dropped, because the request slot has a row with this higher number.
     case outdated(UInt64)
-    /// It has run, so long ago that its row has no reply any more.
+    /// The request has run, so long ago that its row has no reply any more.
     case forgotten
     /// Not final: the runner is busy with a long script of this kind, or with none.
     case busy(ScriptKind?)

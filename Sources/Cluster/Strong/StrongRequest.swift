@@ -10,8 +10,8 @@ import A2Keyspace
 import A2NodeState
 import A2RESP
 
-/// A sequence of requests of which one is under way at a time. A connection keeps its request slot, and request slots are reused, so
-/// the rows that voters keep for them are bounded by the number of simultaneous connections.
+/// A sequence of requests of which one is under way at a time. A connection keeps its request slot, and request slots
+/// are reused, so the rows that voters keep for them are bounded by the number of simultaneous connections.
 struct RequestSlot: Hashable {
     let loop: Int
     let index: Int
@@ -72,7 +72,7 @@ struct StrongRequest {
     var maySplit = false
     /// The reply has to list the commands that scripts call, for MONITOR.
     var reportsCalls = false
-    /// It has to list the keys that are read, for a tracking client.
+    /// The reply has to list the keys that are read, for a tracking client.
     var reportsReads = false
     /// See `TrackingTable.generation`.
     var trackingGeneration: UInt64 = 0

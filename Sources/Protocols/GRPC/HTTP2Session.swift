@@ -150,7 +150,7 @@ public final class HTTP2Session {
         check(nghttp2_submit_rst_stream(handle, 0, stream.id, NGHTTP2_CANCEL.rawValue))
     }
 
-    /// Tells the client which calls have been seen, so that it can repeat the others elsewhere.
+    /// Reports to the client which calls have been seen, so that it can repeat the others elsewhere.
     public func goAway() {
         check(nghttp2_submit_goaway(handle, 0, nghttp2_session_get_last_proc_stream_id(handle), 0, nil, 0))
     }

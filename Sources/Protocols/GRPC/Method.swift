@@ -13,7 +13,7 @@ public final class Method: Sendable {
     let request: String
     let response: String
     let shape: Shape
-    /// It needs no password, and may run only what the probes of the HTTP port run.
+    /// The method needs no password, and may run only what the probes of the HTTP port run.
     let isPublic: Bool
     let plan: @Sendable (_ request: ByteView, CallContext) throws(CallStatus) -> CallPlan
 

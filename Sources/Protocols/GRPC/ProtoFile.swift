@@ -6,9 +6,9 @@ public struct ProtoFile: Sendable {
         let name: String
         /// As in a .proto file: "repeated string keys". Numbers count up from 1, or from one that is given: "bool x = 4".
         let fields: [String]
-        /// Its fields follow the others.
+        /// The fields of the oneof follow the others.
         var oneof: (name: String, fields: [String])?
-        /// Its values count up from 0.
+        /// The enumeration's values count up from 0.
         var enumeration: (name: String, values: [String])?
 
         init(

@@ -10,7 +10,7 @@ import A2CRDT
 public enum RDBItem: Equatable, Sendable {
     /// The value is in `RDBReader.value`.
     case string
-    /// Its parts are in `RDBReader.value`, in `NameList` format.
+    /// The collection's parts are in `RDBReader.value`, in `NameList` format.
     case collection(ValueType, partsPerElement: Int)
     /// A collection without elements, which Redis does not load either.
     case empty(ValueType)

@@ -8,7 +8,7 @@ public struct ShardNode: Sendable, Equatable {
     public let hostname: String?
     /// This node gave the reply.
     public let isMyself: Bool
-    /// Its slots and ranges of slots, as in "0-5460". A slot that is being moved has a further word in brackets.
+    /// The node's slots and ranges of slots, as in "0-5460". A slot that is being moved has a further word in brackets.
     public let slots: [String]
 
     public var hasSlots: Bool { !slots.isEmpty }

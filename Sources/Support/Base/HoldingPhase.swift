@@ -4,9 +4,9 @@
 
 public enum HoldingPhase: UInt8, CaseIterable, Sendable {
     case absent
-    /// It receives frames, and waits for the state of a complete holder: its base.
+    /// The node receives frames, and waits for the state of a complete holder: its base.
     case filling
-    /// It has its base. Some members have not confirmed yet that it has their writes too.
+    /// The node has its base. Some members have not confirmed yet that it has their writes too.
     case serving
     case confirmed
     /// The plan names other holders. It is dropped once they have everything that this node gave out.

@@ -8,9 +8,9 @@ import A2CLinux
 public enum RawFile {
     public enum Opening: Int32, Sendable {
         case reading = 0
-        /// It must exist.
+        /// The file must exist.
         case writing = 1
-        /// It must not exist.
+        /// The file must not exist.
         case creating = 2
         /// Truncates an existing file.
         case replacing = 3

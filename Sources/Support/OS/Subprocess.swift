@@ -4,7 +4,7 @@ import Glibc
 
 public final class Subprocess {
     public enum Lifetime {
-        /// It is killed when the thread that started it ends, also by SIGKILL. Start it from the main thread.
+        /// The child is killed when the thread that started it ends, also by SIGKILL. Start it from the main thread.
         case endsWithParent
         case independent
     }

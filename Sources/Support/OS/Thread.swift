@@ -9,7 +9,7 @@ public final class Thread: Sendable {
 
     private init(handle: pthread_t) { self.handle = handle }
 
-    /// A thread that nobody joins would keep its stack for ever.
+    /// A thread that is never joined would keep its stack for ever.
     deinit { if !joined.load(ordering: .acquiring) { pthread_detach(handle) } }
 
     /// The arguments passed to the new thread.

@@ -10,7 +10,7 @@ final class Request: Sendable {
 
     let commands: [[[UInt8]]]
     let readMode: ReadMode
-    /// It may be sent again after its connection broke.
+    /// The request may be sent again after its connection broke.
     let onlyReads: Bool
     /// On the monotonic clock.
     let deadlineMilliseconds: Int64

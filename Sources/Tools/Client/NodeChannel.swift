@@ -41,7 +41,7 @@ final class NodeChannel {
     private var request: Request?
 
     private static let pauseMilliseconds = 100
-    /// Their effect on a connection must not reach the next caller.
+    /// The effect of these commands on a connection must not reach the next caller.
     private static let statefulCommands: Set = [
         "A2.READ", "AUTH", "CLIENT", "HELLO", "MONITOR", "PSUBSCRIBE", "QUIT", "READONLY", "RESET", "SELECT",
         "SSUBSCRIBE", "SUBSCRIBE", "WATCH",

@@ -71,7 +71,7 @@ public enum Reply: Hashable, Sendable {
 public struct Entry: Hashable, Sendable {
     /// The name of the key.
     public let key: Bytes
-    /// Its string value.
+    /// The key's string value.
     public let value: Bytes
     /// The version of its last write. Versions rise throughout a keyspace, so one can serve as a fencing token.
     public let version: Int64

@@ -48,7 +48,7 @@ public struct Call: Sendable {
     public var endNanoseconds: Int64 { if case .replied(_, let time) = outcome { time } else { .max } }
     public var reply: [Int64]? { if case .replied(let values, _) = outcome { values } else { nil } }
 
-    /// Its reply shows that it has changed nothing.
+    /// The call's reply shows that it has changed nothing.
     var isObservation: Bool {
         switch operation {
         case .read: reply != nil

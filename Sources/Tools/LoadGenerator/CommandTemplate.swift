@@ -18,7 +18,7 @@ public struct CommandTemplate: Sendable, Equatable {
         public let description: String
     }
 
-    /// Its name in reports.
+    /// The command's name in reports.
     public let name: String
     /// The pieces of each argument.
     public let arguments: [[Piece]]

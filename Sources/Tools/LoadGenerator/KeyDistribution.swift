@@ -6,7 +6,7 @@ public enum KeyDistribution: Sendable, Equatable {
     case uniform
     /// Rank k is asked for in proportion to 1 / k^exponent; key 0 is the hottest.
     case zipf(exponent: Double)
-    /// Writes go on to the next key, reads prefer what was written last.
+    /// Writes advance to the next key, reads prefer what was written last.
     case latest
     /// In order, wrapping around.
     case sequential

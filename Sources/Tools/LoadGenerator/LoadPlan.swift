@@ -17,7 +17,7 @@ public struct LoadTarget: Sendable {
         self.usesRESP3 = usesRESP3
     }
 
-    /// Its name in reports.
+    /// The target's name in reports.
     public var name: String { endpoint.label }
 
     func connect() throws(SystemError) -> Int32 {

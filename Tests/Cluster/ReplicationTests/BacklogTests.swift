@@ -14,7 +14,7 @@ private final class Ring: Sendable {
         let memory = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 64)
         memory.initializeMemory(as: UInt8.self, repeating: 0, count: capacity)
         address = UInt(bitPattern: memory)
-        // What is in fresh memory must not matter.
+        // The contents of fresh memory must not matter.
         memory.initializeMemory(as: UInt8.self, repeating: 0xA5, count: capacity)
         backlog = Backlog(capacity: capacity, memory: memory)
     }
@@ -35,7 +35,7 @@ private final class Ring: Sendable {
     }
 }
 
-/// Who wrote it, its number there, and bytes that follow from both.
+/// A frame with its writer, its sequence number, and bytes derived from both.
 private func frame(writer: UInt8, number: UInt32, count: Int) -> [UInt8] {
     var bytes: [UInt8] = [writer]
     for shift in [0, 8, 16, 24] { bytes.append(UInt8(truncatingIfNeeded: number >> UInt32(shift))) }
@@ -56,7 +56,7 @@ private func inThreads(_ count: Int, _ body: @escaping @Sendable (Int) -> Void) 
     group.wait()
 }
 
-/// What the threads of a test share.
+/// The counters that the threads of a test share.
 private final class Tally: Sendable {
     let finished = Atomic<Int>(0)
     let turns = Atomic<Int>(0)

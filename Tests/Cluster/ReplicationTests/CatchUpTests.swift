@@ -1,4 +1,4 @@
-/// Where a peer's stream goes on from, and where positions of the backlog stand in the log.
+/// The position from which a peer's stream resumes, and the mapping of backlog positions to the log.
 import A2Base
 import Synchronization
 import Testing

@@ -1,4 +1,4 @@
-/// Clocks that lead, jump, step back and stand still.
+/// Clocks that lead, jump, step back and stop.
 import A2Base
 import Testing
 
@@ -47,7 +47,7 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         #expect(guarding.verdict(at(0, wall: 70)) == .trusted)
         hear(&guarding, [0, 0, 100], second: 1, now: at(1, wall: 71))
         #expect(isRefused(guarding.verdict(at(1, wall: 71)), "70 seconds ahead", "3 peers", "chronyc makestep"))
-        // Nobody is heard any more: what they said last still counts.
+        // All peers are silent now, and their last readings still count.
         #expect(isRefused(guarding.verdict(at(900, wall: 970)), "70 seconds ahead"))
         #expect(guarding.verdict(at(901, wall: 901)) == .trusted)
         var alone = guarding
@@ -116,7 +116,7 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         #expect(guarding.verdict(at(5, wall: 605)) == .trusted)
     }
 
-    @Test("Steps back are tolerated, falling far behind is told")
+    @Test("Steps back are tolerated, falling far behind is reported")
     func stepBack() {
         var guarding = ClockGuard(at(0))
         #expect(guarding.verdict(at(1, wall: -1000)) == .trusted)
@@ -141,7 +141,7 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         #expect(guarding.latestFollowed(at(2, wall: -3600)) >= stamp(61_000))
     }
 
-    @Test("What a clock said that nobody agreed with, or what it led by, is not what stamps are measured by")
+    @Test("Neither an unconfirmed clock reading nor its lead becomes the reference for stamps")
     func unconfirmed() {
         var alone = ClockGuard(at(0))
         #expect(alone.verdict(at(1)) == .trusted)
@@ -170,7 +170,7 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         #expect(isRefused(alone.verdict(leaseUnixMilliseconds: start + 4000, at(2, wall: -3598)), "reserved"))
     }
 
-    @Test("A leap forward that is taken back is not what later stamps are measured by")
+    @Test("A forward leap that is reversed does not become the reference for later stamps")
     func leapTakenBack() {
         var guarding = ClockGuard(at(0))
         #expect(isRefused(guarding.verdict(at(1, wall: 3601)), "jumped"))
@@ -188,7 +188,7 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         #expect(guarding.verdict(leaseUnixMilliseconds: lease, at(10)) == .trusted)
     }
 
-    @Test("A clock that has started without the time says nothing of ours, and takes back what it said before")
+    @Test("A clock that has started without the time says nothing of ours, and withdraws its earlier reading")
     func withoutTime() {
         var guarding = ClockGuard(at(0))
         hear(&guarding, [-3600], second: 0, now: at(0))

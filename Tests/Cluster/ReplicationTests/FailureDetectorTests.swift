@@ -127,7 +127,7 @@ private struct DetectorCluster {
 }
 
 @Suite struct FailureDetectorTests {
-    @Test("Nobody is suspected who is up, however many there are", arguments: [2, 3, 24])
+    @Test("No running node is suspected, whatever the size of the cluster", arguments: [2, 3, 24])
     func healthy(_ count: Int) {
         var cluster = DetectorCluster(count, seed: 1)
         cluster.run(12_000)
@@ -135,7 +135,7 @@ private struct DetectorCluster {
         #expect(cluster.probes.isEmpty)
     }
 
-    @Test("Who stops is suspect after 3 s and dead 5 s later, for everybody", arguments: [2, 3, 12])
+    @Test("All peers see a stopped node as suspect after 3 s, and as dead 5 s later", arguments: [2, 3, 12])
     func crash(_ count: Int) {
         var cluster = DetectorCluster(count, seed: 2)
         cluster.run(5000)
@@ -203,7 +203,8 @@ private struct DetectorCluster {
         for one in 1...6 {
             for other in 1...6 where one != other { #expect(cluster.condition(one, of: other) == .alive) }
         }
-        // Those that were told so before they were heard again have raised their incarnation, and everybody knows it.
+        // Nodes that learned of the suspicion before they were heard again have raised their incarnation, and all know
+        // it.
         #expect(cluster.refutations >= 3)
         #expect(cluster.detectors.count { $0.incarnation == 2 } == cluster.refutations)
         for report in cluster.detectors[0].reports(at(cluster.now)) {
@@ -215,7 +216,7 @@ private struct DetectorCluster {
         #expect(cluster.changes.count == before)
     }
 
-    @Test("A link cut in one direction only: whoever hears nothing asks others")
+    @Test("A link cut in one direction only: the node that hears nothing asks others")
     func oneWay() {
         var cluster = DetectorCluster(4, seed: 6)
         cluster.run(2000)
@@ -226,7 +227,7 @@ private struct DetectorCluster {
         #expect(cluster.changes.count == 1)
     }
 
-    @Test("A process that stood still suspects nobody for it")
+    @Test("A process that was paused suspects no peer because of the pause")
     func ownPause() {
         var cluster = DetectorCluster(4, seed: 7)
         cluster.run(3000)
@@ -240,7 +241,7 @@ private struct DetectorCluster {
         for observer in 2...4 { #expect(cluster.condition(observer, of: 1) == .alive) }
     }
 
-    @Test("Time that passed between two ticks is nobody's silence")
+    @Test("Time that passed between two ticks does not count as a peer's silence")
     func lateTick() {
         var detector = detector(2)
         detector.heard(from: replica(2), at(0))
@@ -313,7 +314,7 @@ private struct DetectorCluster {
         detector.learn(says(3, 7, .dead), from: replica(2), at(3400))
         _ = detector.tick(at(3400))
         #expect(detector.condition(of: replica(3)) == .dead)
-        // Alive under the same incarnation and heard by nobody says nothing; a raised one does.
+        // A report of life refutes nothing if no peer has heard the node, unless the incarnation has risen.
         detector.learn(says(3, 7, .alive), from: replica(2), at(3500))
         _ = detector.tick(at(3500))
         #expect(detector.condition(of: replica(3)) == .dead)
@@ -355,7 +356,7 @@ private struct DetectorCluster {
         #expect(detector.condition(of: replica(2)) == .suspect)
     }
 
-    @Test("Nobody vouches for himself through another's mouth, and strangers are no news")
+    @Test("A node cannot vouch for itself through a peer, and reports of unknown nodes are ignored")
     func ignored() {
         var detector = detector(2)
         let ofItself = PeerReport(replica(2), incarnation: 1, health: .alive, heardMilliseconds: 0)

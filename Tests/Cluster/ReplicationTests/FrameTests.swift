@@ -21,7 +21,7 @@ private struct FrameMaker {
         if random.below(3) == 0 { cut = Stamp(rawValue: (cut.rawValue >> 22) << 22 | 1023) }
         let count = random.below(random.below(4) == 0 ? 9 : 4)
         var dependencies: [Stamp] = []
-        // Nobody has seen what is written later.
+        // A frame cannot depend on a later write.
         for _ in 0..<count where stamp.tick > 2 {
             dependencies.append(self.stamp(Replica(rawValue: UInt16(random.below(1024))), below: stamp.tick))
         }
@@ -150,7 +150,7 @@ private func sealed(_ bytes: [UInt8]) -> [UInt8] {
                 for index in 0..<3 { bytes[index] = UInt8(truncatingIfNeeded: length >> (index * 8)) }
             }
             if case .frame(let header, let records, _) = decode(sealed(bytes)) {
-                // What was taken says the same when written again.
+                // An accepted frame keeps its meaning when it is encoded again.
                 #expect(header.prev <= header.stamp && header.cut <= header.stamp)
                 #expect(header.prev.isZero || header.prev.replica == header.origin)
                 let again = encode(header, records)

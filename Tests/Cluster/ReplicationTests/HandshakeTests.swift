@@ -149,7 +149,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         #expect(ending.dialler == .refused(expected, isTheirs: true, send: nil))
     }
 
-    @Test("Who is unsure of its name is refused where another incarnation had it, unless that name is free again")
+    @Test(
+        "A node that is unsure of its name is refused where another incarnation had it, unless that name is free again")
     func unsure() throws {
         let one = try identity(1)
         let two = try identity(2)
@@ -256,7 +257,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         #expect(refusal?.text.contains("--node-id") == true)
     }
 
-    @Test("A node id belongs to whoever is connected with it")
+    @Test("A node id belongs to the node that is connected with it")
     func duplicates() throws {
         let one = try identity(1)
         let two = try identity(2)
@@ -280,7 +281,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         }
     }
 
-    @Test("Who was expelled or has left is told how to come back, by either side")
+    @Test("Either side explains to an expelled or departed node how to rejoin")
     func gone() throws {
         let one = try identity(1)
         let two = try identity(2)
@@ -327,7 +328,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
             .jumped(position: 1), .versionsRequest, .members([]), .heartbeat(Heartbeat(unixMilliseconds: 1)),
         ]
         let all = [hello, challenge, consent, welcome] + others
-        // What each side waits for at each step of an honest handshake.
+        // The message that each side waits for at each step of an honest handshake.
         var freshDialler = dialler(one)
         _ = freshDialler.start()
         let states: [(Handshake, expected: LinkMessage?)] = [

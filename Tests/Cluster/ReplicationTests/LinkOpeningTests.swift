@@ -1,4 +1,4 @@
-/// The secret of a cluster on a connection: a stranger gets nowhere with it and hears nothing, also one
+/// The secret of a cluster on a connection: an unauthenticated peer gets no link and learns nothing, also one
 /// between two nodes that know it.
 import A2Base
 import Testing
@@ -23,7 +23,7 @@ private struct Ending {
     var said: [LinkMessage] = []
 }
 
-/// Lets the two talk until neither has anything to say; `change` stands between them.
+/// Lets the two talk until neither has anything to say; `change` alters the messages in transit.
 private func run(
     _ dialler: LinkOpening, _ acceptor: LinkOpening, change: (LinkMessage) -> LinkMessage = { $0 }
 ) -> Ending {
@@ -113,7 +113,7 @@ private func run(
         #expect(refusal.code == .unexpectedMessage)
     }
 
-    @Test("A stranger at the port hears a number, and no name and no proof to try guesses on")
+    @Test("An unauthenticated peer receives a number, and no name and no proof to try guesses on")
     func silence() throws {
         var accepting = acceptor()
         guard case .send(.greeting(_, let nonce)) = accepting.receive(.greeting(version: 2, nonce: 7)) else {
@@ -154,7 +154,7 @@ private func run(
                 #expect(ending.refusal == .secretWrong)
             }
         }
-        // What the dialler said to one acceptor, said again to another; its own proof, sent back.
+        // Replays the dialler's messages to another acceptor, and reflects its own proof.
         var second = acceptor(nonce: 23)
         _ = second.receive(honest.said[0])
         var echoed = dialler()
@@ -173,7 +173,7 @@ private func run(
     func relay() {
         let third = LinkPlace(name: "three:16379", socket: "10.0.0.3:16379")
         #expect(run(dialler(), acceptor(place: third)).refusal == .elsewhere)
-        // Behind a translation of addresses the name is right, under another name the connection is.
+        // With NAT the name is right, under another name the connection is.
         #expect(
             run(dialler(), acceptor(place: LinkPlace(name: place.name, socket: "192.168.0.9:16379"))).refusal == nil)
         #expect(run(dialler(), acceptor(place: LinkPlace(name: "other:1", socket: place.socket))).refusal == nil)

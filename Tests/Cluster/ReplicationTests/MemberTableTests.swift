@@ -1,4 +1,5 @@
-/// The member table: a join under any order of merges, and decisions that hold only when everybody has said so.
+/// The member table: a join under any order of merges, and decisions that hold only when all members have confirmed
+/// them.
 import A2Base
 import Testing
 
@@ -66,7 +67,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         }
     }
 
-    @Test("Nobody comes back under an incarnation that is gone", arguments: 1...60)
+    @Test("No node comes back under an incarnation that is gone", arguments: 1...60)
     func noReturn(_ seed: Int) throws {
         var random = SeededRandom(seed: UInt64(seed))
         var tables = [MemberTable(), MemberTable()]
@@ -147,7 +148,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         #expect(table.cut(of: replica(3)) == nil && !table.isForcedOut(replica(3)))
     }
 
-    @Test("Two that were admitted under one id in two places are a conflict that everybody sees alike")
+    @Test("Two nodes that were admitted under one id in two places are a conflict that every member sees alike")
     func conflict() throws {
         var one = MemberTable()
         var two = MemberTable()
@@ -202,7 +203,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         #expect(!isChanged)
     }
 
-    @Test("An epoch that cannot grow harms nobody")
+    @Test("An epoch that cannot grow does no harm")
     func epochEnd() throws {
         var table = MemberTable()
         table.merge([MemberEntry(try identity(3), epoch: .max)])
@@ -224,7 +225,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         CountAnnouncement(replica(author), counted: counted.map { replica($0) })
     }
 
-    @Test("Whoever joins or is a member is counted, whoever is gone only while something of it is missing")
+    @Test("Joiners and members are counted, departed nodes only while some of their writes are missing")
     func own() throws {
         var table = try table(2...4, members: [2])
         #expect(table.counted(own: replica(1)) == [1, 2, 3, 4].map { replica($0) })
@@ -275,7 +276,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         #expect(missing([]).isEmpty)
     }
 
-    @Test("A joiner waits for the word of everybody, heard or not")
+    @Test("A joiner waits for the confirmation of every member, reachable or not")
     func joiner() throws {
         let table = try table(1...4, members: [1, 2])
         func missing(_ announced: [CountAnnouncement]) -> [Replica] {

@@ -108,7 +108,7 @@ extension MessageMaker {
             var content = Array(try maker.encode(kind).bytes.dropFirst(12))
             maker.damage(&content)
             if case .message(let text, _) = decode(MessageMaker.envelope(content)) {
-                // What was taken says the same when it is written again.
+                // An accepted message keeps its meaning when it is encoded again.
                 let bytes = try #require(again(MessageMaker.envelope(content)), "seed \(seed): \(content)")
                 #expect(decode(bytes) == .message(text, byteCount: bytes.count), "seed \(seed): \(content)")
                 taken += 1
@@ -129,7 +129,7 @@ extension MessageMaker {
         }
     }
 
-    @Test("The limit is told by the length alone, before anything else has come")
+    @Test("The limit is checked on the length alone, before the body arrives")
     func limit() throws {
         var buffer = ByteBuffer()
         buffer.append(.refuse(Refusal(.other, String(repeating: "x", count: 500))))
@@ -175,7 +175,7 @@ extension MessageMaker {
         #expect(
             decode(MessageMaker.envelope([MessageKind.versionsRequest.rawValue, 0]))
                 == .failure(.malformed(.versionsRequest)))
-        // Nobody has these names.
+        // No replica has these names.
         for name: [UInt8] in [[0, 1], [1, 4]] {
             let probe = MessageMaker.envelope([MessageKind.probe.rawValue, 1] + name)
             #expect(decode(probe) == .failure(.malformed(.probe)))
@@ -191,7 +191,7 @@ extension MessageMaker {
         let kept = "a b c" + String(repeating: "語", count: 339)
         #expect(
             decode(buffer.array) == .message("\(LinkMessage.refuse(Refusal(.busy, kept)))", byteCount: buffer.count))
-        // Nobody else gets them past the reader.
+        // No other sender gets them past the reader.
         let refuse = MessageKind.refuse.rawValue
         #expect(decode(MessageMaker.envelope([refuse, 0, 1, 10])) == .failure(.malformed(.refuse)))
         #expect(decode(MessageMaker.envelope([refuse, 0, 1, 0xC3])) == .failure(.malformed(.refuse)))

@@ -12,7 +12,7 @@ import Testing
         VersionVector(ticks.map { Stamp(tick: $0.1, replica: $0.0) })
     }
 
-    @Test("The cut is the lowest fence anybody has applied of anybody")
+    @Test("The cut is the lowest fence that any member has applied of any other")
     func lowest() {
         var stability = Stability()
         stability.count([two, one])
@@ -41,12 +41,12 @@ import Testing
         #expect(stability.cut == cut)
         #expect(stability.settleCut == Stamp(rawValue: 70))
         #expect(stability.slowest.first?.replica == one || stability.slowest.first?.applied.isZero == true)
-        // Nobody counts the silent one any more: what the others know is enough again.
+        // No member counts the silent node any more, so the fences of the others suffice again.
         stability.count([one, two])
         #expect(stability.cut == Stamp(tick: 20, replica: one).asCut)
     }
 
-    @Test("Who is not counted has no say")
+    @Test("A node that is not counted does not affect the cut")
     func stranger() {
         var stability = Stability()
         stability.count([one])

@@ -275,7 +275,7 @@ import A2NodeState
             #expect(kept > 50)
         }
 
-        @Test("A node does not go on evicting while a peer's evicted counters wait for that peer")
+        @Test("A node does not keep evicting while a peer's evicted counters wait for that peer")
         func peersCounters() {
             var absence = Absence(3)
             for number in 0..<400 { absence.run(1, "INCR {a}\(number)") }

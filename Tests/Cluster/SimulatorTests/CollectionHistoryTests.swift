@@ -189,7 +189,7 @@ import Testing
         }
     }
 
-    /// What went on, if the nodes disagree.
+    /// Returns the history, if the nodes disagree.
     private func disagreement(seed: Int) -> String? {
         var random = SeededRandom(seed: UInt64(seed))
         var regions = Regions(3)
@@ -229,7 +229,7 @@ import Testing
 
     @Test("Three nodes agree on random commands of every collection; A2_SIM_RUNS sets how many seeds", .longRunning)
     func agreement() {
-        // In these a counter stands beside PFADDs that a DEL has overtaken.
+        // With these seeds a counter coexists with PFADDs that a DEL has overtaken.
         let found = [569, 1319, 1624]
         for seed in found + (0..<(getenv("A2_SIM_RUNS").flatMap { Int(String(cString: $0)) } ?? 25)) {
             if let trace = disagreement(seed: seed) { Issue.record("seed \(seed):\n\(trace)") }

@@ -3,8 +3,8 @@ import A2CRDT
 import A2Commands
 import A2NodeState
 import A2PeerWire
-/// Who is gone is counted until everybody who may have more of it has been asked, and the gate waits for that and for the
-/// clock.
+/// A departed node is counted until every peer that may have more of its writes has been asked, and the gate waits for
+/// that and for the clock.
 import A2Replication
 import Testing
 
@@ -24,7 +24,7 @@ import Testing
         }.last ?? []
     }
 
-    @Test("Who has left is counted until every member has told what it has")
+    @Test("A node that has left is counted until every member has reported what it has")
     func members() throws {
         let desk = try Desk()
         let (from, to) = try desk.becomeWritable()
@@ -51,7 +51,7 @@ import Testing
         #expect(try !counted(desk, to).contains(fourth.replica))
     }
 
-    @Test("What has been applied of who is gone and counted by nobody rises with all others", arguments: [false, true])
+    @Test("The applied fence of a departed node that no member counts rises with all others", arguments: [false, true])
     func fencesOfGone(isFaulty: Bool) throws {
         let desk = try Desk()
         #if DEBUG
@@ -99,7 +99,8 @@ import Testing
         #expect(desk.node.core.node.writeGate == nil)
     }
 
-    @Test("Who has answered is asked once more before the gate opens: he may have learned of us meanwhile")
+    @Test(
+        "A peer that has answered is asked once more before the gate opens: it may have learned of this node meanwhile")
     func confirmed() throws {
         let desk = try Desk()
         let from = try desk.linkFrom()
@@ -120,7 +121,7 @@ import Testing
         #expect(desk.node.core.node.writeGate == nil)
     }
 
-    @Test("A gate does not open to a clock that leads everybody's by an hour, not for a turn")
+    @Test("A gate does not open to a clock that leads all others by an hour, not for a turn")
     func clock() throws {
         let desk = try Desk()
         let from = try desk.linkFrom()

@@ -1,11 +1,11 @@
-/// What is known to be on the disk, where readings come faster than syncs.
+/// The progress that is known to be durable, when readings come faster than syncs.
 import Testing
 
 @testable import A2Execution
 @testable import A2Replication
 
 struct DurableProgressTests {
-    @Test("However many readings wait, each sync tells nearly all that it covers") func manyReadings() {
+    @Test("However many readings wait, each sync confirms nearly all that it covers") func manyReadings() {
         var progress = DurableProgress<UInt64>(0)
         var position: UInt64 = 0
         for sync in 1...5 {

@@ -125,7 +125,7 @@ import Testing
 
     // MARK: Two clusters
 
-    @Test("Empty nodes join a cluster of one, and its numbers and values go on", arguments: [false, true])
+    @Test("Empty nodes join a cluster of one, and its numbers and values continue", arguments: [false, true])
     func loneNode(restarts: Bool) {
         let scenario = world(disks: true)
         scenario.cluster.start(0, seeds: [])

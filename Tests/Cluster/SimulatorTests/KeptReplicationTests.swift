@@ -1,5 +1,5 @@
 import A2Backlog
-/// What the identity keeps of a node's replication: it reads back, and what it is not is refused.
+/// The replication state in a node's identity: valid bytes read back, and others are rejected.
 import A2Base
 import A2Execution
 import A2PeerWire
@@ -24,7 +24,7 @@ import Testing
             id: ClusterID(rawValue: 5), isLoading: true, promises: [.init(9, name: "nine", .promised)]),
         incarnation: 78, home: 79)
 
-    @Test("It reads back, and so does a table of many messages")
+    @Test("The state reads back, and so does a table of many messages")
     func roundTrip() {
         #expect(KeptReplication(Self.kept.encoded) == Self.kept)
         #expect(KeptReplication(KeptReplication().encoded) == KeptReplication())
@@ -37,7 +37,7 @@ import Testing
         #expect(KeptReplication(KeptReplication(members: many).encoded)?.members == many)
     }
 
-    @Test("Cut off anywhere, with more behind it or of another version it is nothing")
+    @Test("Truncated bytes, trailing bytes and other versions are rejected")
     func broken() {
         let bytes = Self.kept.encoded
         for count in 1..<bytes.count { #expect(KeptReplication(Array(bytes[..<count])) == nil, "\(count) bytes") }

@@ -1,4 +1,4 @@
-/// What is done to a collection costs what it changes, however large the collection is.
+/// The cost of an operation depends on what it changes, however large the collection is.
 import A2Execution
 import A2NodeState
 import A2Replication
@@ -64,7 +64,7 @@ import A2Replication
 
         private func costs(_ kind: Kind, count: Int) -> [String: Int] {
             var regions = Regions(2)
-            // The check behind a draft that the simulator takes back looks at every cell.
+            // The check after a draft that the simulator rolls back looks at every cell.
             regions.simulation.nodes[0].executor.rehearsesRollback = false
             for command in kind.commands(count: count) {
                 regions.run(0, command)
@@ -103,7 +103,7 @@ import A2Replication
             for (step, cost) in large { #expect(cost <= small[step, default: 0] + 40, "\(step)") }
         }
 
-        @Test("A state ends although a large collection stands last in it")
+        @Test("A state ends although a large collection is last in it")
         func lastInState() {
             var regions = Regions(1)
             let core = regions.simulation.nodes[0]

@@ -84,7 +84,7 @@ import Testing
         scenario.pass(1000)
         scenario.runAndDropLargeFrame(0, "SET \(names[1])other \(Self.large)")
         scenario.run(0, "RENAME \(names[0]) \(names[1])", later: 10)
-        // This one waits behind the removal, and must not make a peer fetch the state of the source's partition.
+        // This write waits for the removal, and must not make a peer fetch the state of the source's partition.
         scenario.run(0, "SET \(names[0])other v", later: 0)
         expectOneName(names, scenario)
         #expect(scenario.run(2, "EXISTS \(names[0])other") == .integer(1))

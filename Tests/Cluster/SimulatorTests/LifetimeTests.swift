@@ -17,7 +17,7 @@ private func environment(_ name: String) -> UInt64? { getenv(name).flatMap { UIn
 struct LifetimeStory: CustomTestStringConvertible, Sendable {
     let name: String
     let steps: String
-    /// What the key shows in the end.
+    /// The key's final value.
     let value: String
     /// The argument of the command whose deadline is in force in the end.
     let milliseconds: Int64?
@@ -36,7 +36,7 @@ struct LifetimeStory: CustomTestStringConvertible, Sendable {
 
     var nodesMin: Int { steps.contains("; 2") ? 3 : 2 }
 
-    /// What is wrong in the end, before and after settling.
+    /// Returns the mismatches in the end, before and after settling.
     func play(nodes: Int, faults: Faults = []) -> [String] {
         var plan = SimulationPlan(members: nodes)
         plan.networkFails = false

@@ -1,4 +1,4 @@
-/// What a node that starts with nothing tells clients before its peers have told it what there is.
+/// The replies of a node that starts empty, before it has loaded the data of its peers.
 import A2Base
 import A2RESP
 import Testing
@@ -8,7 +8,7 @@ import Testing
 @Suite struct LoadingTests {
     private let loading = ReplyValue.error(Array("LOADING Redis is loading the dataset in memory".utf8))
 
-    /// What is said of a key, each answer once, in order.
+    /// The distinct replies to reads of a key, in order.
     private func answers(_ scenario: Scenario, _ milliseconds: Int64) -> [ReplyValue] {
         var answers: [ReplyValue] = []
         for _ in 0..<milliseconds / 5 {
@@ -31,7 +31,7 @@ import Testing
         #expect(answers(scenario, 8000) == [loading, .bulk([49])])
     }
 
-    @Test("While what its peers have takes long to come, it goes on saying so")
+    @Test("A node keeps answering LOADING while the data of its peers arrives slowly")
     func slowly() {
         let scenario = Scenario.mesh(2)
         scenario.run(1, "SET {a}x 1")
@@ -47,7 +47,7 @@ import Testing
         #expect(answers(scenario, 8000).last == .bulk([49]))
     }
 
-    @Test("Where no peer can be reached it goes on saying so, and logs the address every ten seconds")
+    @Test("A node that reaches no peer keeps answering LOADING, and logs the address every ten seconds")
     func alone() {
         let scenario = Scenario.mesh(2)
         for index in 0..<2 { scenario.crash(index) }

@@ -1,5 +1,5 @@
-/// No client, peer or export can tell how a node stores its cells. A2_SIM_SEED replays a seed, and A2_SIM_RUNS sets how many
-/// there are.
+/// No client, peer or export can detect how a node stores its cells. A2_SIM_SEED replays a seed, and A2_SIM_RUNS sets
+/// how many there are.
 import A2Base
 import A2CRDT
 import A2Keyspace

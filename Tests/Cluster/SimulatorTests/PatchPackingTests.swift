@@ -79,7 +79,7 @@
             var regions = Regions(3, without: packs ? [] : .neverPacks)
             regions.playPacking("away")
             for number in 0..<500 {
-                // Two regions write, except where their APPENDs would stand between each other.
+                // Two regions write, except where their APPENDs would interleave.
                 let node = command.hasPrefix("APPEND") ? 0 : number % 2
                 regions.run(node, command.replacing("#", with: "\(number)"))
                 if number % 20 == 19 { regions.playPacking("pack 0 1") }

@@ -1,7 +1,7 @@
 import A2Base
 import A2Commands
 import A2NodeState
-/// What A2.PEERS says of a peer that has no link: what is unknown is null, and the reason stands beside it.
+/// A2.PEERS for a peer without a link: unknown fields are null, and the reason is included.
 import A2Replication
 import Testing
 

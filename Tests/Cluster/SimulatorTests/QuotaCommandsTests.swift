@@ -1,4 +1,4 @@
-/// What the commands of quotas answer on a node that is alone.
+/// The replies of the quota commands on a standalone node.
 import A2RESP
 import Testing
 
@@ -65,7 +65,7 @@ import Testing
     }
 
     /// The node takes every tenth draft back and runs it again.
-    @Test("A script that is taken back has spent nothing", arguments: ["1", "60", "0"]) func undo(window: String) {
+    @Test("A script that is rolled back has spent nothing", arguments: ["1", "60", "0"]) func undo(window: String) {
         let world = QuotaWorld(nodes: 1)
         for left in (0..<30).reversed() {
             #expect(world.call(0, "EVAL return(redis.call('quotaincr',KEYS[1],30,\(window))) 1 {a}k") == ["\(left)"])

@@ -104,7 +104,7 @@ import Testing
     }
 
     @Test(
-        "An approximate quota counts what it has heard, and goes on in a cut",
+        "An approximate quota counts what it has heard, and keeps working in a network partition",
         arguments: ["60", "3600 FIXED", "6000 BUCKET 10", "0"])
     func approximate(window: String) {
         let world = QuotaWorld(nodes: 2)

@@ -26,7 +26,7 @@ final class QuotaWorld {
             self.rule = rule
         }
 
-        /// What counts against the limit at a true time; a fixed window is told by the clock of its node.
+        /// The tokens that count against the limit at a true time; a fixed window follows the clock of its node.
         func used(at time: Int64, clock: Int64) -> Int64 {
             switch rule.kind {
             case .sliding:

@@ -1,4 +1,4 @@
-/// A node that comes back from its disk: which cluster it has, and what the disk must know before anybody else does.
+/// A node that comes back from its disk: which cluster it has, and what the disk must know before any peer does.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -27,7 +27,7 @@ import Testing
     }
 
     @Test(
-        "Who ended before it had all that its peers had says so, and not that there are no keys",
+        "A node that stopped before it had loaded its peers' data reports that, and not missing keys",
         arguments: [true, false])
     func endedWhileLoading(_ wasLoading: Bool) throws {
         let members = try Self.past(of: Desk()).members
@@ -53,7 +53,7 @@ import Testing
         #expect(!core.node.isLoading && desk.loading == [false])
     }
 
-    @Test("Who comes back to find that all the others it knew have gone takes writes at once")
+    @Test("A restarted node accepts writes at once if all its known peers have departed")
     func allGone() throws {
         var table = MemberTable()
         let other = Replica(node: 3, generation: 0)
@@ -67,7 +67,7 @@ import Testing
         #expect(desk.node.core.node.writeGate == nil)
     }
 
-    @Test("Who has met others and lost all it wrote takes another name where not all of them answer")
+    @Test("A node that had peers and lost its writes takes another name unless all of them answer")
     func lostAll() throws {
         let desk = try Desk(recovered: try Self.past(of: Desk()))
         let link = try desk.linkFrom()
@@ -102,7 +102,7 @@ import Testing
     }
 
     @Test(
-        "With fsync always a peer is told of a write once the disk has it, whether by versions or by a state",
+        "With fsync always a peer learns of a write once the disk has it, whether by versions or by a state",
         arguments: [ReplicatorFaults(), .tellsUnsynced])
     func withheld(leftOut: ReplicatorFaults) throws {
         let value = String(repeating: "v", count: 100_000)
@@ -159,7 +159,7 @@ import Testing
         #expect(!desk.isAtHome)
     }
 
-    @Test("A copy waits for members, not for addresses at which nobody is any more")
+    @Test("A copy waits for members, not for abandoned addresses")
     func copiedWithOldSeeds() throws {
         var table = MemberTable()
         table.admit(try Desk().node.settings.identity)
@@ -173,7 +173,7 @@ import Testing
         #expect(desk.node.core.node.writeGate == nil && desk.isAtHome, "\(desk.lines)")
     }
 
-    @Test("A copy that has never had anybody beside it takes writes at once")
+    @Test("A copy that has never had a peer accepts writes at once")
     func copiedAlone() throws {
         let desk = try Desk(recovered: RecoveredState(isCopy: true), seeds: [], gate: .recovering)
         #expect(desk.node.core.node.writeGate == nil && desk.isAtHome)
@@ -197,7 +197,7 @@ import Testing
         return RecoveredState(members: table.entries)
     }
 
-    @Test("Where all names are used up, one that is free again is taken, but not before a peer has told all it has")
+    @Test("Where all names are used up, one that is free again is taken, but not before a peer has sent all it has")
     func reusedName() throws {
         let free = Replica(node: 1, generation: 2)
         for (closing, isReached) in [(nil, true), (free, false), (free, true)] {
@@ -220,7 +220,7 @@ import Testing
         }
     }
 
-    @Test("A name is free again once nobody counts it any more and what all have of it has settled")
+    @Test("A name is free again once no member counts it any more and what all have of it has settled")
     func closing() throws {
         var past = try Self.past(of: Desk())
         var table = MemberTable()
@@ -254,7 +254,7 @@ import Testing
             return tables.contains { $0.contains { $0.replica == gone && $0[keyPath: what] } }
         }
         let both = [desk.node.replica, desk.peer.replica]
-        // Whoever counts it may still get something of it.
+        // A member that counts the replica may still receive its writes.
         for _ in 0..<5 { beat(cut: desk.now(minus: 100), counted: both + [gone]) }
         #expect(try !said(\.isClosed))
         let last = desk.now(minus: 0)
@@ -273,7 +273,7 @@ import Testing
         #expect(desk.lines.count { $0.contains("replica id can be reused") } == 1)
     }
 
-    @Test("Who took writes before all had answered says so after a restart as well, until all have")
+    @Test("A node that accepted writes before all had answered says so after a restart as well, until all have")
     func unsure() throws {
         var past = try Self.past(of: Desk())
         past.isWhole = true

@@ -37,7 +37,7 @@ struct Regions {
             })
     }
 
-    /// Heartbeats everywhere, delivered to nobody yet.
+    /// Every node writes a heartbeat; none is delivered yet.
     mutating func beat() {
         simulation.now += 1
         for node in 0..<simulation.memberCount {
@@ -59,7 +59,7 @@ struct Regions {
         simulation.settleAll()
     }
 
-    /// What the nodes show, once for each that differs, and what went wrong on the way.
+    /// The distinct values that the nodes show, and any failures so far.
     func shown(_ key: String = "k") -> Set<String> {
         let name = Array((key == "k" ? Self.key : "{a}d").utf8)
         return Set(

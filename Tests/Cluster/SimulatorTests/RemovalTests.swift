@@ -1,4 +1,4 @@
-/// Who is told that it is no member any more, and what a change of the member table costs.
+/// Notices that a node is no longer a member, and the cost of a change of the member table.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -47,7 +47,7 @@ import Testing
         #expect(gate(desk).hasPrefix("READONLY this node \(status.phrase)") && desk.hasKeptMembers)
     }
 
-    @Test("Who shuts a node out does not take its witnesses away with the same word")
+    @Test("A member that expels a node cannot remove that node's witnesses in the same message")
     func witnesses() throws {
         let desk = try Desk()
         let (second, _) = try desk.becomeWritable()
@@ -107,7 +107,7 @@ import Testing
         #expect(gate(desk) == "")
     }
 
-    @Test("A change is told once, and many departures are asked about together")
+    @Test("A change is sent once, and many departures are asked about together")
     func cost() throws {
         let desk = try Desk()
         let (second, _) = try desk.becomeWritable()

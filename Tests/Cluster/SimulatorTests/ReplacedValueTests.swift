@@ -7,8 +7,8 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct ReplacedValueTests {
-    /// Links are cut between two, so that a third tells in a state what the frames behind the cut will bring; and slow, so
-    /// that clients write while it does.
+    /// Links are cut between two nodes, so that a third sends in a state what the delayed frames will bring; and slow,
+    /// so that clients write while it does.
     static let plan: ClusterPlan = {
         var plan = ClusterPlan(.partitions, nodes: 3)
         plan.startsApart = false

@@ -110,7 +110,7 @@ import Testing
         }
     }
 
-    @Test("A snapshot taken while writes go on, and the log from where it began, make the same node")
+    @Test("A snapshot taken while writes continue, and the log from where it began, make the same node")
     func snapshotAndLog() throws {
         for seed in 0..<Self.runs {
             let lone = Lone(seed: seed)
@@ -279,7 +279,7 @@ import Testing
     }
 }
 
-/// What a walk must keep still, on a node that has a peer.
+/// The state that must not change during a walk, on a node that has a peer.
 @Suite struct WalkTests {
     private let one = Replica(node: 1, generation: 0)
     private let two = Replica(node: 2, generation: 0)
@@ -306,7 +306,7 @@ import Testing
         var state = ByteBuffer()
         export.writeHead(partition, into: &state)
         increment(node)
-        // Everybody has it, and has said so.
+        // Every member has acknowledged the write.
         let cut = Stamp(tick: partition.pointee.latestOwnStamp.tick + 1, replica: one).asCut
         var fences = VersionVector()
         for replica in [one, two] { fences.advance(to: Stamp(tick: cut.tick + 1, replica: replica)) }

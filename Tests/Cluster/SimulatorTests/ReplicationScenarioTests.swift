@@ -3,7 +3,7 @@ import A2Base
 import A2Commands
 import A2NodeState
 import A2RESP
-/// What earlier systems got wrong, each as a scenario of whole nodes.
+/// Bugs of earlier systems, each as a scenario of whole nodes.
 import A2Replication
 import Testing
 
@@ -74,7 +74,7 @@ import Testing
         }
     }
 
-    @Test("Who comes back with a clock set back writes nothing before what it had promised", arguments: [2, 3])
+    @Test("A node that restarts with a clock set back writes nothing before what it had promised", arguments: [2, 3])
     func setBack(size: Int) {
         for profile in [ClusterPlan.Profile.calm, .disks] {
             let scenario = Scenario.mesh(size, profile)
@@ -82,7 +82,7 @@ import Testing
             scenario.pass(2000)
             scenario.crash(0)
             scenario.cluster.slots[0].clock.skewMilliseconds -= 20_000
-            // As if the disk had stood still when more was to be reserved.
+            // As if the disk had stalled when more was to be reserved.
             scenario.cluster.slots[0].disk?.leaseMilliseconds -= 5000
             scenario.cluster.slots[0].disk?.moments = []
             scenario.pass(10)
@@ -190,7 +190,7 @@ import Testing
         #expect(scenario.node(1).replica.generation == 0)
     }
 
-    @Test("A node that comes back while a peer is away goes on as its next generation")
+    @Test("A node that comes back while a peer is away continues as its next generation")
     func generation() {
         let scenario = Scenario.mesh(3)
         for round in 0..<6 { scenario.run(round % 3, "INCR {a}x") }
@@ -213,7 +213,7 @@ import Testing
         scenario.pass(6000)
         scenario.cluster.start(1, seeds: [])
         scenario.runUntilTaken(0, "INCR {a}x")
-        // Told of nobody but the first: all must come to know each other.
+        // Each node is configured with only the first, and has to discover the others.
         scenario.cluster.start(2, seeds: [0])
         scenario.cluster.start(3, seeds: [2])
         scenario.pass(4000)
@@ -234,7 +234,7 @@ import Testing
         for other in 1...2 { scenario.part(0, other) }
         scenario.pass(6000)
         for _ in 0..<3 {
-            // Machines that are suspended all at once: their clocks go on.
+            // Machines that are suspended all at once: their clocks keep running.
             scenario.cluster.now += 24 * 3_600_000
             scenario.pass(3000)
             scenario.run(0, "INCR {a}x")
@@ -299,7 +299,7 @@ import Testing
         #expect(scenario.run(1, "EXISTS {a}x") == .integer(1))
     }
 
-    @Test("Who leaves hands over what it wrote, and is not waited for any more")
+    @Test("A node that leaves hands over what it wrote, and is not waited for any more")
     func leaving() {
         let scenario = Scenario.mesh(3)
         scenario.run(2, "INCR {a}x")

@@ -24,9 +24,9 @@ final class Desk {
     var dials: [Int] = []
     /// The table was given to be kept.
     var hasKeptMembers = false
-    /// Its directory was said to be no copy any more.
+    /// The node has marked its directory as no longer a copy.
     var isAtHome = false
-    /// Whether it is loading, as the disk was told.
+    /// Whether the node is loading, as recorded on the disk.
     var loading: [Bool] = []
     /// The names it gave to be kept.
     var names: [(replica: Replica, isUnsure: Bool)] = []
@@ -35,7 +35,7 @@ final class Desk {
     private var pieces: [Int: [LinkChannel: [UInt8]]] = [:]
     let peer: PeerIdentity
 
-    /// With a log, and what was written before there was anybody to ask, where something is `recovered`.
+    /// With `recovered`, the node has a log, and writes from before it had a peer to ask.
     init(
         recovered: RecoveredState? = nil, writing commands: [String] = [], seeds: [PeerAddress]? = nil,
         gate: WriteGate? = nil
@@ -109,7 +109,7 @@ final class Desk {
         say(.versions(report), link)
     }
 
-    /// What the node has said on a link since it was looked at last.
+    /// The messages that the node has sent on a link since the last call.
     func heard<Found>(_ link: Int, _ look: (LinkMessage) -> Found?) throws -> [Found] {
         guard let output = network.output(link: link) else { return [] }
         var found: [Found] = []
@@ -180,14 +180,14 @@ final class Desk {
                 claims: HandshakeClaims(clusterID: Self.clusterID, horizon: horizon)))
     }
 
-    /// The link of a dial that somebody takes.
+    /// The link of a dial that a peer accepts.
     func dialled() throws -> Int {
         links += 1
         network.dialled(target: try takeDial(), link: links, moment)
         return links
     }
 
-    /// What a cut says that stands so many milliseconds behind.
+    /// The stamp of a cut that lags by this many milliseconds.
     func now(minus milliseconds: Int64) -> Stamp {
         let sinceEpoch = UInt64(now - milliseconds - Stamp.epochMilliseconds)
         return Stamp(tick: sinceEpoch << Stamp.counterBits, replica: node.replica).asCut
@@ -224,7 +224,7 @@ final class Desk {
 }
 
 @Suite struct ReplicatorTests {
-    @Test("Who is refused because its node id is taken does not write under it, however long it waits")
+    @Test("A node that is refused because its node id is taken does not write under it, however long it waits")
     func takenName() throws {
         let desk = try Desk()
         for _ in 0..<20 {
@@ -232,7 +232,7 @@ final class Desk {
             desk.pass(700)
         }
         #expect(desk.node.core.node.writeGate != nil)
-        // Whoever refused is gone: the name is free.
+        // The peer that refused is gone: the name is free.
         desk.pass(6000)
         desk.network.dialFailed(target: try desk.takeDial(), reason: "gone", desk.moment)
         desk.pass(6000)
@@ -240,7 +240,7 @@ final class Desk {
     }
 
     @Test(
-        "What a stranger says is a reason to dial again, and nothing more",
+        "A message of an unauthenticated peer is a reason to dial again, and nothing more",
         arguments: [RefusalCode.oneself, .duplicateNode, .expelled, .otherHistory])
     func refusedByStranger(_ code: RefusalCode) throws {
         let desk = try Desk()
@@ -292,7 +292,7 @@ final class Desk {
         #expect(try desk.fences(to).max() ?? 0 > before)
     }
 
-    @Test("Strangers are refused with a line now and then, not with one each")
+    @Test("Refusals of unauthenticated peers are logged at intervals, not one by one")
     func strangers() throws {
         let desk = try Desk()
         for _ in 0..<500 {
@@ -307,7 +307,7 @@ final class Desk {
         #expect(desk.lines.last { $0.contains("refused") }?.contains("499 similar") == true)
     }
 
-    @Test("Whoever links with us is dialled at once, however long we had meant to wait")
+    @Test("A peer that links with this node is dialled at once, whatever the backoff")
     func dialsBack() throws {
         let desk = try Desk()
         for _ in 0..<12 {
@@ -349,7 +349,7 @@ final class Desk {
         switch number {
         case 0: desk.say(.state(request: 99, partition: 0, isLast: false, body: ByteView("x")), from)
         case 1:
-            // A frame of somebody else.
+            // A frame of another origin.
             let stamp = Stamp(tick: 1 << 30, replica: Replica(node: 3, generation: 0))
             var header = ByteBuffer()
             FrameCodec.encodeHeader(
@@ -367,7 +367,7 @@ final class Desk {
         #expect(desk.lines.contains { $0.contains("closing the link") }, "\(desk.lines)")
     }
 
-    @Test("What was held of a process that has lost its memory is let go when the next one of its name comes")
+    @Test("Held frames of a process that has lost its memory are dropped when the next one of its name comes")
     func heldOfFormer() throws {
         let desk = try Desk()
         let (from, to) = try desk.becomeWritable()
@@ -389,7 +389,7 @@ final class Desk {
         #expect(desk.node.report.framesHeldBytes == 0)
     }
 
-    @Test("What was held of a life that ended in a crash is let go when its next one begins its stream anew")
+    @Test("Held frames of a life that ended in a crash are dropped when its next one begins its stream anew")
     func heldOfCrashed() throws {
         let desk = try Desk()
         let (from, _) = try desk.becomeWritable()
@@ -410,7 +410,7 @@ final class Desk {
         #expect(desk.node.report.framesHeldBytes == 0)
     }
 
-    @Test("Who comes new does not link with a cluster whose clock is an hour ahead, and keeps its own")
+    @Test("A new node does not link with a cluster whose clock is an hour ahead, and keeps its own")
     func clusterAhead() throws {
         let desk = try Desk()
         let lead: Int64 = 3_600_000
@@ -465,7 +465,7 @@ final class Desk {
         #expect(desk.node.core.partition(200).pointee.momentMilliseconds >= desk.now + 6000)
     }
 
-    @Test("A node that its only peer calls expelled takes no writes; a stranger's word is nothing")
+    @Test("A node that its only peer calls expelled rejects writes; a non-member's claim is ignored")
     func shutOut() throws {
         let refusal = Refusal(.expelled, "node 1 was expelled from the cluster")
         func isShut(_ desk: Desk) -> Bool { desk.node.core.node.writeGate?.text.contains("was expelled") == true }
@@ -491,7 +491,7 @@ final class Desk {
         #expect(isShut(dialling) && dialling.node.replica.generation == 0)
     }
 
-    @Test("Whose writes a peer cannot take beside others of the same name tells its clients so")
+    @Test("A node reports to its clients that a peer refuses its writes for a conflict of names")
     func forkedName() throws {
         let desk = try Desk()
         let (_, to) = try desk.becomeWritable()
@@ -512,7 +512,7 @@ final class Desk {
         Stamp(tick: tick, replica: Replica(node: node, generation: 0))
     }
 
-    @Test("A hole nobody knows the size of is not filled by what a peer is known to have had")
+    @Test("A gap of unknown size is not filled by what a peer is known to have had")
     func unknownNeeds() {
         for isFirst in [true, false] {
             var plan = RepairPlan()

@@ -12,7 +12,7 @@ import Testing
 struct Scenario {
     let cluster: Cluster
 
-    /// `seeds`: of each node, whom it is told of; nodes without an entry are started later.
+    /// `seeds`: the configured peers of each node; nodes without an entry are started later.
     init(
         _ seeds: [[Int]], backlogBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm,
         seed: UInt64 = 7,
@@ -104,7 +104,7 @@ struct Scenario {
         return cluster.failures
     }
 
-    /// What the nodes show, once for each that differs.
+    /// The distinct values that the nodes show.
     func shown(_ key: String) -> Set<String> {
         Set(
             cluster.members.map { index in

@@ -2,7 +2,7 @@ import A2Base
 import A2Commands
 import A2Execution
 import A2Keyspace
-/// What a server's loop does for clients that wait and listen, on a node of a scenario.
+/// The work that a server's loop does for clients that wait and listen, on a node of a scenario.
 import A2Membership
 import A2NodeState
 import A2PeerWire

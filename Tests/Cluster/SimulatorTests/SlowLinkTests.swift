@@ -17,7 +17,7 @@ import Testing
         for number in scenario.cluster.openConnections {
             for end in 0...1 {
                 scenario.cluster.connections[number].pipes[end].bytesPerMillisecond = Self.bytesPerMillisecond
-                // What the system takes before it has sent it.
+                // The size of the kernel's send buffer.
                 scenario.cluster.connections[number].pipes[end].capacity = 1 << 14
             }
         }
@@ -58,7 +58,7 @@ import Testing
         let size = 200_000
         let ideal = Int64(size / Self.bytesPerMillisecond)
         scenario.runAndDropLargeFrame(0, "SET {a}large \(String(repeating: "x", count: size))")
-        // Its state is asked for, and under way.
+        // The partition's state has been requested, and is under way.
         scenario.pass(500)
         scenario.run(0, "SET {b}small 1")
         scenario.run(1, "SET {c}back 1")

@@ -1,7 +1,8 @@
 import A2TestSupport
 /// New seeds for as long as A2_SIM_MINUTES asks, from A2_SIM_SEED on: every profile of clusters with full copies and spread,
 /// nodes that exchange frames by hand, every layout of voters, and forwarded and quorum commands. The nodes of a cluster
-/// differ in their packing, and most have tiny blocks. A failing seed is reported with its replay, and the run goes on.
+/// differ in their packing, and most have tiny blocks. A failing seed is reported with its replay, and the run
+/// continues.
 import Glibc
 import Testing
 

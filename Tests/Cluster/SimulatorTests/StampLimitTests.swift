@@ -2,8 +2,8 @@ import A2Base
 import A2CRDT
 import A2Commands
 import A2Keyspace
-/// Stamps of a peer that lie decades ahead: no clock here follows them, wherever in a message they stand, and no other
-/// peer is told of them.
+/// Stamps of a peer that lie decades ahead: no clock here follows them, wherever in a message they are, and no other
+/// peer receives them.
 import A2Membership
 import A2NodeState
 import A2PeerWire
@@ -60,7 +60,7 @@ import Testing
                     fenceTick: Self.far(2).tick, unixMilliseconds: desk.now, applied: Self.fences,
                     cut: Self.far(2).asCut, counted: [desk.node.replica, Self.peer]))
         case 2:
-            // What this node promised under its next name, which it may take up.
+            // The fence that this node promised under its next name, which it may take up.
             let fence = AppliedFence(Replica(node: 1, generation: 1), tick: Self.far(1).tick)
             message = .heartbeat(Heartbeat(unixMilliseconds: desk.now, applied: [fence]))
         default:

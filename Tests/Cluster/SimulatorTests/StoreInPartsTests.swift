@@ -67,7 +67,7 @@ import Testing
         #expect(parts.shown == outcome(command, size: size, before: before, inParts: false).shown)
     }
 
-    @Test("A source that expires during the parts takes the type behind it along")
+    @Test("A source that expires during the parts takes the hidden type along")
     func contestedSource() {
         var regions = Regions(2)
         regions.run(1, "SADD l a")

@@ -23,7 +23,7 @@ import Testing
     }
 
     /// The node takes every tenth draft back, and stops where state, digest or memory differ from before.
-    @Test("Scripts over all types can be taken back, and their regions converge") func undo() {
+    @Test("Scripts over all types can be rolled back, and their regions converge") func undo() {
         let scenario = Scenario.mesh(2)
         let loops = (0..<2).map { SimulatedLoop(scenario, $0) }
         let calls = [

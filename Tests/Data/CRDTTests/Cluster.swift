@@ -304,7 +304,7 @@ struct Cluster {
         for node in nodes.indices { nodes[node].settle() }
     }
 
-    /// What every node shows for `key`, and until when.
+    /// The value that every node shows for `key`, and until when.
     func views(_ key: String, at time: Int64? = nil) -> [String] {
         nodes.map { node in
             let state = node.state(key)

@@ -212,7 +212,7 @@ import Testing
         expect(cluster, "k", "'16.6'")
     }
 
-    @Test("Increments that together leave Int64 read as the largest, whoever has settled", arguments: sizes)
+    @Test("Increments that together leave Int64 read as the largest, whichever node has settled", arguments: sizes)
     func overflow(size: Int) {
         var cluster = cluster(size)
         cluster.write(0, "k", .increment(.max))

@@ -1,4 +1,4 @@
-/// Random schedules: whatever the order of frames and the moments of settling, everybody ends with the same.
+/// Random schedules: whatever the order of frames and the moments of settling, all nodes converge.
 import A2Base
 import A2TestSupport
 import Testing
@@ -114,7 +114,7 @@ struct Schedule {
         }
         var commands: [(key: String, operation: KeyOperation)] = []
         let now = cluster.now + skew[node]
-        // What the frame has done so far, tried out on a copy: commands that would be refused are not written.
+        // The frame's writes so far, tried out on a copy: commands that would be refused are not written.
         var trial = cluster.nodes[node]
         let key = keys[random.below(keys.count)]
         for _ in 0..<[1, 1, 1, 2, 3][random.below(5)] {
@@ -194,7 +194,7 @@ struct Schedule {
         }
     }
 
-    /// What one Redis would show after the command.
+    /// The value that one Redis would show after the command.
     func expectation(_ operation: KeyOperation, _ state: KeyState, _ time: Int64) -> [UInt8]? {
         let value = state.visible(at: time)
         switch operation {
@@ -246,7 +246,9 @@ struct Schedule {
         }
     }
 
-    @Test("They agree on packs, marked scores and LSETs", arguments: [Schedule.Workload.packs, .scores, .listElements])
+    @Test(
+        "The nodes agree on packs, marked scores and LSETs",
+        arguments: [Schedule.Workload.packs, .scores, .listElements])
     func workloads(workload: Schedule.Workload) {
         var packs = 0
         for seed: UInt64 in 0..<150 {

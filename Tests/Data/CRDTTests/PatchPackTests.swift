@@ -47,7 +47,7 @@ import Testing
         #expect(packed.cell.visible == loose.cell.visible)
     }
 
-    @Test("The frames of packed patches change nothing when they come behind a snapshot")
+    @Test("The frames of packed patches change nothing when they come after a snapshot")
     func replayed() {
         let operations: [PatchOperation] = [.append([1]), .append([2]), .append([3])]
         var packed = state(operations, packed: true)

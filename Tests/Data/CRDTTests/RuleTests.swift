@@ -13,7 +13,7 @@ struct Rule: Sendable, CustomTestStringConvertible {
 
     var testDescription: String { name }
 
-    /// What the nodes show for "k" and until when, all different answers.
+    /// The distinct values and deadlines that the nodes show for "k".
     func outcome(_ faults: ClusterFaults) -> Set<String> {
         var cluster = Cluster(nodes, faults: faults)
         scenario(&cluster)
@@ -36,7 +36,7 @@ struct Rule: Sendable, CustomTestStringConvertible {
         cluster.write(0, "k", .set(bytes(""), .at(cluster.now + 1)))
         while cluster.deliver(from: 0, to: 1) {}
         cluster.now += 5
-        // What stood there has expired: this clears it, and has no reason to name the increment.
+        // The former value has expired: this clears it, and has no reason to name the increment.
         cluster.write(1, "k", .patch(.append(bytes("1"))))
         cluster.deliver(from: 0, to: 2)
         cluster.deliver(from: 1, to: 2)
@@ -94,7 +94,7 @@ private let rules: [Rule] = [
         scenario: { cluster in
             cluster.write(0, "k", .set(bytes("v"), .none))
             cluster.write(0, "k", .setDeadline(1_750_000_050_000))
-            // Everybody but the observer takes part in making it stable.
+            // Every node but the observer takes part in making it stable.
             for _ in 0..<3 {
                 cluster.deliver(from: 0, to: 1)
                 cluster.write(1, [])
@@ -140,7 +140,7 @@ private let rules: [Rule] = [
             cluster.deliver(from: 1, to: 0)
             cluster.deliver(from: 2, to: 0)
             cluster.now += 1
-            // Node 0 does not know yet that node 2 has its increment, and goes on with the same run …
+            // Node 0 does not know yet that node 2 has its increment, and continues the same run …
             cluster.write(0, [])
             cluster.deliver(from: 0, to: 2)
             cluster.deliver(from: 1, to: 2)

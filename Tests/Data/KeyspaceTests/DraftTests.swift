@@ -1,4 +1,4 @@
-/// Frames of several writes: taken back, they leave no trace; run again, they do what they would have done at once.
+/// Frames of several writes: rolled back, they leave no trace; run again, they do what they would have done at once.
 #if DEBUG
     import A2Base
     import A2CRDT
@@ -49,7 +49,7 @@
 
     @Suite(.longRunning) struct DraftTests {
         @Test(
-            "A frame taken back leaves no trace, and does the same when it runs again", arguments: 0..<20,
+            "A frame that is rolled back leaves no trace, and does the same when it runs again", arguments: 0..<20,
             [true, false])
         func undo(batch: UInt64, isAlone: Bool) {
             for seed in batch * 4..<batch * 4 + 4 {
@@ -64,7 +64,7 @@
             var random = SeededRandom(seed: seed)
             let benches = [PartitionBench(), PartitionBench()]
             let peer = PartitionBench(node: 2)
-            // It takes in what the second bench and the peer write, and never settles.
+            // The follower applies what the second bench and the peer write, and never settles.
             let follower = PartitionBench(node: 3)
             for bench in isAlone ? [follower] : benches + [peer, follower] { bench.partition.pointee.startCounting() }
             for step in 0..<60 {

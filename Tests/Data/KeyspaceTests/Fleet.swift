@@ -158,7 +158,7 @@ final class FleetNode {
         adopt()
     }
 
-    /// What a key shows at a time, and until when.
+    /// The value that a key shows at a time, and until when.
     func view(_ key: String, at time: Int64) -> String {
         bench.now = time
         return bench.with(Array(key.utf8)) { handle in
@@ -409,7 +409,8 @@ struct Fleet {
         }
     }
 
-    /// Whoever has applied the same shows the same, unless a state has shown one of them more than that.
+    /// Nodes that have applied the same writes show the same values, unless a state has shown one of them more than
+    /// that.
     private mutating func compare(_ left: Int, _ right: Int) {
         let versions = [left, right].map { nodes[$0].partition.pointee.versions }
         let isAhead = shown.contains { !versions[0].covers($0) }
@@ -430,7 +431,7 @@ struct Fleet {
         let latest = others.map(known).max() ?? .zero
         // Frames go out before the end of a state whose later slices show what they did.
         if known(shadow) > latest || shown[node] > latest { return }
-        // What nobody has heard of is lost.
+        // Writes that no peer has received are lost.
         nodes[node].sent.removeAll { $0.stamp > latest }
         let left = nodes[node].sent.count
         nodes[node].beats.removeAll { $0.framesBefore > left }
@@ -444,7 +445,7 @@ struct Fleet {
         if nodes[node].partition.pointee.latestOwnStamp != latest {
             failures.append("\(node) knows \(nodes[node].partition.pointee.latestOwnStamp) of itself, not \(latest)")
         }
-        // A promise that was heard binds whoever made it.
+        // A promise that was heard binds the replica that made it.
         for other in others { nodes[node].partition.pointee.causal.raiseFence(tick: nodes[other].fences[replica].tick) }
         nodes[node].partition.pointee.causal.raiseFence(tick: nodes[shadow].fences[replica].tick)
     }

@@ -1,4 +1,4 @@
-/// What the clients of a fleet do.
+/// The operations of a fleet's clients.
 import A2Base
 import A2CRDT
 

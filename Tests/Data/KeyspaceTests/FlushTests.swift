@@ -78,7 +78,7 @@ private final class FlushingReplica {
         #expect(outcome == .applied)
     }
 
-    /// What a walk shows, with values, in order of names.
+    /// The keys that a walk shows, with values, in order of names.
     var shown: [String] {
         var names: [String] = []
         var position: UInt64? = 0
@@ -112,7 +112,7 @@ private final class FlushingReplica {
         #expect(one.shown == ["unseen=v"])
     }
 
-    @Test("Of a counter that goes on elsewhere a flush takes only what it had seen")
+    @Test("A flush removes only the increments that it has seen of a counter that continues elsewhere")
     func runningCounter() {
         let one = FlushingReplica(node: 1)
         let two = FlushingReplica(node: 2)

@@ -1,4 +1,4 @@
-/// Increments of a replica whose process has ended: the next process of it does not go on with its runs.
+/// Increments of a replica whose process has ended: the next process of it does not continue its runs.
 import A2Base
 import A2CRDT
 import Testing
@@ -14,7 +14,7 @@ import Testing
         return try #require(bench.commit())
     }
 
-    /// Somebody who has folded the run, because the process that wrote it had announced a cut behind it.
+    /// A peer that has folded the run, because the process that wrote it had announced a cut after it.
     private func folded(_ write: (frame: FrameContext, records: [UInt8])) -> PartitionBench {
         let peer = PartitionBench(node: 2)
         peer.partition.pointee.startCounting()
@@ -64,7 +64,7 @@ import Testing
         var bytes = ByteBuffer()
         export.writeHead(former.partition, into: &bytes)
         _ = export.writeSlice(former.partition, bucketsMax: .max, into: &bytes)
-        // As of somebody to whom the author is a peer.
+        // The state is joined as if it came from a peer of the author.
         let outcome = author.partition.pointee.joinState(bytes.view, &author.context.pointee)
         guard case .joined = outcome else { return #expect(Bool(false), "\(outcome)") }
         author.partition.pointee.causal.adoptOwnWrites()

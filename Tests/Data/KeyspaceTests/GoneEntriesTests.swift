@@ -6,7 +6,7 @@ import Testing
 @testable import A2Keyspace
 
 extension UnsafeMutablePointer<Partition> {
-    /// What the tables should have counted, by looking at every entry.
+    /// Checks the counts of the tables by visiting every entry.
     func miscountedEntries(_ nowMilliseconds: Int64) -> String? {
         for database in 0..<pointee.databaseCount {
             var gone = 0

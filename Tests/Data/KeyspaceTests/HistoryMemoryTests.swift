@@ -1,4 +1,4 @@
-/// What has not settled is memory in use like any other, from its first byte until it has gone.
+/// Unsettled metadata is memory in use like any other, from its first byte until it has gone.
 import A2Base
 import A2CRDT
 import Testing
@@ -50,7 +50,7 @@ extension UnsafeMutablePointer<Partition> {
 
     private var valueBytes: Int { 2 * Self.piece.count * Self.keys.count }
 
-    @Test("What a deleted hash has taken counts as free at once, or eviction would go on until it is")
+    @Test("The memory of a deleted hash counts as free at once, or eviction would continue until it is")
     func deletedCollection() {
         let bench = PartitionBench()
         let before = bench.partition.pointee.usedBytes
@@ -102,7 +102,7 @@ extension UnsafeMutablePointer<Partition> {
         #expect(bench.partition.wrongMemory == nil)
     }
 
-    @Test("Deleted, flushed or taken back it counts no more", arguments: 0..<3)
+    @Test("History that is deleted, flushed or rolled back no longer counts", arguments: 0..<3)
     func gone(_ way: Int) {
         let bench = PartitionBench()
         bench.partition.pointee.startCounting()

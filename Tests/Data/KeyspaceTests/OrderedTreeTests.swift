@@ -20,7 +20,7 @@ import Testing
         }
     }
 
-    @Test("Falling ranks behind a full leaf do not take a leaf each")
+    @Test("Falling ranks after a full leaf do not take a leaf each")
     func falling() {
         let names = Names()
         var tree = OrderedTree()
@@ -86,12 +86,12 @@ import Testing
 }
 
 extension [OrderedItem] {
-    /// How many stand before the first for which this does not hold.
+    /// The number of elements before the first for which this does not hold.
     fileprivate func partition(_ isBefore: (OrderedItem) -> Bool) -> Int { firstIndex { !isBefore($0) } ?? count }
 }
 
 @Suite struct ListNameTests {
-    @Test("A new name sorts between its neighbours, whoever wrote them")
+    @Test("A new name sorts between its neighbours, whichever replica wrote them")
     func between() {
         for seed in 0..<40 as Range<UInt64> {
             var random = SeededRandom(seed: seed)

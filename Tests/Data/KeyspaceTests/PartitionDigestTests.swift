@@ -37,7 +37,7 @@ private let start = PartitionBench.start
             sum &+= nodes[0].bench.with(Array(name.utf8)) { $0.fingerprint(key: key) } ?? 0
         }
         #expect(digests[0].sum == sum)
-        // What ends by then is left out, without waiting for it to be reclaimed.
+        // A key that expires by then is left out, without waiting for it to be reclaimed.
         let later = nodes[0].partition.pointee.digest(before: start + 5000, key: key)
         #expect(later.sum != digests[0].sum)
         #expect(later == nodes[1].partition.pointee.digest(before: start + 5000, key: key))

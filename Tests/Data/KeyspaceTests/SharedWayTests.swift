@@ -1,4 +1,4 @@
-/// What is done in place with peers, compact counters and records merged from their bytes, leaves what the
+/// The in-place path with peers, compact counters and records merged from their bytes, leaves what the
 /// general form leaves. Three clusters run the same schedule: one as shipped, one with every write drafted, and one where
 /// nothing but the general rules is used.
 import A2Base
@@ -73,7 +73,7 @@ private struct Cluster {
     func deliver(from: Int, to: Int) -> MergeOutcome? {
         guard members[to].taken[from] < members[from].frames.count else { return nil }
         let (frame, records) = members[from].frames[members[to].taken[from]]
-        // Everything behind the cut is here: the schedule sees to it.
+        // The schedule ensures that all writes up to the cut have arrived.
         members[to].taken[from] += 1
         return members[to].take(frame, records)
     }

@@ -29,7 +29,7 @@ private let start = PartitionBench.start
         #expect(nodes[1].join(state.array, fences: nodes[0].fences) == .joined(keysChanged: 200))
     }
 
-    @Test("Who counts only itself has no cut for others, nor for its own next life")
+    @Test("A node that counts only itself has no cut for others, nor for its own next life")
     func standaloneCut() throws {
         let bench = PartitionBench()
         bench.set("k", "v")
@@ -58,7 +58,7 @@ private let start = PartitionBench.start
             #expect(node.shown("own") == "'x' until -")
             #expect(node.take(from: nodes[0]) == .joined(keysChanged: 0))
         }
-        // The loser was kept: whoever removes what he saw, removes no more.
+        // The loser was kept: a removal covers only what its author saw.
         let clear = nodes[0].sent.count
         nodes[0].delete("k", 20)
         #expect(nodes[1].receive(nodes[0].sent[clear], start + 30) == .applied)
@@ -78,7 +78,7 @@ private let start = PartitionBench.start
         nodes[0].partition.pointee.adopt(cut: cut(50), settleCut: cut(50), fences: VersionVector())
         #expect(nodes[0].take(from: stranger) == .joined(keysChanged: 1))
         #expect(nodes[0].partition.pointee.settleCut == .zero)
-        // Its author has not seen the other value.
+        // The author of the removal has not seen the other value.
         stranger.delete("k", 60)
         #expect(nodes[0].receive(stranger.sent[1], start + 61) == .applied)
         #expect(stranger.take(from: nodes[0]) == .joined(keysChanged: 1))
@@ -168,9 +168,9 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("n") == "'10' until -")
     }
 
-    /// As from a backup: the others have settled since what somebody wrote of whom it has never heard.
+    /// As from a backup: the others have settled since the writes of a replica of which it has never heard.
     @Test(
-        "Who comes back with less than its former life had does not take what it never had for removed",
+        "A node that comes back with less than its former life had does not take what it never had for removed",
         arguments: [0, 1])
     func broughtBack(othersWrites: Int) {
         let nodes = pair()
@@ -199,7 +199,7 @@ private let start = PartitionBench.start
 
     /// A node that comes back empty meets one who has settled, and one who has not heard of him since: the fence of its
     /// own former life is all that says that the one had what the other has.
-    @Test("Who comes back empty is told up to where the others have all of its former life")
+    @Test("A node that comes back empty learns up to where the others have all of its former life")
     func formerFence() {
         let nodes = pair()
         nodes[2].change("s", adds: "x", 3)
@@ -224,9 +224,9 @@ private let start = PartitionBench.start
     }
 
     /// A peer patches what has settled there, and so says what it had become: here it has not settled, because
-    /// somebody walks over the partition and has written down already which writes his state covers.
+    /// a walk over the partition has already recorded which writes its state covers.
     @Test(
-        "What settles under a peer's patch while a state is walked is not done again by the frames behind it",
+        "A write that settles under a peer's patch while a state is walked is not repeated by later frames",
         arguments: [false, true])
     func patchDuringWalk(isFaulty: Bool) {
         let nodes = pair()
@@ -240,7 +240,7 @@ private let start = PartitionBench.start
         nodes[0].append("k", "b", 5)
         nodes[0].increment("n", 1, 6)
         for frame in nodes[0].sent { #expect(nodes[1].receive(frame, start + 7) == .applied) }
-        // Everybody has it, and has said so.
+        // Every member has acknowledged the write.
         let tick = UInt64(start + 50 - Stamp.epochMilliseconds) << Stamp.counterBits
         let cut = Stamp(tick: tick, replica: nodes[0].replica).asCut
         for node in nodes[..<2] {
@@ -281,7 +281,7 @@ private let start = PartitionBench.start
 
     /// The sender has deleted a key, and then heard of an increment older than that: its stamp is one that the receiver
     /// knows, and says nothing of the delete, of which the receiver does not know.
-    @Test("A key that came back after a delete goes whole to whoever lacks the delete", arguments: [0, 1])
+    @Test("A key that came back after a delete goes whole to a peer that lacks the delete", arguments: [0, 1])
     func returned(relays: Int) {
         let nodes = pair()
         // A plain value: of a counter resets would stay, under the stamp of the delete.
@@ -303,9 +303,9 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("k") == "'10' until -")
     }
 
-    /// What took the last of two values was older than the remove that had taken the other: the key has gone under the
-    /// later of the two stamps, and the receiver knows all but that remove.
-    @Test("A key that came back after losing more than its last goes whole to whoever lacks that")
+    /// The write that took the last of two values was older than the remove that had taken the other: the key has gone
+    /// under the later of the two stamps, and the receiver knows all but that remove.
+    @Test("A key that came back after losing more than its last goes whole to a peer that lacks that")
     func returnedAfterSeveral() {
         let nodes = pair()
         let fourth = FleetNode(replica: Replica(node: 4, generation: 0), members: [], seed: 4)
@@ -328,7 +328,7 @@ private let start = PartitionBench.start
     }
 
     /// A state has said that its sender removed the key. What is here he had not seen, and what he had removed was never
-    /// here: nothing changes. But somebody else has both.
+    /// here: nothing changes. But another node has both.
     @Test("What a state removed of a key that stays comes to those who have it")
     func removedElsewhere() {
         let nodes = pair()
@@ -346,7 +346,7 @@ private let start = PartitionBench.start
 
     /// A remove that came ahead of all it removes finds no key, and leaves no trace but what refuses those. Then a write
     /// that it had not seen makes the key.
-    @Test("A remove that found nothing goes to whoever has what it removes", arguments: [false, true])
+    @Test("A remove that found nothing goes to a peer that has what it removes", arguments: [false, true])
     func removedAhead(flushes: Bool) {
         let nodes = pair()
         let others = [9, 20].map { FleetNode(replica: Replica(node: $0, generation: 0), members: [], seed: 3) }
@@ -407,7 +407,7 @@ private let start = PartitionBench.start
         #endif
     }
 
-    @Test("A node that lost its memory goes on behind its own last frame")
+    @Test("A node that lost its memory continues after its own last frame")
     func joinedOwnStamp() {
         let nodes = pair()
         nodes[0].set("k", "1", 1)
@@ -425,7 +425,7 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("k") == "'3' until -")
     }
 
-    @Test("Who watches a key learns that a state changed it, and only then")
+    @Test("A client that watches a key learns that a state changed it, and only then")
     func watches() {
         let nodes = pair()
         nodes[0].set("a", "1", 1)

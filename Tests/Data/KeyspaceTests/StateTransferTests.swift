@@ -1,4 +1,4 @@
-/// State transfers among replicas that write, lose frames and lose their memory: everybody ends with what frames
+/// State transfers among replicas that write, lose frames and lose their memory: every node ends with what frames
 /// alone would have brought.
 import A2Base
 import A2CRDT

@@ -1,5 +1,5 @@
-/// What SCAN rests on: a walk by positions in hash space shows every key that is there all the time once, however
-/// the table grows, shrinks and moves in between.
+/// The guarantee that SCAN needs: a walk by positions in hash space shows every key that is there all the time once,
+/// however the table grows, shrinks and moves in between.
 import A2Base
 import Testing
 

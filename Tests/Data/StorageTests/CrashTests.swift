@@ -28,7 +28,7 @@ struct CrashTests {
             } catch let error as Broken {
                 return "seed \(seed), life \(number): \(error)"
             } catch let error as StorageError {
-                // What the disk was told to refuse ends a life; damage it has not done.
+                // An injected disk error may end the process; any other error is a failure.
                 guard error.errno == 5 || error.errno == 28 else { return "seed \(seed), life \(number): \(error)" }
             } catch {
                 return "seed \(seed), life \(number): \(error)"

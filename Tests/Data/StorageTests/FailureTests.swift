@@ -1,7 +1,7 @@
 import A2Base
 import A2CIntrinsics
 import A2OS
-/// What the disk refuses: full disks that empty again, failures that are final, damage that is given up on purpose.
+/// Disk errors: full disks that empty again, failures that are final, damage that is given up on purpose.
 import A2PeerWire
 import A2Simulator
 import A2Storage

@@ -1,5 +1,6 @@
 import A2Backlog
-/// What a peer behind the backlog is read from the log: the frames of one replica, in order, whatever else is in it.
+/// Reading the log for a peer that the backlog cannot serve: the frames of one replica, in order, whatever else is in
+/// it.
 import A2Base
 import A2OS
 import A2PeerWire
@@ -58,7 +59,7 @@ private final class Writing {
         let group = frame(tick + 1, own) + frame(tick + 2, own)
         enter(.frames, group, forPeer: group)
         enter(.event, [2])
-        // Whoever writes the log ends a batch behind what is large.
+        // The log writer ends a batch after a large entry.
         enter(.state, [1, 0, 0] + [UInt8](repeating: 7, count: largeBytes))
         try flush()
         // A RENAME: the removal shares the batch of the large frame.
@@ -89,7 +90,8 @@ private func read(
 }
 
 @Suite struct LogFrameReaderTests {
-    @Test("The frames of this node come in order, in pieces, from any batch on, and go on with what is written later")
+    @Test(
+        "The frames of this node come in order, in pieces, from any batch on, and continue with what is written later")
     func frames() throws {
         try inTemporaryDirectory { path in
             let log = try Writing(path)
@@ -125,7 +127,7 @@ private func read(
         }
     }
 
-    @Test("Segments removed while they are read stay readable where they are open; behind that the way ends")
+    @Test("Segments removed while they are read stay readable where they are open; after them reading ends")
     func removed() throws {
         try inTemporaryDirectory { path in
             let log = try Writing(path)
@@ -149,7 +151,7 @@ private func read(
         }
     }
 
-    @Test("Nobody goes on from before what was renamed or recovered, nor beyond what is written")
+    @Test("No reader resumes from before what was renamed or recovered, nor beyond what is written")
     func barriers() throws {
         try inTemporaryDirectory { path in
             let log = try Writing(path)

@@ -84,7 +84,7 @@ struct StorageTests {
         }
     }
 
-    @Test("A directory that is held names who holds it; one that is somebody else's is left alone") func lock() throws {
+    @Test("A locked directory names its holder, and a foreign one is left alone") func lock() throws {
         try inTemporaryDirectory { path in
             let disk = SystemDisk()
             do {

@@ -1,10 +1,10 @@
-/// What a server does with its data directory, step by step under a seed, next to a model of what it was promised.
+/// A server's use of its data directory, step by step under a seed, next to a model of what it was promised.
 import A2Base
 import A2OS
 import A2Simulator
 import A2Storage
 
-/// What was appended and promised, whatever becomes of the disk.
+/// The data that was appended and promised, whatever becomes of the disk.
 struct StorageModel {
     struct Batch: Equatable {
         var position: UInt64
@@ -42,7 +42,7 @@ struct StoredLife {
     var faults: StorageFaults = []
     var segmentBytes = 4096
     var tornBytes = 0
-    /// Sizes that let a stale batch fit behind a new one.
+    /// Sizes that let a stale batch fit after a new one.
     var sizes = [40, 40, 40, 200, 700]
 
     /// Runs until something ends it; throws `Broken` when a promise was, and whatever error storage had otherwise.

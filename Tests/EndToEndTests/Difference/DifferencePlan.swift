@@ -1,8 +1,8 @@
-/// Which seeds are run, for how long, and what is told about a difference.
+/// Which seeds are run, for how long, and how a difference is reported.
 import A2Base
 import A2TestSupport
 
-/// What the environment asks for; without it the bounded run of the test suite.
+/// The plan that the environment asks for; without it the bounded run of the test suite.
 struct DifferencePlan {
     var firstSeed: UInt64
     var seedCount: Int

@@ -87,7 +87,7 @@ final class DifferenceRun {
                 || Self.isRefusedAsCorrupt(command, expected, actual)
             if expected != .queued { noteForWatches(command, expected, on: connection) }
             if isRefused {
-                // What else was sent with it is answered out of two states.
+                // The rest of the batch runs on states that differ.
                 for later in batch[(index + 1)...] {
                     guard case .command(let command, _) = later.action else { continue }
                     _ = try oracle.receive(command, on: connection)
@@ -278,7 +278,7 @@ final class DifferenceRun {
     }
 }
 
-/// What a connection watches, and whether SETBIT or BITFIELD has been at it since.
+/// The keys that a connection watches, and whether SETBIT or BITFIELD has touched them since.
 private struct Watch {
     private var keys: Set<[UInt8]> = []
     private var hasBitsWritten = false

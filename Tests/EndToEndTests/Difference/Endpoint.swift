@@ -56,7 +56,7 @@ final class Endpoint {
         return try receive(command, on: connection)
     }
 
-    /// What a payload restores to here, as the value's bytes.
+    /// The bytes of the value that a payload restores to on this server.
     func value(ofPayload payload: [UInt8]) throws -> Reply {
         let key = Array("payload".utf8)
         let restored = try observer.call(bytes: [

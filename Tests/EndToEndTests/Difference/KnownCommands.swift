@@ -41,7 +41,7 @@ let knownCommands: [KnownCommand] = rows(
     COMMAND|GETKEYS -3
     """)
 
-/// Their first words.
+/// The first words of the known commands.
 let knownNames: Set<String> = Set(
     knownCommands.compactMap { $0.name.split(separator: "|").first.map { String($0) } }
         + [

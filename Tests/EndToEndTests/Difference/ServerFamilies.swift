@@ -134,7 +134,7 @@ extension CommandGenerator {
         return command
     }
 
-    /// Their variants need other comparisons, or would wait, or would reach beyond the test.
+    /// Variants of these commands need other comparisons, or would wait, or would reach beyond the test.
     private static let neverMutated: Set<String> = [
         "CLIENT", "WAIT", "DEBUG", "CONFIG", "FLUSHALL", "COMMAND", "SCAN", "SLOWLOG", "LATENCY", "MEMORY", "LOLWUT",
         "HELLO", "INFO", "SPOP", "SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER",

@@ -7,7 +7,7 @@ typealias Command = [[UInt8]]
 struct Step: Sendable {
     enum Action: Sendable {
         case command(Command, Comparison)
-        /// What cannot be one request and one reply. Skipped inside MULTI.
+        /// A step that cannot be one request and one reply. Skipped inside MULTI.
         case procedure(Procedure)
     }
 

@@ -4,7 +4,8 @@ import A2TestSupport
 struct StrongFilter {
     private var isInTransaction = [false, false]
 
-    /// They concern one node, or reach other databases, and so cannot be part of a transaction on strong keys.
+    /// These commands concern one node, or reach other databases, and so cannot be part of a transaction on strong
+    /// keys.
     static let outsideTransactions: Set<String> = [
         "AUTH", "CLIENT", "COMMAND", "CONFIG", "FLUSHALL", "FUNCTION", "HELLO", "INFO", "LATENCY", "LOLWUT",
         "MEMORY", "PUBSUB", "SCRIPT", "SLOWLOG", "LASTSAVE", "ACL",

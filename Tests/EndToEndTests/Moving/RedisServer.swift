@@ -120,7 +120,8 @@ struct RandomWrites {
         isForRedis = try client.call("INFO", "a2").string?.contains("a2_version") != true
     }
 
-    /// When OVERFLOW FAIL rejects all its writes, Redis' BITFIELD still extends the string, but tells no replica.
+    /// When OVERFLOW FAIL rejects all its writes, Redis' BITFIELD still extends the string, but does not replicate
+    /// that.
     private func mayNotReplicate(_ name: String, _ command: Command) -> Bool {
         isForRedis && name == "BITFIELD"
             && command.contains { String(decoding: $0, as: UTF8.self).uppercased() == "FAIL" }

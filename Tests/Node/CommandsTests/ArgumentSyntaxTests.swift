@@ -1,4 +1,4 @@
-/// The notation of arguments, as COMMAND DOCS tells it.
+/// The notation of arguments, as COMMAND DOCS reports it.
 import A2Base
 import Testing
 

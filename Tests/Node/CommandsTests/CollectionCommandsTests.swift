@@ -14,7 +14,7 @@ import Testing
         #expect(redis("ZADD", "z", "NX", "INCR", "-inf", "m") == "$-1")
     }
 
-    @Test("A2.META tells of one element")
+    @Test("A2.META describes one element")
     func meta() {
         #expect(redis("HSET", "h", "f", "four") == ":1")
         #expect(redis("RPUSH", "l", "a", "three") == ":2")

@@ -1,4 +1,4 @@
-/// The fingerprint behind A2.DIGEST, and what it answers.
+/// The fingerprint that A2.DIGEST uses, and the command's replies.
 import A2Base
 import Testing
 
@@ -117,14 +117,14 @@ struct DigestTests {
         #expect(harness("A2.EXPORT", "256") == "-ERR partition must be between 0 and 255")
         #expect(harness("A2.EXPORT", "x") == "-ERR value is not an integer or out of range")
         let partition = Array("k".utf8).withView { Slots.partition(of: $0) }
-        // The state itself is sent from where it was written; the reply's own bytes are what stands around it.
+        // The state itself is sent from where it was written; the reply's own bytes surround it.
         func size() -> Int { Int(harness("A2.EXPORT", "\(partition)").dropFirst().prefix { $0.isNumber }) ?? -1 }
         let empty = size()
         _ = harness("SET", "k", String(repeating: "x", count: 1000))
         #expect(empty > 0 && size() > empty + 1000)
     }
 
-    @Test("A2.META and A2.VERSIONS tell of the latest write")
+    @Test("A2.META and A2.VERSIONS describe the latest write")
     func meta() {
         let harness = NodeHarness()
         _ = harness("SET", "k", "value")

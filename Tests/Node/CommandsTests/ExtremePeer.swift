@@ -155,7 +155,7 @@ struct ExtremePeer {
             delta.base = Delta.NewBase(
                 value: value(key), deadline: random.below(4) == 0 ? random.extremeInteger() : nil)
             if key.type == .sortedSet || random.below(20) == 0 {
-                // Without the clear the score stands beside the earlier ones.
+                // Without the clear the score coexists with the earlier ones.
                 delta.clears = random.below(2) == 0
                 delta.base?.scoreMark = random.pick([nil, .highest, .lowest])
             }

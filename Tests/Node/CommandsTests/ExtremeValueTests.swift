@@ -18,7 +18,7 @@ import Testing
 
     private static func say(_ line: String) { FileHandle.standardError.write(Data((line + "\n").utf8)) }
 
-    /// These would change who the client is, or turn its replies off.
+    /// The omitted commands would change who the client is, or turn its replies off.
     private static var rows: [Command.Reference] {
         CallMaker.rows.filter {
             !$0.pointee.flags.contains(.managesUsers) && !["multi", "client|reply"].contains($0.pointee.fullName)
@@ -63,7 +63,7 @@ import Testing
     }
 
     private func run(_ call: [[UInt8]], on harness: NodeHarness, seed: UInt64) throws {
-        // It takes no arguments, and would take most of the time.
+        // PFSELFTEST takes no arguments, and would take most of the time.
         if call[0] == bytes("PFSELFTEST") { return }
         if Self.isTraced { Self.say(escapedCommand(call, limit: 300)) }
         var parser = A2TestSupport.ReplyParser()

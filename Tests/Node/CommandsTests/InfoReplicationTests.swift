@@ -56,7 +56,7 @@ struct InfoReplicationTests {
         #expect(NodeHarness()("ROLE") == "*3 $6 master :0 *0")
     }
 
-    @Test("INFO a2 tells how the cluster does")
+    @Test("INFO a2 reports the health of the cluster")
     func ours() {
         let end = harness.node.backlog.end
         expect(
@@ -115,7 +115,7 @@ struct InfoReplicationTests {
         }
     }
 
-    @Test("The write gate's text is told, and keeps writes out")
+    @Test("The write gate's text is reported, and keeps writes out")
     func gate() {
         harness.node[gate: .barred] = WriteGate("LOADING a2 is asking its peers")
         expect(["a2_write_gate:LOADING a2 is asking its peers"], in: "a2")

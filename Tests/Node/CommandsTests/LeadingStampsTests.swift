@@ -1,4 +1,4 @@
-/// Stamps run ahead of the machine's clock after a restart, and behind a peer whose clock leads. Times to live do not.
+/// Stamps run ahead of the machine's clock after a restart, and with a peer whose clock leads. Times to live do not.
 import A2Base
 import A2Commands
 import A2Keyspace

@@ -11,7 +11,7 @@ import A2RESP
 /// There is one thread, so nothing is locked. A test sets how long commands seem to take.
 final class TickingLending: PartitionLocking, @unchecked Sendable {
     var now: UInt64 = 0
-    /// What each reading of the clock adds.
+    /// The time that each reading of the clock adds.
     var step: UInt64 = 0
 
     func acquire(_ partition: Int) {}
@@ -36,7 +36,7 @@ final class NodeHarness {
     /// The last reply passed its limit: a server would disconnect the client.
     private(set) var hasOverflowed = false
     private(set) var requests: [HostRequest] = []
-    /// What the last EXEC left to be answered.
+    /// The requests that the last EXEC left to be answered.
     private(set) var ordered: [OrderedRequest] = []
     /// The size of a slice of KEYS, SCAN and other walks.
     var walkBucketsMax = 4

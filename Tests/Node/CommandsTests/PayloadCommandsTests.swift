@@ -1,4 +1,4 @@
-/// Payloads written by a redis-server 7.0.15, and payloads nobody would write.
+/// Payloads written by a redis-server 7.0.15, and malformed ones.
 import A2Base
 import A2RDB
 import Testing

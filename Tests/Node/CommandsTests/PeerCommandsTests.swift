@@ -1,4 +1,4 @@
-/// What a node tells of its peers, and what it asks of the thread that talks with them.
+/// A node's reports about its peers, and its requests to the peer thread.
 import A2Backlog
 import A2Base
 import A2Options
@@ -132,7 +132,7 @@ struct PeerCommandsTests {
     }
 
     @Test(
-        "What makes no sense is refused, and nobody is asked",
+        "Invalid arguments are rejected without a request to the peer thread",
         arguments: [
             ("A2.SYNC 9", "-ERR no such peer"), ("A2.SYNC 4", "-ERR no such peer"),
             ("A2.SYNC 0", "-ERR no such peer"), ("A2.SYNC 258", "-ERR no such peer"),
@@ -162,7 +162,7 @@ struct PeerCommandsTests {
         #expect(harness.requests.isEmpty)
     }
 
-    @Test("A node without peers has nobody to ask")
+    @Test("A node without peers has no peer thread to ask")
     func alone() {
         let harness = NodeHarness()
         for command in ["A2.SYNC", "A2.LEAVE"] { #expect(harness(command) == "-ERR this node has no peers") }
@@ -195,14 +195,14 @@ struct PeerCommandsTests {
         #expect(reply.hasPrefix("*3 *8 $2 id :1 $4 name") && reply.hasSuffix("$5 level :1 $9 level-max :1"), "\(reply)")
     }
 
-    @Test("A2.DEBUG tells what it can do")
+    @Test("A2.DEBUG lists its subcommands")
     func help() {
         let harness = harness(allowsDebugging: true)
         #expect(harness("A2.DEBUG", "HELP").hasPrefix("*10 +A2.DEBUG <subcommand>"))
         #expect(harness("COMMAND", "GETKEYS", "A2.DEBUG", "CORRUPT", "k") == "*1 $1 k")
     }
 
-    @Test("A2.DEBUG CORRUPT changes what a key shows, and tells no peer")
+    @Test("A2.DEBUG CORRUPT changes what a key shows, and is not replicated")
     func corruption() {
         let harness = harness(allowsDebugging: true)
         #expect(harness("A2.DEBUG", "CORRUPT", "k") == "-ERR no such key")
@@ -215,7 +215,7 @@ struct PeerCommandsTests {
         #expect(harness("A2.DIGEST") != digest)
         #expect(harness("A2.VERSIONS") == versions)
         #expect(harness.node.backlog.end == end)
-        // It is the current database's key that is meant.
+        // The command applies to the current database.
         harness.session.pointee.database = 1
         #expect(harness("A2.DEBUG", "CORRUPT", "k") == "-ERR no such key")
     }

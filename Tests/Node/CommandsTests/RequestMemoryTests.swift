@@ -71,7 +71,7 @@ import Testing
         }
     }
 
-    @Test("A script that asks for too large a reply is taken back", arguments: Bound.allCases)
+    @Test("A script that asks for too large a reply is rolled back", arguments: Bound.allCases)
     func scriptReplies(bound: Bound) {
         let harness = node(bound)
         let script = "redis.call('SET', 'written', 1) return #redis.pcall(unpack(ARGV))"
@@ -138,7 +138,7 @@ import Testing
         #expect(reply.starts(with: "-OOM".utf8))
     }
 
-    @Test("A transaction or a script that takes too much in small steps is taken back", arguments: Bound.allCases)
+    @Test("A transaction or a script that takes too much in small steps is rolled back", arguments: Bound.allCases)
     func steps(bound: Bound) {
         let harness = node(bound)
         let reply = transaction((0..<100).map { ["SETRANGE", "new:\($0)", "1000000", "x"] }, on: harness)

@@ -91,7 +91,7 @@ struct ServerCommandTests {
         #expect(harness("COMMAND", "DOCS", "memory|usage").contains("$5 flags ~1 +optional"))
     }
 
-    @Test("A password keeps everybody out who does not give it")
+    @Test("A password keeps out every client that does not give it")
     func password() {
         var settings = Settings()
         settings.set(.requirepass, .text("pw"), from: .configSet)
@@ -150,7 +150,7 @@ struct ServerCommandTests {
 }
 
 struct ConfigurationCommandTests {
-    @Test("CONFIG SET changes all or nothing, and tells the process what changed")
+    @Test("CONFIG SET changes all or nothing, and notifies the process of the changes")
     func atomic() {
         final class Seen: @unchecked Sendable { var options: [[Option]] = [] }
         let seen = Seen()

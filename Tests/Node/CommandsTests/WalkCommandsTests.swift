@@ -90,7 +90,7 @@ import Testing
         } while cursor != "0"
     }
 
-    /// In one slot, so that the table behind them takes every size, those that are no power of two among them.
+    /// In one slot, so that their table takes every size, those that are no power of two among them.
     @Test("Each key is returned once, whatever the size of the table and the count")
     func scanReturnsEachKeyOnce() {
         var filled = 0
@@ -118,7 +118,7 @@ import Testing
         #expect(calls <= 200 + 256)
     }
 
-    /// All keys in one slot, so that the tables behind it grow large and the cursor stays in one partition.
+    /// All keys in one slot, so that its tables grow large and the cursor stays in one partition.
     @Test("Keys that are there all the time are returned once while others come and go", arguments: 1...12)
     func scanWhileResizing(_ seed: Int) {
         var random = SeededRandom(seed: UInt64(seed))

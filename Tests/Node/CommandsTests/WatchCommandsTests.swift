@@ -1,4 +1,4 @@
-/// WATCH of many keys: exact for each, and cheap for everybody's writes.
+/// WATCH of many keys: exact for each, and cheap for the writes of all clients.
 import A2Base
 import Testing
 

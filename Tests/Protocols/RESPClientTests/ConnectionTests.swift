@@ -43,7 +43,7 @@ import Testing
         }
     }
 
-    @Test("Nobody there, and a server that goes, are told apart")
+    @Test("An unreachable server is distinguished from one that disconnects")
     func failures() throws {
         let free = UInt16(try ServerProcess.freePort())
         let refused = #expect(throws: ClientError.self) { try Connection(Endpoint(port: free)) }
@@ -73,7 +73,9 @@ import Testing
         #expect(!connection.isOpen)
     }
 
-    @Test("Messages and confirmations are told from replies", arguments: [Connection.ProtocolVersion.two, .three])
+    @Test(
+        "Messages and confirmations are distinguished from replies",
+        arguments: [Connection.ProtocolVersion.two, .three])
     func messages(_ version: Connection.ProtocolVersion) throws {
         let server = try ServerProcess.start(.redis)
         let listener = try Connection(endpoint(server), protocolVersion: version)
@@ -93,7 +95,7 @@ import Testing
         #expect(!listener.isSubscribed)
     }
 
-    @Test("Lines of MONITOR are told from replies")
+    @Test("Lines of MONITOR are distinguished from replies")
     func monitor() throws {
         let server = try ServerProcess.start(.a2)
         let listener = try Connection(endpoint(server))

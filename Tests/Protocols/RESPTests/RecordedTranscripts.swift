@@ -1,4 +1,4 @@
-/// What redis-server 7.0.15 answered to raw bytes on a fresh connection: recorded from a real server, once
+/// The replies of redis-server 7.0.15 to raw bytes on a fresh connection: recorded from a real server, once
 /// without and once with requirepass ("pw"), each request in one piece.
 struct Transcript: CustomStringConvertible, Sendable {
     var sent: [UInt8]

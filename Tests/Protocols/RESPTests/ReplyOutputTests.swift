@@ -19,7 +19,7 @@ private final class Store {
     deinit { for value in values { value.deallocate() } }
 }
 
-/// What the next pieces hold, up to `limit` of them.
+/// The bytes of the next pieces, up to `limit` of them.
 private func gathered(_ writer: borrowing ReplyWriter, limit: Int) -> [UInt8] {
     withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: limit) { pieces in
         let count = writer.gather(into: pieces)
@@ -58,7 +58,7 @@ private func gathered(_ writer: borrowing ReplyWriter, limit: Int) -> [UInt8] {
                 case 3:
                     let mark = writer.mark
                     if random.below(2) == 0 {
-                        // What came before the mark may go out meanwhile.
+                        // The bytes before the mark may be sent meanwhile.
                         let next = gathered(writer, limit: 100)
                         sent += next
                         writer.consume(next.count) { store.release($0) }

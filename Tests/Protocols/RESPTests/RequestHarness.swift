@@ -13,7 +13,7 @@ func request(_ words: String...) -> [UInt8] {
     return sent
 }
 
-/// What a stream of requests came to.
+/// The result of parsing a stream of requests.
 struct Parsed: Equatable {
     var commands: [[[UInt8]]] = []
     var failure: ProtocolFailure?

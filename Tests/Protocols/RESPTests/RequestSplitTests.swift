@@ -3,7 +3,7 @@ import A2Base
 import A2RESP
 import Testing
 
-/// What redis-cli, redis-benchmark, redis-py and a person at telnet send.
+/// The requests that redis-cli, redis-benchmark, redis-py and a person at telnet send.
 private let captured: [[UInt8]] = [
     bytes("PING\r\n"), bytes("\r\n"), bytes("*0\r\n"), bytes("*-1\r\n"),
     request("COMMAND", "DOCS"), request("HELLO", "3"), request("CLIENT", "SETINFO", "LIB-NAME", "redis-py"),

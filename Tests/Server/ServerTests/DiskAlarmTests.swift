@@ -9,7 +9,7 @@ import Testing
         return free.map { alarm.note(freeBytes: $0, totalBytes: total, neededBytes: needed) }
     }
 
-    @Test("It warns below a tenth, again at each halving, and recovers only well above the threshold")
+    @Test("The alarm warns below a tenth, again at each halving, and recovers only well above the threshold")
     func course() {
         #expect(
             changes(total: 1000, 100, 99, 60, 48, 0, 0, 110, 125, 100, 99) == [

@@ -1,4 +1,4 @@
-/// The log's pump between loops: whoever finds another at the disk is told, and what he waits for gets there.
+/// The log's pump between loops: a loop that finds another at the disk is notified, and its writes become durable.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -78,7 +78,7 @@ private final class PumpNode: Sendable {
         #expect(node.pump.counts.syncs > 0 && node.pump.counts.syncs <= UInt64(loops * 500))
     }
 
-    @Test("Behind the end that was marked as clean nothing is written, and nobody is promised anything")
+    @Test("After the end that was marked as clean nothing is written or acknowledged")
     func finished() throws {
         let node = try PumpNode(loops: 1)
         node.append("before")

@@ -1,4 +1,4 @@
-/// The parts of operating a node that need no process: who stands still, who is exposed, what is logged how often.
+/// The parts of operating a node that need no process: stalled loops, exposed ports and the rate of log lines.
 import A2Base
 import A2OS
 import A2Options
@@ -7,7 +7,7 @@ import Testing
 @testable import A2Server
 
 @Suite struct OperationsTests {
-    @Test("A loop stands still when it has not turned for longer than a quiet loop takes")
+    @Test("A loop is stalled when it has not turned for longer than a quiet loop takes")
     func loopWatch() {
         var watch = LoopWatch(loopCount: 2, nowMilliseconds: 1000)
         #expect(watch.look([0, 0], nowMilliseconds: 1000 + LoopWatch.toleranceMilliseconds).isEmpty)

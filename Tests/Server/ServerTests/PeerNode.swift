@@ -88,7 +88,7 @@ final class PeerNode {
         #expect(isThere, "no \(count) × '\(event)' in \(script.events)", sourceLocation: location)
     }
 
-    /// Somebody who connects to the peer port, and the number his link has got.
+    /// A connection to the peer port, and the number of its link.
     func connect() throws -> (peer: TestPeer, link: Int) {
         let before = script.with { $0.openLinks }
         let peer = TestPeer(try Socket.connect(address: "127.0.0.1", port: port).release())

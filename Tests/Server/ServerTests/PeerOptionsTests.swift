@@ -1,5 +1,5 @@
 import A2Options
-/// What the settings say about peers: what is refused and in which words, and where a node listens for them.
+/// The settings for peers: what is refused and in which words, and where a node listens for them.
 import A2PeerWire
 import A2TestSupport
 import Glibc
@@ -60,7 +60,7 @@ import Testing
         #expect(allowed.allowsOutside && !allowed.encrypts && allowed.secret == Array("0123456789abcdef".utf8))
     }
 
-    @Test("A secret must be readable, not empty, and long enough; one that everybody reads is warned of")
+    @Test("A secret must be readable, not empty, and long enough; a world-readable one causes a warning")
     func secrets() throws {
         let missing = directory.file("none")
         #expect(
@@ -85,7 +85,7 @@ import Testing
         #expect(try options("--peer-secret-file", secret).warnings.isEmpty)
     }
 
-    @Test("Addresses that are none are refused where they stand")
+    @Test("Invalid addresses are rejected with their location")
     func malformed() {
         #expect(refusal("--peer", "::1").hasPrefix("--peer: peer: '::1' has more than one ':'"))
         #expect(refusal("--peer", "127.0.0.1:0").hasPrefix("--peer: peer: '0' is no port"))
@@ -112,7 +112,7 @@ import Testing
         }
     }
 
-    @Test("A node whose directory remembers peers goes on with them; with a password it needs a secret for that")
+    @Test("A node whose directory remembers peers keeps them; with a password it needs a secret for that")
     func remembered() throws {
         let settings = Settings()
         var plain = try options()
@@ -122,7 +122,7 @@ import Testing
         #expect(throws: SettingsError.self) { try guarded.goOnWithPeers(settings) }
     }
 
-    @Test("Nobody outside is listened to without consent, whatever clients are served on")
+    @Test("The peer port is not exposed without consent, whatever address serves clients")
     func listening() throws {
         let consent = ["--peer-secret-file", secret, "--peer-plaintext"]
         func addresses(_ flags: [String]) throws -> [String] {
@@ -139,7 +139,7 @@ import Testing
         #expect(try addresses(consent + ["--bind", "10.0.0.1 127.0.0.1"]) == ["10.0.0.1", "127.0.0.1"])
     }
 
-    @Test("What others are told to dial")
+    @Test("The address that is advertised to peers")
     func advertised() throws {
         let plain = try options()
         #expect(plain.advertised(listeners: ["127.0.0.1:7", "[::1]:7"])?.description == "127.0.0.1:7")

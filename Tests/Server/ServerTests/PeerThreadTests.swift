@@ -30,7 +30,7 @@ import Testing
         #expect(node.shared.peers.linkCount.load(ordering: .relaxed) == 0)
     }
 
-    @Test("Strangers that say nothing push each other out, the oldest first, and never a member")
+    @Test("Silent unauthenticated links push each other out, the oldest first, and never a member")
     func unauthenticated() throws {
         let node = try PeerNode(unauthenticatedMax: 4)
         let (member, link) = try node.connect()
@@ -47,7 +47,7 @@ import Testing
         #expect(node.script.with { $0.openLinks } == [link, secondLink] + more.suffix(4).map(\.link))
     }
 
-    @Test("Of strangers the host goes first that has most of them")
+    @Test("The host with the most unauthenticated links loses one first")
     func fairStrangers() {
         var unauthenticated = UnauthenticatedLinks()
         unauthenticated.add(1, from: "10.0.0.1:5")
@@ -92,7 +92,7 @@ import Testing
         node.waitFor("failed 5: 192.0.2.1:1 is another machine: add --peer-secret-file FILE")
     }
 
-    @Test("A dial that nobody answers is given up after five seconds")
+    @Test("An unanswered dial is given up after five seconds")
     func unanswered() throws {
         let node = try PeerNode()
         // A queue of one that is full: further connections are neither taken nor refused.
@@ -152,7 +152,7 @@ import Testing
     func closing() throws {
         let node = try PeerNode()
         let (peer, link) = try node.connect()
-        // Unread on this side, which must not make the system take back what was sent.
+        // Unread on this side, which must not make the kernel discard what was sent.
         peer.send(text("asked"))
         let owed = [UInt8](repeating: 9, count: 12 << 20)
         node.script.send(owed, over: link)
@@ -177,7 +177,7 @@ import Testing
         _ = peer
     }
 
-    @Test("Delayed bytes come later, in order, also when the delay is taken back")
+    @Test("Delayed bytes come later, in order, also when the delay is removed")
     func delay() throws {
         let node = try PeerNode()
         let (peer, link) = try node.connect()
@@ -191,7 +191,7 @@ import Testing
         #expect(node.script.with { $0.moments[link] ?? 0 } - start >= 300)
         peer.send(text("three"))
         #expect(poll(forSeconds: 40) { node.script.received(link) == text("onetwothree") })
-        // What was said before hanging up is heard before that is.
+        // Bytes sent before a close are delivered before the close is.
         node.script.with { $0.delayMilliseconds = 200 }
         peer.send(text("!"))
         #expect(poll(forSeconds: 40) { node.shared.peers.inputBytes.load(ordering: .relaxed) == 12 })
@@ -200,7 +200,7 @@ import Testing
         #expect(node.script.received(link) == text("onetwothree!"))
     }
 
-    @Test("At the end peers are told, and nobody who does not listen holds it up for long")
+    @Test("A shutdown is announced to peers, and one that does not read cannot delay it for long")
     func farewell() throws {
         let node = try PeerNode()
         let (listening, _) = try node.connect()

@@ -1,4 +1,4 @@
-/// A stand-in for a node's replication: does what a test tells it and writes down what it is told.
+/// A stand-in for a node's replication: follows a test's script and records the calls that it gets.
 import A2Base
 import A2Commands
 import A2Membership
@@ -18,7 +18,7 @@ final class Script: Sendable {
         var actions: [PeerAction] = []
         var toSend: [(link: Int, bytes: [UInt8])] = []
         var openLinks: [Int] = []
-        /// Those that have said "member".
+        /// The links that have sent "member".
         var provedLinks: [Int] = []
         var delayMilliseconds = 0
         var pending: [Int: Int] = [:]

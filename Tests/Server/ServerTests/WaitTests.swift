@@ -18,14 +18,14 @@ import Testing
         poll(forSeconds: 40) { node.shared.counters[0].blockedClients.load(ordering: .relaxed) == count }
     }
 
-    @Test("It replies as soon as enough peers have everything, with how many have")
+    @Test("WAIT replies as soon as enough peers have everything, with how many have")
     func acknowledged() throws {
         let node = try PeerNode(servesClients: true)
         let client = try node.client()
         #expect(try client.call("SET", "k", "v") == .ok)
         let position = node.shared.node.backlog.end
         client.enqueue([Array("WAIT".utf8), Array("2".utf8), Array("0".utf8)])
-        // Pipelined behind it, and answered after it.
+        // Pipelined after WAIT, and answered after it.
         client.enqueue([Array("PING".utf8)])
         try client.flush()
         #expect(waiting(node, 1))

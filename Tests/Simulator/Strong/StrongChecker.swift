@@ -36,7 +36,7 @@
             var replies: [ReplyValue]?
             /// Of each time that a read ran within a batch, by that batch's index.
             var readsInBatches: [Int: [[ReplyValue]]] = [:]
-            /// The replies that its origin has received, and whether its client has been told of a timeout.
+            /// The replies that its origin has received, and whether its client has received a timeout.
             var delivered: [[ReplyValue]] = []
             var hasTimedOut = false
             /// The index of the first reply that was delivered.

@@ -44,7 +44,7 @@ struct ToyState: Equatable {
         return fits
     }
 
-    /// What a reply reveals.
+    /// The state that a reply reveals.
     var summary: [UInt64] { [entryCount, digest] + values }
 }
 

@@ -25,7 +25,7 @@ public struct VotingPlan: Sendable {
         /// Messages are lost between two sides, possibly in one direction only.
         case networkPartition
         case linkReset, steal, crash, pause, orderlyRestart, fullDisk
-        /// The monotonic clock stands still, as in a suspended virtual machine.
+        /// The monotonic clock stops, as in a suspended virtual machine.
         case stoppedClock
         case wallClockJump, changeOfVoters, changeOfOwner
         /// At most one of these two happens in a run.

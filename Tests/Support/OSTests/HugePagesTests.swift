@@ -127,7 +127,7 @@ import Testing
         #expect(steps <= 5, "\(steps) huge pages ahead")
         #expect(!pages.populateAhead())
         #expect(!pages.isBehind)
-        // Whoever wakes the populating thread for every span pays more for that than for the span.
+        // Waking the populating thread for every span would cost more than the span.
         let behind = (0..<1024).filter { _ in
             _ = pages.allocate(4096)
             let isBehind = pages.isBehind

@@ -38,7 +38,7 @@ private final class Guarded: @unchecked Sendable {
         #expect(guarded.counts.reduce(0, +) == 400_000)
     }
 
-    @Test("A sleeper is woken when the holder lets go after long")
+    @Test("A sleeper is woken when the holder unlocks after a long time")
     func sleepersWake() throws {
         let guarded = Guarded(1)
         let waiting = Atomic<Int>(0)

@@ -1,4 +1,4 @@
-/// The clock, files, threads, what systemd is told, and what the process knows of itself.
+/// The clock, files, threads, notifications to systemd, and what the process knows of itself.
 import A2Base
 import Glibc
 import Testing
@@ -35,7 +35,7 @@ import Testing
         #expect(missing?.reason == "Not a directory")
     }
 
-    @Test("systemd gets what it is told, over a path and over an abstract name", arguments: [true, false])
+    @Test("systemd gets its notifications, over a path and over an abstract name", arguments: [true, false])
     func notify(isAbstract: Bool) throws {
         let name = "/tmp/a2-notify-\(ProcessFacts.id)-\(Entropy.seed)"
         let receiver = Descriptor(owning: socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0))

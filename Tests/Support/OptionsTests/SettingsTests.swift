@@ -69,7 +69,7 @@ import Testing
         #expect(try load(flags).flag(.ephemeral) == expected)
     }
 
-    @Test("What is not accepted says where it stands and what was meant")
+    @Test("A rejected setting is reported with its location and a suggestion")
     func refusals() throws {
         #expect(
             try refusal(toml: "\n[network]\nprot = 1")

@@ -55,7 +55,7 @@ import Testing
         // Half a second of writes waited.
         #expect((partitions[0]["peak_backlog_bytes"] as? Int ?? 0) > 10_000, "\(run.output)")
         #expect((run.report["replication_bytes"] as? Int ?? 0) > 10_000)
-        // Its keys are gone again.
+        // The benchmark's keys are gone again.
         let isEmpty = try poll(forSeconds: 40) {
             try nodes.allSatisfy { try $0.connect().call("KEYS", "a2bench:*").elements?.isEmpty == true }
         }
@@ -78,7 +78,7 @@ import Testing
         #expect(run.report["compared_by"] as? String == "values")
     }
 
-    @Test("Nodes that never become the same are told, and that nothing was seen")
+    @Test("Nodes that never converge are reported, and so is that no write was seen")
     func plantedDifference() throws {
         let stores = [ScriptedStore(), ScriptedStore()]
         let servers = try stores.map { store in try ScriptedServer { store.reply($0) } }

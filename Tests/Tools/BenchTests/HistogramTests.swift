@@ -52,7 +52,7 @@ import Testing
     @Test("Percentiles, mean and deviation are those of hdrhistogram 0.10")
     func recordedPercentiles() {
         let few = histogram(Self.few)
-        // It shows a bucket's upper end, this one never more than the largest value.
+        // The recorded output shows a bucket's upper end, our histogram never more than the largest value.
         let shown = Self.percentiles.map { few.highestEquivalent(few.value(atPercentile: $0)) }
         #expect(shown == [1, 1, 100, 123_519, 60_030_975, 60_030_975, 60_030_975, 60_030_975])
         #expect(few.maximum == 59_999_999)

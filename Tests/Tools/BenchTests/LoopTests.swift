@@ -51,7 +51,7 @@ import Testing
         for percentile in [50.0, 75, 90, 95, 99] {
             let wanted = expected[Int(percentile * 10) - 1]
             let found = Double(result.all.response.value(atPercentile: percentile))
-            // What the server cannot see is the way of its reply: some part of a millisecond.
+            // The server cannot measure the transit of its reply, a fraction of a millisecond.
             #expect(
                 isTimely(abs(found - wanted) <= wanted * 0.02 + 1500),
                 "p\(percentile): \(found) µs, the server saw \(wanted) µs")
@@ -172,7 +172,7 @@ import Testing
         #expect(wrong?.exitStatus == 4)
     }
 
-    @Test("A ramp is told step by step, and an interval ends with its step")
+    @Test("A ramp is reported step by step, and an interval ends with its step")
     func ramp() throws {
         let server = try ScriptedServer { _ in "+PONG\r\n" }
         defer { server.stop() }
@@ -186,7 +186,7 @@ import Testing
         #expect(plan.intervalSeconds == 0.15)
         let result = try LoadRun.run(plan, interruption: nil)
         #expect(result.steps.count == 3 && result.steps.reduce(0) { $0 + $1.replies } == 900)
-        // What comes late is told where it came.
+        // A late reply counts for the step in which it arrived.
         #expect(result.steps[0].replies <= 150 && result.steps[2].replies >= 450)
         #expect(result.steps.allSatisfy { $0.response.totalCount == $0.replies })
         #expect(result.seconds(ofStep: 1) == 0.3)

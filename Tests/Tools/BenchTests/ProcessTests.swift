@@ -17,7 +17,7 @@ import Testing
         return try #require(try JSONSerialization.jsonObject(with: data) as? [String: Any])
     }
 
-    @Test("Its JSON has what its schema promises, and compares with itself as the same")
+    @Test("The report's JSON has what its schema promises, and compares with itself as the same")
     func schema() throws {
         let redis = try ServerProcess.start(.redis)
         let directory = try TemporaryDirectory()

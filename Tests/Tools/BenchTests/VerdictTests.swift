@@ -1,4 +1,4 @@
-/// What is judged: conditions, comparisons, options that make no sense, recordings.
+/// The benchmark's verdicts: conditions, comparisons, options that make no sense, recordings.
 import A2Base
 import A2RESPClient
 import A2TestSupport
@@ -178,7 +178,7 @@ import Testing
 
     // MARK: Increments
 
-    @Test("Lost and doubled increments are told apart from those nobody answered for")
+    @Test("Lost and doubled increments are distinguished from unanswered ones")
     func increments() {
         var worker = WorkerReport()
         worker.acknowledged = [5, 5, 5, 0]

@@ -1,5 +1,5 @@
 import A2TestSupport
-/// What scripts see: formats to redis-cli's letter, and statuses that can be trusted.
+/// The output for scripts: exactly the formats of redis-cli, and statuses that can be trusted.
 import Foundation
 import Testing
 

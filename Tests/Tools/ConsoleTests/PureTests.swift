@@ -80,7 +80,7 @@ import Testing
         for line in ["GET a", "CONFIG GET a", "DEBUG HELP", "KEYS *", "A2.LINK HELP", "A2.DEBUG HELP"] {
             #expect(danger(line) == nil && !Caution.changesServer(words(line)), "\(line)")
         }
-        // These change the server, and are as easily changed back.
+        // These commands change the server, and are as easily changed back.
         for line in [
             "CONFIG SET a b", "config rewrite", "A2.LINK 1 UP", "ACL SETUSER u off", "CLIENT KILL ID 1", "PUBLISH c m",
         ] {
@@ -106,7 +106,7 @@ import Testing
         #expect(hint("GET 'open") == "")
     }
 
-    @Test("Completion knows where a word stands")
+    @Test("Completion knows the position of a word")
     func completion() {
         let catalog = Catalog.builtIn
         func subjects(_ line: String) -> [Completion.Subject]? { Completion(line, catalog: catalog)?.subjects }
@@ -206,7 +206,7 @@ import Testing
         #expect(text(.error(Array("ERR x".utf8))) == "{\"error\":\"ERR x\"}\n")
     }
 
-    @Test("Names of nodes are read, and a wrong one is told with its line")
+    @Test("Names of nodes are read, and a wrong one is reported with its line")
     func nodes() throws {
         let nodes = try NamedNodes.read("[console.nodes]\nnyc = \"redis://:x@h:1\"\n[server]\nport = 1\n", path: "f")
         #expect(nodes.names == ["nyc"])
@@ -215,7 +215,7 @@ import Testing
         #expect(throws: ClientError.self) { try NamedNodes.read("[console.nodes]\nnyc = \"h:0\"\n", path: "f") }
     }
 
-    @Test("Pastes are told from keys wherever the pieces end in which they come")
+    @Test("Pastes are distinguished from keys wherever the pieces end in which they come")
     func pasteMarks() {
         let bytes = Array("ab\u{1B}[A\u{1B}[200~x\ry\u{1B}[20\u{1B}[201~c\u{1B}[200~\u{1B}[201~\u{1B}".utf8)
         for size in 1...bytes.count {
@@ -237,7 +237,7 @@ import Testing
         }
     }
 
-    @Test("Lines of a paste join what stands around the cursor")
+    @Test("Lines of a paste join the text around the cursor")
     func pastedLines() {
         func text(_ pasted: String) -> String { String(decoding: PastedLines.text(Array(pasted.utf8)), as: UTF8.self) }
         #expect(text("GET a\r\n\r\n") == "GET a")

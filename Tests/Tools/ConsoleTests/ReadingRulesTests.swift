@@ -1,5 +1,5 @@
 import A2RESP
-/// The rules behind `:memory`, `:edit`, `:more`, `:past` and redirections, without a server.
+/// The rules of `:memory`, `:edit`, `:more`, `:past` and redirections, without a server.
 import A2RESPClient
 import Testing
 
@@ -20,7 +20,7 @@ import Testing
         #expect(PrefixTree.Tally(keys: 11, bytes: 5100, largest: ([], 5000)).scaled(by: 100).bytes == 15_000)
     }
 
-    @Test("Changes of different lines merge, those of one line stand between marks")
+    @Test("Changes of different lines merge, those of one line appear between marks")
     func merging() {
         func merged(_ mine: String, _ theirs: String) -> String {
             String(

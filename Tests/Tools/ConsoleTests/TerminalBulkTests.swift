@@ -11,7 +11,7 @@ import Testing
     private var numbers: String { (1...Self.lineCount).map { "\($0)," }.joined() }
     private var lines: String { (1...Self.lineCount).map { "APPEND log \($0),\r" }.joined() }
 
-    /// Whole, in order, each once: what the server has of it tells.
+    /// Checks on the server that each line ran once, whole and in order.
     private func checkLog(_ stage: TerminalStage) throws {
         let log = try stage.connect().call("GET", "log").string
         #expect(log == numbers, "\(log?.utf8.count ?? 0) bytes of \(numbers.utf8.count)")

@@ -81,7 +81,7 @@ import Testing
         try stage.run("PING", shows: "PONG\r\n")
     }
 
-    @Test("The state of the cluster stands at the right of the prompt and follows it")
+    @Test("The state of the cluster appears at the right of the prompt and follows it")
     func status() throws {
         let trio = try ClusterTrio()
         let stage = try stage(trio)
@@ -94,7 +94,7 @@ import Testing
         try stage.terminal.wait(for: "3 nodes, equal")
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "DOWN") }
         try stage.terminal.wait(for: "node-3 cut off")
-        // It gives way to what is typed, and comes back.
+        // The status gives way to what is typed, and comes back.
         try stage.terminal.type("GET ")
         try stage.terminal.wait(for: "key")
         try stage.terminal.type("\u{15}")

@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test(
-        "Colours, the menu and the history stand around the line, and go without a trace",
+        "Colours, the menu and the history appear around the line, and go without a trace",
         arguments: [60, 80, 120, 200])
     func decoration(_ columns: Int) throws {
         let stage = try stage(columns: columns)
@@ -80,7 +80,7 @@ import Testing
         try stage.see("xyz\nü'\nOK\n")
     }
 
-    @Test("An open quote goes on, also in a paste; the editor's text waits for Return")
+    @Test("An open quote continues, also in a paste; the editor's text waits for Return")
     func severalLines() throws {
         let stage = try stage(editor: "sed -i s/old/new/")
         try stage.run("SET typed 'a", shows: "...>")

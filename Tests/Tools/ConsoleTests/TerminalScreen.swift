@@ -5,7 +5,7 @@ struct TerminalScreen {
     private let columns: Int
     private var cells: [[Cell]]
     private(set) var row = 0
-    /// `columns` behind a letter in the last one, until the next letter begins a row.
+    /// `columns` after a letter in the last one, until the next letter begins a row.
     private(set) var column = 0
     private var style = "0"
     private var escape: String?
@@ -23,7 +23,7 @@ struct TerminalScreen {
         return rows.reversed().drop(while: \.isEmpty).reversed().joined(separator: "\n")
     }
 
-    /// The letters that were written behind ESC [ `style` m.
+    /// The letters that were written after ESC [ `style` m.
     func letters(in style: String) -> String {
         String(String.UnicodeScalarView(cells.joined().filter { $0.style == style }.map(\.letter)))
     }

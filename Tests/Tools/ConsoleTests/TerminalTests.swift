@@ -42,7 +42,7 @@ import Testing
         // Keys are asked for within 50 ms, which a busy server does not always keep: then Tab does nothing, and is
         // pressed again.
         try stage.terminal.type("get user:2")
-        // With the blank behind it: the prompt's port may have a 3 as well.
+        // With the blank after it: the prompt's port may have a 3 as well.
         try stage.terminal.press("\t", until: "3 ")
         try stage.terminal.type("\r")
         try stage.terminal.wait(for: "\"b\"\r\n")
@@ -100,13 +100,13 @@ import Testing
         let count = stage.terminal.output.utf8.count
         try stage.run("INFO", shows: "REDIS_VERSION .")
         try stage.run("ECHO short", shows: "\"short\"\r\n")
-        // Whoever reads is not the server that takes so long.
+        // Time in the pager must not be shown as the server's latency.
         #expect(!String(decoding: stage.terminal.output.utf8.dropFirst(count), as: UTF8.self).contains("s)\r\n"))
         try stage.run(":set table", shows: stage.prompt())
         try stage.run("INFO", shows: "REDIS_VERSION:")
     }
 
-    @Test("Its connections have names, and while it shows MONITOR the console asks nothing of its own")
+    @Test("The console's connections have names, and while it shows MONITOR it asks nothing of its own")
     func namedConnections() throws {
         let stage = try TerminalStage()
         let observer = try stage.connect()
@@ -186,7 +186,7 @@ import Testing
     func interrupting() throws {
         let stage = try TerminalStage(.redis, ["--no-raw"])
         try stage.run("BLPOP none 0", shows: "BLPOP none 0")
-        // Until the server has it, Ctrl-C would take back the line instead.
+        // Until the server has it, Ctrl-C would discard the line instead.
         let observer = try stage.connect()
         let isBlocked = poll(forSeconds: 40) {
             (try? observer.call("INFO", "clients").string?.contains("blocked_clients:1")) == true

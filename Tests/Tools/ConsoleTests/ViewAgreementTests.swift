@@ -23,15 +23,15 @@ import Testing
         #expect(sample.agreement(after: sample) == .diverged && sample.outliers == [2])
     }
 
-    @Test("What differs although everybody has applied all that anybody had before has diverged")
+    @Test("A key has diverged if it differs although every node has applied all earlier writes")
     func diverged() {
         let first = look(["a", "b"], [[early], [early]])
         #expect(first.agreement(after: first) == .diverged)
-        // Other keys of the partition go on being written: that does not excuse this one.
+        // Other keys of the partition are still written: that does not excuse this one.
         #expect(look(["a", "b"], [[late], [early]]).agreement(after: first) == .diverged)
     }
 
-    @Test("What has changed since, or what somebody still lacks, is in flight")
+    @Test("A key is in flight if it has changed since, or a node still lacks its write")
     func inFlight() {
         let first = look(["a", "b"], [[late], [early]])
         #expect(look(["a", "b"], [[late], [early]]).agreement(after: first) == .inFlight)
@@ -48,7 +48,7 @@ import Testing
         #expect(look(["a", "a"], []).outliers.isEmpty)
     }
 
-    @Test("Who lacks writes is told by node and author, with the age of the oldest")
+    @Test("Missing writes are reported by node and author, with the age of the oldest")
     func missing() {
         let other = ViewFixtures.stamp(500, 2)
         let before = PartitionLooks(looks: [

@@ -77,7 +77,7 @@ enum ViewFixtures {
         return cluster
     }
 
-    /// Node 3 does not answer, a Redis stands among them, and node 9 is known by its peer port alone.
+    /// Node 3 does not answer, a Redis is among them, and node 9 is known by its peer port alone.
     static var hurt: ClusterReading {
         var cluster = cut
         cluster.nodes[0].peers[1] = peer(3, lag: nil, frames: 4, "down")

@@ -25,7 +25,7 @@ import Testing
         }
     }
 
-    @Test("From one node the others are learned, also over two steps, and stand in order of their ids")
+    @Test("From one node the others are learned, also over two steps, and are listed in order of their ids")
     func discovery() throws {
         let third = try ViewScriptedNode.node(3)
         let first = try ViewScriptedNode.node(1, peers: [(3, "127.0.0.1:\(third.port)")])
@@ -37,7 +37,7 @@ import Testing
         for node in [first, second, third] { node.close() }
     }
 
-    @Test("A node whose client address nobody was told is named as such")
+    @Test("A node whose client address no peer knows is named as such")
     func unaddressed() throws {
         let node = try ViewScriptedNode.node(1, peers: [(2, "")])
         let reading = read(node.port)
@@ -45,7 +45,7 @@ import Testing
         node.close()
     }
 
-    @Test("A node that is told of and does not listen has a row, with its name")
+    @Test("A node that is announced and does not listen has a row, with its name")
     func down() throws {
         let free = try ServerProcess.freePort()
         let node = try ViewScriptedNode.node(1, peers: [(2, "127.0.0.1:\(free)")])
@@ -57,7 +57,7 @@ import Testing
         node.close()
     }
 
-    @Test("Silence, before and after the greeting, is told after the limit, and holds nobody up")
+    @Test("Silence, before and after the greeting, is reported after the limit, and delays no other node")
     func silence() throws {
         let mute = try ViewScriptedNode { _ in .silence }
         let late = try ViewScriptedNode { $0.hasPrefix("HELLO") ? .bytes("+OK\r\n") : .silence }
@@ -134,7 +134,7 @@ import Testing
         node.close()
     }
 
-    @Test("A loopback address told by another machine's node is taken for that machine")
+    @Test("A loopback address announced by another machine's node is taken for that machine")
     func sibling() {
         let far = Endpoint(host: "db.example.org", port: 6379, user: "u", password: "p")
         #expect(
@@ -145,7 +145,7 @@ import Testing
         #expect(far.sibling("") == nil)
     }
 
-    @Test("Whoever is stopped while waiting leaves at once")
+    @Test("A gatherer that is stopped while waiting returns at once")
     func stopped() throws {
         let mute = try ViewScriptedNode { _ in .silence }
         let gatherer = ClusterGatherer([endpoint(mute.port)], limits: ClusterLimits())

@@ -1,4 +1,4 @@
-/// What each view prints, at several widths, to the letter.
+/// The exact output of each view, at several widths.
 ///
 /// To change what a view prints on purpose, look at the difference and copy it here.
 import A2Base
@@ -395,7 +395,7 @@ import Testing
             """#)
     }
 
-    @Test("The top colours the node that most others cannot reach, and nobody else") func topCutOff() {
+    @Test("The top colours the node that most others cannot reach, and no other") func topCutOff() {
         let top = ViewFixtures.top(ViewFixtures.cutOff)
         let text = screen(top, 100, 24)
         expect(

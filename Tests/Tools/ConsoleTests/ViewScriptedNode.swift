@@ -100,7 +100,7 @@ final class ViewScriptedNode: Sendable {
 extension ViewScriptedNode {
     static func bulk(_ text: String) -> String { "$\(text.utf8.count)\r\n\(text)\r\n" }
 
-    /// A node of a2 that tells of others as (id, client address).
+    /// A node of a2 that lists others as (id, client address).
     static func node(
         _ id: Int, peers: [(id: Int, address: String)] = [],
         more: @escaping @Sendable (String) -> Answer = { _ in .silence }

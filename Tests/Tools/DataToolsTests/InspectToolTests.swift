@@ -124,7 +124,7 @@ private struct LogFixture {
         #expect(try run("snapshot", saved).output.contains("keys             20"))
     }
 
-    @Test("A torn end is told and cut off on demand; damage below is told and left alone")
+    @Test("A torn end is reported and cut off on demand; damage below is reported and left alone")
     func damage() throws {
         let log = try LogFixture()
         let store = try DataDirectory(log.path, on: SystemDisk(), for: .watching)

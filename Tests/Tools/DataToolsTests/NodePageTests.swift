@@ -1,5 +1,5 @@
 import A2RESP
-/// What `a2 inspect node` says of peers, from replies made by hand.
+/// The output of `a2 inspect node` about peers, from replies made by hand.
 import A2RESPClient
 import Testing
 

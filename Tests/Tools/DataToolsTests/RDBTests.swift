@@ -1,4 +1,5 @@
-/// Dumps: what is written is read, everything else is stepped over, damage is told, and lengths that lie cost nothing.
+/// Dumps: what is written is read, everything else is stepped over, damage is reported, and lengths that lie cost
+/// nothing.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -69,7 +70,7 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
 }()
 
 @Suite struct RDBTests {
-    @Test("Every encoding of a string, with deadlines, databases and what stands between keys")
+    @Test("Every encoding of a string, with deadlines, databases and the records between keys")
     func strings() throws {
         var body: [UInt8] = [0xFA] + string("redis-ver") + string("7.2.0")
         body += [0xFE, 0x00, 0xFB, 0x40, 0x80, 0x01]

@@ -132,7 +132,8 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         }
     }
 
-    @Test("A node's snapshot has its digest, converts into the same bytes, and differs where the node goes on")
+    @Test(
+        "A node's snapshot has its digest, converts into the same bytes, and differs where the node has changed since")
     func runningNode() throws {
         let node = try ServerProcess.start(.a2)
         let client = try node.connect()
@@ -222,7 +223,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         #expect(other.status == 0 && other.output.contains(#""node":9,"generation":0"#), "\(other.output)")
         #expect(try tool.run("save", "--data-dir", data, "-o", tool.file("again.a2s")).status == 0)
         #expect(try tool.run("diff", tool.file("again.a2s"), snapshot).status == 0)
-        // Somebody else's directory is left alone, whatever is asked.
+        // A foreign directory is left alone, whatever is asked.
         _ = try tool.directory.write("mine", to: "notes.txt")
         #expect(try tool.run("restore", snapshot, "--data-dir", tool.directory.path, "--force").status == 1)
     }
@@ -338,7 +339,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         #expect(try tool.run("verify", path, "--quick").status == 5)
     }
 
-    @Test("Exit statuses: misuse 2, nobody there 3, a wrong password 4")
+    @Test("Exit statuses: misuse 2, unreachable 3, a wrong password 4")
     func statuses() throws {
         let tool = try Snapshots()
         let port = try ServerProcess.freePort()

@@ -106,7 +106,7 @@ import Testing
         "inspect": "ToolSupport DataTools Admin",
     ]
 
-    /// A flag nobody asks for would be parsed and ignored.
+    /// A flag that no code reads would be parsed and ignored.
     @Test("Every flag of a tool that is shown is named in the tool's source")
     func honoured() throws {
         for tool in Self.tools where !tool.isHidden {

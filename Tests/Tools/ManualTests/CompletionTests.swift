@@ -11,7 +11,7 @@ import Testing
     private static let root = TestEnvironment.packageRoot
     private static let all = Subcommand.all.map(CompletedCommand.init)
 
-    /// What a command prints, nil when it is not on this machine.
+    /// The output of a command, nil when it is not on this machine.
     private func output(_ tool: String, _ script: String) throws -> String? {
         if system("command -v \(tool) >/dev/null") != 0 { return nil }
         let path = "/tmp/a2-completion-\(getpid())-\(UInt64.random(in: 0...UInt64.max)).\(tool)"
@@ -28,7 +28,7 @@ import Testing
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    /// Lines to complete, and all that may stand there.
+    /// Lines to complete, and all their candidates.
     private static let lines: [(line: String, expected: [String])] = [
         ("a2 ser", ["serve"]), ("a2 ben", ["bench"]),
         ("a2 serve --maxmemory-pol", ["--maxmemory-policy"]), ("a2 serve --maxmemory-policy noe", ["noeviction"]),
@@ -49,7 +49,7 @@ import Testing
         let answers = found.split(separator: "== \n", omittingEmptySubsequences: false).dropFirst()
         #expect(answers.count == Self.lines.count, "\(found)")
         for ((line, expected), answer) in zip(Self.lines, answers) {
-            // A tab stands before a description.
+            // A tab precedes a description.
             let words = answer.split(separator: "\n").map { String($0.prefix { $0 != "\t" }) }
             #expect(words == expected, "\(tool): \(line)")
         }
@@ -69,7 +69,7 @@ import Testing
     }
 
     /// zsh completes only at a terminal: it has one of its own, into which each line is typed, then Tab, then a key
-    /// that prints the line as it stands.
+    /// that prints the line unchanged.
     @Test("zsh completes subcommands, verbs, flags and their values")
     func zsh() throws {
         let folder = "/tmp/a2-completion-\(getpid())-zsh"

@@ -40,7 +40,7 @@ import Testing
         fputs(try unit(["--bind", "10.0.0.1 ::1", "--name", "a b"]), file)
         fclose(file)
         defer { unlink(path) }
-        // It says what it does not understand, and succeeds.
+        // systemd-analyze prints what it does not understand, and succeeds.
         let check = "test -z \"$(systemd-analyze verify --man=no \(path) 2>&1 | tee /dev/stderr)\""
         #expect(system("command -v systemd-analyze >/dev/null || exit 0; \(check)") == 0)
     }

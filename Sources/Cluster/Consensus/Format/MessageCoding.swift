@@ -7,8 +7,8 @@
 ///     keyspace u64   for voting messages
 ///     fields         in the order of their declaration, but entries and chunks last; see `ValueCoding`
 ///
-/// A message that ends with a large entry, chunk or payload is sent in pieces, each in an envelope of its own. The first
-/// has the length of those bytes and the message without them, and the others have the bytes.
+/// A message that ends with a large entry, chunk or payload is sent in pieces, each in an envelope of its own. The
+/// first has the length of those bytes and the message without them, and the others have the bytes.
 import A2Base
 
 enum DirectMessageKind: UInt8 {

@@ -41,7 +41,7 @@ public enum VotingMessage: Equatable, Sendable {
     case entries(Ballot, previous: LogPosition, [LogItem])
     /// The receiver's ballot is below the sender's promise.
     case refuse(promised: Ballot)
-    /// The receiver has the owner's whole log, and shall stand at once.
+    /// The receiver has the owner's whole log, and should start an election at once.
     case handOver(Ballot, commit: Int)
 
     // Committing.
@@ -57,7 +57,7 @@ public enum VotingMessage: Equatable, Sendable {
     indirect case owner(OwnerReport)
     /// The answer to a report.
     case application(Applicant, isLeaving: Bool)
-    /// It applies only to the configuration at that index, so that a repeated request cannot undo a later one.
+    /// The change applies only to the configuration at that index, so that a repeated request cannot undo a later one.
     case change(KeyspaceChange, configurationIndex: Int, ticket: UInt64)
     case changeRefused(ticket: UInt64, reason: String)
 }

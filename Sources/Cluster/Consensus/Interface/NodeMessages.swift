@@ -4,7 +4,7 @@
 public struct ClusterMember: Equatable, Sendable {
     public var node: UInt8
     public var region: String
-    /// It is about to leave, and must stop being a voter.
+    /// The member is about to leave, and must stop being a voter.
     public var isLeaving: Bool
 
     public init(node: UInt8, region: String, isLeaving: Bool = false) {
@@ -77,9 +77,9 @@ public struct VoterRoute: Equatable, Sendable {
 public struct KeyspaceStatus: Equatable, Sendable {
     public enum Role: String, Sendable {
         case owner, candidate, follower
-        /// It copies the log, in order to become a voter.
+        /// The node copies the log, in order to become a voter.
         case learner
-        /// It holds no copy, and forwards all requests.
+        /// The node holds no copy, and forwards all requests.
         case forwarder
     }
 
@@ -87,7 +87,7 @@ public struct KeyspaceStatus: Equatable, Sendable {
         public var voter: Voter
         /// The committed entries that it lacks.
         public var lagEntries: Int
-        /// It has answered the owner within the election timeout.
+        /// The voter has answered the owner within the election timeout.
         public var isResponsive: Bool
     }
 

@@ -38,7 +38,7 @@ public struct LogItem: Equatable, Sendable {
 
     public var payload: [UInt8]? { if case .payload(let bytes) = content { bytes } else { nil } }
 
-    /// Its approximate size in memory and on disk, for limits.
+    /// The item's approximate size in memory and on disk, for limits.
     public var byteCount: Int { 64 + (payload?.count ?? 0) }
 }
 

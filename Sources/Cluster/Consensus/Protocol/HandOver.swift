@@ -42,7 +42,7 @@ final class HandOver {
     private let changes: VoterChanges
     private var context: ProtocolContext { log.context }
     private var state = State.idle(untilMilliseconds: .min)
-    /// Its two windows are also the least time for which an owner stays.
+    /// The meter's two windows are also the least time for which an owner stays.
     var traffic: TrafficMeter
 
     init(_ log: VoterLog, _ ownership: Ownership, _ changes: VoterChanges) {

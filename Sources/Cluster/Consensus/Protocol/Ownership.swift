@@ -17,7 +17,7 @@ final class FollowerProgress {
     /// Nil before its first answer.
     var heardMilliseconds: Int64?
     var isReady = false
-    /// It is unknown whether the entry before `next` fits, so only heartbeats are sent.
+    /// The owner does not know whether the entry before `next` fits, so only heartbeats are sent.
     var isProbing = false
     /// Answers to earlier rounds say nothing about `next`.
     var probeRound = 0

@@ -145,7 +145,7 @@ extension Participant {
         needsFlush = false
         let allowedReads = feed.allowsReads
         if tenure == nil, candidacy == nil, context.now >= electionMilliseconds {
-            // A node that cannot stand now tries again soon.
+            // A node that cannot start an election now tries again soon.
             electionMilliseconds = context.now + (log.isOnlyVoter ? 5 : context.settings.heartbeatMilliseconds)
             probe()
         }

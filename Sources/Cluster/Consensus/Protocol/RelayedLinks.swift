@@ -1,7 +1,8 @@
 /// Links through a third node, for a node that reaches other members but not a keyspace's owner.
 ///
 /// A relayed link serves the protocol as a direct one does, until a direct one replaces it. The relay keeps no state.
-/// Both ends number their messages and close the link at a gap, so an addressed message is still lost only with its link.
+/// Both ends number their messages and close the link at a gap, so an addressed message is still lost only with its
+/// link.
 
 struct Relay {
     let node: UInt8

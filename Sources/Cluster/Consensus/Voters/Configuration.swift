@@ -81,7 +81,7 @@ public struct Configuration: Equatable, Sendable {
     public var namedNodes: [UInt8]?
     /// The node that the operator named as owner. Nil for AUTO.
     public var pinnedOwner: UInt8?
-    /// The node that stands at once in a new keyspace. The others wait for the election timeout.
+    /// The node that starts an election at once in a new keyspace. The others wait for the election timeout.
     public var founder: UInt8
 
     public init(_ voters: VoterSet, scope: CommitScope, namedNodes: [UInt8]? = nil, founder: UInt8) {

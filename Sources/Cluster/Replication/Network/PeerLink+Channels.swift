@@ -1,8 +1,8 @@
 /// Multiplexing on a link: large messages are sent in pieces, so that small ones can overtake them.
 ///
 /// A link is one byte stream. A 500 MB value written to it whole would block everything after it, including heartbeats.
-/// So a large message waits in a channel and is moved to the output piece by piece, interleaved with other messages. The
-/// other end reassembles each channel's pieces.
+/// So a large message waits in a channel and is moved to the output piece by piece, interleaved with other messages.
+/// The other end reassembles each channel's pieces.
 ///
 /// There are two channels, each in FIFO order:
 ///
@@ -12,8 +12,8 @@
 /// A heartbeat overtakes neither: it advances the receiver's cut, and an earlier state must be joined under the earlier
 /// cut.
 ///
-/// A channel also holds back data that must be durable first. States and version reports reveal this node's latest writes;
-/// if a crash must not lose what peers have seen, the channel pauses until the log is durable that far.
+/// A channel also holds back data that must be durable first. States and version reports reveal this node's latest
+/// writes; if a crash must not lose what peers have seen, the channel pauses until the log is durable that far.
 import A2Base
 import A2PeerWire
 
@@ -79,8 +79,8 @@ extension PeerLink {
         if !message.kind.passesChannels { keepInOrder(from: mark) }
     }
 
-    /// Moves the message at `mark`, the last in the output, to the stream channel if it is large, must wait, or must not
-    /// overtake a waiting message.
+    /// Moves the message at `mark`, the last in the output, to the stream channel if it is large, must wait, or must
+    /// not overtake a waiting message.
     func keepInOrder(from mark: Int, hasToWait: Bool = false) {
         let isLarge = output.pointee.count - mark > MessageEnvelope.wholeBytesMax
         guard isLarge || hasToWait || !stream.isEmpty else { return }
@@ -88,8 +88,8 @@ extension PeerLink {
         output.pointee.truncate(to: mark)
     }
 
-    /// Moves the next piece of a channel to the output, and returns whether there was one. Peers may learn of the backlog
-    /// only up to `tellableEnd`.
+    /// Moves the next piece of a channel to the output, and returns whether there was one. Peers may learn of the
+    /// backlog only up to `tellableEnd`.
     func sendPiece(of channel: LinkChannel, tellableEnd: UInt64) -> Bool {
         let buffer = self.channel(channel)
         if buffer.isEmpty || buffer.tellsUpTo > tellableEnd { return false }

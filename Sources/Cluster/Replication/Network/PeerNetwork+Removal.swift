@@ -96,7 +96,8 @@ extension PeerNetwork {
         log(.error, text)
     }
 
-    /// A peer permanently refuses this node's writes because they conflict with its history, so clients must be told.
+    /// A peer permanently refuses this node's writes because they conflict with its history, so clients must get an
+    /// error.
     func noteFork(_ refusal: Refusal) {
         guard refusal.code == .otherHistory || refusal.code == .nameUsed, !membership.isOut,
             node[gate: .barred]?.text.hasSuffix(refusal.text) != true

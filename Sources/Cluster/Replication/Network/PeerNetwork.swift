@@ -225,7 +225,7 @@ struct Peer {
     var upstream: Int?
     var downstream: Int?
     var roundTripMilliseconds: Int64?
-    /// Its maxmemory, 0 for none; nil until it has reported one.
+    /// The peer's maxmemory, 0 for none; nil until it has reported one.
     var memoryLimitBytes: UInt64?
     var framesReceived: UInt64 = 0
     var framesSent: UInt64 = 0

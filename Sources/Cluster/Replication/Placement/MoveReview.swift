@@ -4,8 +4,8 @@ import A2Keyspace
 /// Decides the next phase of every partition that is not where the plan wants it.
 ///
 /// Taking: a partition is filling until it has the state of a complete holder, its base. That covers the node's cut,
-/// which stands still meanwhile. It is confirmed once every member has reported its version vector, and all those writes
-/// are here. No base is needed for that, so a partition whose holders were all expelled begins again, empty.
+/// which does not advance meanwhile. It is confirmed once every member has reported its version vector, and all those
+/// writes are here. No base is needed for that, so a partition whose holders were all expelled begins again, empty.
 ///
 /// Dropping: a spare partition is leaving from a time `since`, which is later than all that the node has given out. It is
 /// dropped when the settle cut has passed that time. Every holder then has those writes, and this node has heard of every
@@ -67,7 +67,7 @@ struct MoveReview<Locking: PartitionLocking> {
     // MARK: Taking
 
     /// The next partitions wait until the earlier ones are confirmed, so that the cut advances in between. While a member
-    /// is away none is confirmed, and the cut stands still anyway.
+    /// is away none is confirmed, and the cut does not advance anyway.
     private mutating func take(_ missing: PartitionSet) {
         let isMemberAway = members.contains { $0.link?.receiving.question.hasFence != true }
         var room = Self.fillingMax - next.partitions(in: .filling).count

@@ -9,7 +9,7 @@ struct FormerQuorum {
     /// The silent and the departed nodes.
     let absentCount: Int
 
-    /// They may have acknowledged a write that no other node has.
+    /// The absent holders may have acknowledged a write that no other node has.
     var mayHideWrite: Bool { absentCount >= QuorumTally(copies: copies).majority }
 }
 

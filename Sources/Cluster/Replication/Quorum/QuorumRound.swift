@@ -6,7 +6,7 @@ import A2PeerWire
 final class QuorumRound {
     struct Holder {
         let node: UInt8
-        /// It may have lost acknowledged writes with its disk, so only the answer of a complete copy counts.
+        /// The holder may have lost acknowledged writes with its disk, so only the answer of a complete copy counts.
         let isReplacement: Bool
         var phase: HoldingPhase?
         /// The version vector of its answer, while this node lacks some of those writes.

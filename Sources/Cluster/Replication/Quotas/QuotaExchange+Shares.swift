@@ -137,7 +137,7 @@ extension QuotaExchange {
 
     // MARK: admission
 
-    /// It was started without peers, so it owned every quota entirely.
+    /// This node was started without peers, so it owned every quota entirely.
     private var isFounder: Bool {
         settings.seeds.isEmpty && !replicator.recovery.hadPeers && !network.formation.hasJoined
             && ownHolder?.record.forgotMilliseconds ?? 0 == 0

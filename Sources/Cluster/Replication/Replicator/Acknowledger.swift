@@ -67,7 +67,7 @@ struct Acknowledger {
         }
         link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
         link.sending.framesAcknowledged = acknowledgement.frameCount
-        // It may have overtaken the holding that it names. The next one counts then.
+        // The acknowledgement may have overtaken the holding that it names. The next one counts then.
         if acknowledgement.holdingNumber == link.sending.filter.number {
             count(acknowledgement, of: peer.replica.node, link)
         }

@@ -14,7 +14,7 @@ struct Loading {
     enum Phase: Equatable {
         /// This node has not caught up with any member.
         case untold
-        /// It has caught up with one member. Until the deadline it also waits for the other reachable ones.
+        /// The node has caught up with one member. Until the deadline it also waits for the other reachable ones.
         case told(deadlineMilliseconds: Int64)
         /// The node is a member once the log is durable up to here.
         case syncing(endPosition: UInt64)

@@ -37,7 +37,7 @@ extension Replicator {
     }
 
     /// Asks all members for the writes that they have of departed replicas. From now on those arrive only by state
-    /// transfer: a held frame might otherwise be applied here after the others were told that this node lacks it.
+    /// transfer: a held frame might otherwise be applied here after the others have learned that this node lacks it.
     /// Call at every change of the members, also if none has departed.
     func startDepartures(_ gone: [Replica]) {
         if gone.isEmpty, departures.isEmpty { return }

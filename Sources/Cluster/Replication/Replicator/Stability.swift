@@ -25,7 +25,7 @@ public struct Stability: Sendable {
     public private(set) var cut = Stamp.zero
     public private(set) var settleCut = Stamp.zero
 
-    /// While the node has a partition that its fences do not speak for, its cut stands still.
+    /// While the node has a partition that its fences do not speak for, its cut does not advance.
     public var isPaused = false { didSet { recompute() } }
 
     public init() {}

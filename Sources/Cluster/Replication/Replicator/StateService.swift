@@ -31,7 +31,7 @@ struct StateService {
         let output = link.bulk.waiting
         if network.holdings.isAnnouncing, !link.sending.exports[0].hasHead {
             let phase = network.holdings.own[partition]
-            // Its drop is about to be durable, and nothing may be passed on any more.
+            // The partition's drop is about to be durable, and nothing may be passed on any more.
             if phase.isHeld, !network.holdings.receives(partition) { return false }
             output.pointee.append(.statePhase(request: request, phase))
             guard phase.isHeld else {

@@ -62,7 +62,7 @@ final class CommandRelay<Locking: PartitionLocking>: PeerProtocol {
     /// `deliver` is called exactly once, with one RESP value.
     func ask(node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void) {
         let links = network.links.filter { $0.isEstablished && $0.peer?.replica.node == node }
-        // On this node's own link the reply does not queue behind the peer's frames.
+        // On this node's own link the reply does not wait for the peer's frames.
         guard let link = links.last(where: \.isUpstream) ?? links.last else {
             return deliver(Self.error("ERR this node has no link with node \(node)"))
         }

@@ -9,8 +9,8 @@
 /// provided that the other side still has any of it.
 ///
 /// This requires both sides to have applied the past. A node that was disconnected does not know the others' current
-/// cut, but can tell whether it has every write that they settled into this key. If one side has not (it lost its data,
-/// or the two wrote before they met), settled parts join as ordinary parts under the stamp at which they settled.
+/// cut, but can determine whether it has every write that they settled into this key. If one side has not (it lost its
+/// data, or the two wrote before they met), settled parts join as ordinary parts under the stamp at which they settled.
 import A2Base
 
 public struct StateJoin: Sendable {

@@ -63,7 +63,7 @@ public enum StreamName: UInt8 {
     }
 }
 
-/// Its views are valid until the next write to the partition.
+/// An entry's views are valid until the next write to the partition.
 public struct StreamEntry {
     public let id: StreamID
     public let lane: UInt16
@@ -126,7 +126,7 @@ extension StreamCellValue {
     }
 }
 
-/// It also keeps an empty stream in existence.
+/// The ledger also keeps an empty stream in existence.
 public struct StreamLedger: StreamCellValue {
     public var top = StreamID.zero
     public var highestDeleted = StreamID.zero

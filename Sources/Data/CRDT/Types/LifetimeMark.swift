@@ -19,7 +19,7 @@ public struct LifetimeMark: Equatable, Sendable {
         /// The author saw several births of the key, so the deadline also applies to the earlier ones.
         public static let spansLives = Flags(rawValue: 8)
         /// The author held no EXPIRE at or below the frame's cut. Receivers may get this frame before the EXPIRE that
-        /// replaced those, and must not tell a settled deadline from an unsettled one meanwhile.
+        /// replaced those, and must not distinguish a settled deadline from an unsettled one meanwhile.
         public static let replacesSettled = Flags(rawValue: 16)
 
         public static let deadlines: Flags = [.expire, .kept]

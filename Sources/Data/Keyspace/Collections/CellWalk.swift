@@ -121,7 +121,7 @@ struct CellCursor: Sendable {
     private mutating func step(
         in key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, _ body: (CellPlace, Entry) -> Void
     ) {
-        // It may have been removed or replaced since.
+        // The collection may have been removed or replaced since.
         let found = key.withPlace { partition.pointee.findCollection(of: $0) }
         let next = found?.visitCells(from: positionInCollection, &partition.pointee.ownedBytes, body)
         positionInCollection = next ?? CellPosition()

@@ -33,7 +33,7 @@ struct KeyValues {
         table.pointee.find(hash) { $0.kind == .collection && $0.matches(key) && $0.valueType == type }?.entry
     }
 
-    /// It must be open: see `Partition.openValues`.
+    /// The collection must be open: see `Partition.openValues`.
     func collection(_ type: ValueType) -> UnsafeMutablePointer<Collection>? { owner(of: type)?.collection }
 
     /// In the order of their types.

@@ -34,7 +34,7 @@ public final class PreparedStore {
     /// The frame's first record, followed by the records read but not yet staged, which refer to it for their key.
     private var part = ByteBuffer(capacity: 4096)
     private var firstRecordBytes = 0
-    /// They are watched, and the command holds their partitions.
+    /// The source keys are watched, and the command holds their partitions.
     public var sources: [KeyHandle] = []
     /// The collection that has taken the cells.
     private(set) var taker: UnsafeMutablePointer<Collection>?
@@ -107,7 +107,8 @@ public final class PreparedStore {
         guard taker == nil, key.partition == partition, key.database == database, name.withView({ $0 == key.name })
         else { return false }
         if sources.contains(where: Self.hasChanged) { return false }
-        // These need per-cell records: a blocked client's pop, a counter's reset, a write seen ahead of its frame.
+        // These cases need per-cell records: a blocked client's pop, a counter's reset, a write seen ahead of its
+        // frame.
         let former = partition.pointee.openValues(database, key.name, key.hash).collection(type)
         return !(partition.pointee.hasWaiters && type.isOrdered)
             && former.map { $0.hasHistories(after: partition.pointee.settleCut) } != true

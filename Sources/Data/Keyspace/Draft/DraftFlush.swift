@@ -161,7 +161,7 @@ extension PartitionDraft {
         while let at = position {
             position = flush.aside.pointee.visit(at) { slot in
                 guard slot.entry.kind == .collection, !slot.entry.isClosed || dependencies != nil else { return }
-                // It is freed with the table.
+                // A collection that is opened here is freed with the table.
                 let old =
                     slot.entry.isClosed
                     ? ClosedCollection(owner: slot.entry).open(database: flush.database, &partition.pointee)

@@ -198,7 +198,7 @@ extension CausalState {
     /// it. A key with history is freed only as a whole, after it has settled.
     func mayReclaim(_ entry: Entry, _ nowMilliseconds: Int64) -> Bool {
         // Freeing is not logged. If a snapshot missed this key, replaying a write from before its expiry would create it
-        // again, without a deadline. With peers, the settle cut stands still during a walk and has the same effect.
+        // again, without a deadline. With peers, the settle cut does not advance during a walk and has the same effect.
         if isStandalone, isWalked { return false }
         if entry.kind == .collection {
             let time = isStandalone ? nowMilliseconds : settleCut.unixMilliseconds

@@ -258,7 +258,7 @@ extension KeyHandle {
         let settleCut = partition.pointee.settleCut
         if entry.kind == .counter {
             counter.take(entry)
-            // It may have settled completely since it was last accessed.
+            // The counter may have settled completely since it was last accessed.
             return counter.modified > settleCut || counter.settle(settleCut)
         }
         if record.replaces(entry.stamp, stamp: .distantFuture, author: author, partition: partition) {

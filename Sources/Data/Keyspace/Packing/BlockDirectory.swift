@@ -13,7 +13,7 @@ struct BlockDirectory {
         var sum: Int
     }
 
-    /// Their number is a power of two.
+    /// The number of items is a power of two.
     private var items = UnsafeMutableBufferPointer<Item>(start: nil, count: 0)
     private(set) var low = 0
     private(set) var high = 0

@@ -1,6 +1,6 @@
 /// Lets the settled members of a small set share one stamp for each replica, the latest among them.
 ///
-/// A set that grew member by member would otherwise spend more on stamps than on integers. No merge can tell the
+/// A set that grew member by member would otherwise spend more on stamps than on integers. No merge can detect the
 /// difference: every member of the cluster has applied all writes up to the settle cut, and digests hash no stamps. Stamps of
 /// different replicas stay apart, because a version vector can cover one without the other.
 ///

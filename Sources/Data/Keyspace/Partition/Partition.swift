@@ -298,7 +298,7 @@ public struct Partition: ~Copyable {
         if entry.isGone { table.pointee.countGone(entry, -1) }
         if entry.hasDeadline { table.pointee.volatileCount -= 1 }
         table.pointee.remove(position, hash, &arena)
-        // It may have hidden another type.
+        // The removed entry may have hidden another type.
         if collections.mayBeContested, collection(of: table) == nil { showWinner(table - tables, entry.key, hash) }
         free(entry)
         if table.pointee.count == 0, let collection = collection(of: table) { touch(collection) }
@@ -335,7 +335,7 @@ extension UnsafeMutablePointer<Partition> {
     @inline(__always)
     public func prefetchState() {
         a2_prefetch_write(self)
-        // These only compute addresses, but ThreadSanitizer counts an inout argument as a write.
+        // The prefetches only compute addresses, but ThreadSanitizer counts an inout argument as a write.
         #if !A2_THREAD_SANITIZER
             withUnsafeMutablePointer(to: &pointee.causal) { a2_prefetch_write($0) }
             withUnsafeMutablePointer(to: &pointee.collections) { a2_prefetch_read($0) }

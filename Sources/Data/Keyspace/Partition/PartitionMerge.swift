@@ -12,9 +12,10 @@ public enum MergeOutcome: Equatable, Sendable {
     case duplicate
     /// An earlier frame of its origin is missing; this is the last one here.
     case gap(after: Stamp)
-    /// Its cut is ahead of what this node has applied. Hold it until the node has caught up.
+    /// The frame's cut is ahead of what this node has applied. Hold it until the node has caught up.
     case waitsForCut
-    /// It overlaps the applied frames without continuing them: two nodes share a replica id, or history was lost.
+    /// The frame overlaps the applied frames without continuing them: two nodes share a replica id, or history was
+    /// lost.
     case fork
     case malformed
 }

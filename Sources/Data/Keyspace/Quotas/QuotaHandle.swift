@@ -23,7 +23,7 @@ public struct QuotaHandle {
         nonmutating set { key.partition.pointee.quotas.counts = newValue }
     }
 
-    /// For a command that goes on to spend, in the same frame.
+    /// For a command that then spends, in the same frame.
     public func setDeadline(milliseconds: Int64) {
         key.openDraft()
         key.setDeadline(milliseconds: milliseconds)

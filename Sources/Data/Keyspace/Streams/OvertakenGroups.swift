@@ -37,7 +37,8 @@ extension Partition {
 
 extension StreamHandle {
     fileprivate func ownCells(of overtaken: OvertakenGroups) -> [[UInt8]] {
-        // Its author had destroyed or reset the group itself. If two regions both recreate a group, it is kept.
+        // The author of the write had destroyed or reset the group itself. If two regions both recreate a group, it is
+        // kept.
         if let group = overtaken.group?.withView({ group($0) }), group.start.epoch >= ledger.nextEpoch { return [] }
         var kinds: [StreamName] = [.group, .progress, .consumer, .pending, .reclaimed]
         if overtaken.group == nil, length == 0 {

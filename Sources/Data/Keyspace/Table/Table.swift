@@ -91,7 +91,7 @@ struct SlotPosition {
     /// Lets the expiry sweep test for a deadline without loading the entry.
     var hasDeadline: Bool { bucket[slot] & 1 == 1 }
 
-    /// Points the slot at an entry; its lowest bit tells the expiry sweep that there is a deadline.
+    /// Points the slot at an entry; its lowest bit shows the expiry sweep that there is a deadline.
     @inline(__always)
     func point(at entry: Entry) {
         bucket[slot] = UInt(bitPattern: entry.address) | (entry.hasDeadline ? 1 : 0)

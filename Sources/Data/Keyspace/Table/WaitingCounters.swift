@@ -49,7 +49,7 @@ struct WaitingCounters {
         var counters: [Entry] = []
         line.removeAll { place in
             if let owner = place.owner(in: partition.tables), owner.isClosed {
-                // Its entry has the flag of the marks.
+                // A closed collection's entry has the flag of the marks.
                 guard owner.waits, place.hash == partition.tables[0].deadlineHash else { return true }
                 owner.waits = false
                 counters.append(owner)

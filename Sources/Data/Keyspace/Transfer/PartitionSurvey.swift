@@ -15,7 +15,7 @@ public struct PartitionSurvey {
         case ranges(database: Int, key: [UInt8], count: Int, wanted: Set<Int>)
     }
 
-    /// Its `versions` is zero unless the survey completed.
+    /// The digest's `versions` is zero unless the survey completed.
     public private(set) var digest = PartitionDigest()
     public private(set) var keys: [KeyDigest] = []
     public private(set) var ranges: [UInt32] = []

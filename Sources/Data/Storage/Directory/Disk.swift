@@ -14,9 +14,9 @@ public struct DiskFile: Equatable, Sendable {
 
 public enum DiskOpening: Sendable {
     case reading
-    /// It must exist.
+    /// The file must exist.
     case writing
-    /// It must not exist.
+    /// The file must not exist.
     case creating
     /// Truncates an existing file.
     case replacing

@@ -9,7 +9,7 @@ import A2PeerWire
 /// Why a peer cannot be served from the log.
 public enum LogReadFailure: Error, Equatable, CustomStringConvertible {
     case storage(StorageError)
-    /// That part of the log was deleted, or a repair has left a gap in it.
+    /// The requested part of the log was deleted, or a repair has left a gap in it.
     case gap(expected: UInt64, found: UInt64)
     case ended(at: UInt64, wanted: UInt64)
     case unreadable(position: UInt64, String)

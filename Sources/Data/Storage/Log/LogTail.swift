@@ -3,7 +3,7 @@ import A2Base
 
 public struct LogTail<D: Disk>: ~Copyable {
     public enum Next {
-        /// Its content is valid until the next call.
+        /// The batch's content is valid until the next call.
         case batch(LogBatch)
         /// Nothing complete yet; ask again later.
         case nothing

@@ -113,7 +113,7 @@ extension DataDirectory {
         do throws(StorageError) {
             try disk.remove(FileNames.join(snapshotPath, name))
         } catch {
-            // It was already removed.
+            // The file was already removed.
             guard error.errno == StorageError.noEntry else { throw error }
         }
     }

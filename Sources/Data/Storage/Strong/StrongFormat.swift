@@ -69,8 +69,8 @@ extension StorageError {
     var missingIfAbsent: StorageError { errno == Self.noEntry ? StorageError(.missing, path, "missing") : self }
 }
 
-/// The file's own home is part of its contents, so a copy of the folder can be told from the original. The id 0
-/// marks a folder that was made from a backup.
+/// The file's own home is part of its contents, so a copy of the folder can be distinguished from the original. The id
+/// 0 marks a folder that was made from a backup.
 enum VoterFile {
     private static let magic: StaticString = "a2 vote\n"
 

@@ -42,7 +42,7 @@ public final class StrongStore<D: Disk> {
         for request in requests {
             let slot = slots.first { $0.keyspace == request.keyspace } ?? Slot(request.keyspace)
             if !slots.contains(where: { $0 === slot }) { slots.append(slot) }
-            // Removal must not wait behind writes that need the space which it frees.
+            // Removal must not wait for writes that need the space which it frees.
             if case .remove = request.operation, slot.isFull {
                 slot.operations = []
                 slot.changeCount = 0

@@ -7,19 +7,19 @@ import A2NodeState
 /// The data that a command needs beyond the keys that it names.
 public enum CommandReach: Sendable {
     case keys
-    /// It has keys, and depends on CRDT state that a strong partition lacks.
+    /// The command has keys, and depends on CRDT state that a strong partition lacks.
     case crdtKeys
     case watch, script, move, copy, sort, migrate
-    /// It has the same effect on any node.
+    /// The command has the same effect on any node.
     case anyNode
-    /// It concerns this node or this connection.
+    /// The command concerns this node or this connection.
     case thisNode
     case multi, select
     case keysMatching, randomKey, scan, range, debug
-    /// It reads the whole database, and is content with the CRDT keys unless all keys are strong.
+    /// The command reads the whole database, and is content with the CRDT keys unless all keys are strong.
     case database
     case flushDatabase, flushAll, digest, export, drop
-    /// It stops a script here, or else at the owner of any keyspace.
+    /// The command stops a script here, or else at the owner of any keyspace.
     case kill
 
     private static let named: [String: CommandReach] = [
@@ -60,7 +60,7 @@ public enum CommandReach: Sendable {
 public enum KeyspaceTarget {
     case local
     case keyspace(Keyspace)
-    /// It runs in each of these keyspaces, and then on the CRDT keys.
+    /// The command runs in each of these keyspaces, and then on the CRDT keys.
     case spanning([Keyspace])
     case refused(CommandError)
 }

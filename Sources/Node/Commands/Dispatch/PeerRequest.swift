@@ -23,7 +23,8 @@ public enum PeerRequest: Sendable, Equatable {
     /// The process is exiting: inform the peers that the shutdown is deliberate.
     case goodbye
 
-    /// These change the member table. The change must be visible to the client's next command, and survive a crash.
+    /// These requests change the member table. The change must be visible to the client's next command, and survive a
+    /// crash.
     public var repliesWhenDone: Bool {
         switch self {
         case .leave, .expel, .raiseFormatLevel: true

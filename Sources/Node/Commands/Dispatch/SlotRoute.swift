@@ -16,7 +16,7 @@ public enum SlotRoute {
         case sum, allSucceed, anySucceeds, concatenation, anyKey
     }
 
-    /// It needs no partition, or only the one that every node holds.
+    /// The command needs no partition, or only the one that every node holds.
     case nodeAsked
     /// At the home of this slot.
     case slot(Int)
@@ -25,7 +25,7 @@ public enum SlotRoute {
     /// In parts, each with the keys of one partition. A key comes with `step` arguments.
     case split(Merge, step: Int)
     case everyHome(Merge)
-    /// It names no key, and reads this partition and perhaps the following ones.
+    /// The command names no key, and reads this partition and perhaps the following ones.
     case scan(partition: Int)
     /// At the nodes on which the connection has written.
     case writtenHomes
@@ -33,7 +33,7 @@ public enum SlotRoute {
 
     private enum Kind: Sendable {
         case keys, quota, sort
-        /// It describes this node's copy of a key, if there is one.
+        /// The command describes this node's copy of a key, if there is one.
         case copy
         case split(Merge, step: Int)
         case everyHome(Merge)

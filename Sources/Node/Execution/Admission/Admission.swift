@@ -32,7 +32,7 @@ public enum WaitReason {
     case node
     /// The client's host has sent too many wrong passwords.
     case passwordBrake
-    /// It must not overtake the client's open batch for other nodes, or its open request to a strong keyspace.
+    /// The command must not overtake the client's open batch for other nodes, or its open request to a strong keyspace.
     case earlierReplies
 }
 

@@ -9,7 +9,7 @@ public struct RoutingView: Equatable {
         public var node: UInt8
         public var held: PartitionSet
         public var takingClients: PartitionSet
-        /// It has sent a heartbeat lately.
+        /// The holder has sent a heartbeat lately.
         public var isResponsive = true
         public var takesWrites = true
         /// See `FreshnessCheck`.

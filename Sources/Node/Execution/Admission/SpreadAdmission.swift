@@ -5,7 +5,7 @@ import A2NodeState
 import Synchronization
 
 public struct SpreadAdmission {
-    /// It has a valid arity.
+    /// The command has a valid arity.
     let command: Command.Reference
     let arguments: Arguments
     let session: UnsafeMutablePointer<Session>

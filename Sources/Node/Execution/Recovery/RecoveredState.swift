@@ -12,7 +12,7 @@ public struct RecoveredState: Sendable {
     public var isWhole: Bool
     /// How far each peer's backlog is durable here.
     public var resumePoints: [HandshakeFacts.ResumePoint]
-    /// It accepted writes before all peers had confirmed that its replica id was unused, and some still have not.
+    /// The node accepted writes before all peers had confirmed that its replica id was unused, and some still have not.
     public var isUnsure: Bool
     public var cluster: KeptCluster
     /// The incarnation by which peers know the node, if that is not its original one.
@@ -24,7 +24,7 @@ public struct RecoveredState: Sendable {
 
     /// How much is known about the tokens that the previous process spent.
     public enum Meters: Sendable {
-        /// It booked them all, or there was no previous process.
+        /// The previous process booked them all, or there was none.
         case known
         /// The meters are lost, but the bookings and the budgets' spending are intact.
         case lost

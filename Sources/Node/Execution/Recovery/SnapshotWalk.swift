@@ -83,7 +83,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
     }
 
     /// Whether the node has since met its first peer. Some partitions were then written in standalone mode and some
-    /// not, and a reader could not tell which.
+    /// not, and a reader could not determine which.
     public func isOutdated(_ origin: SnapshotOrigin) -> Bool {
         locking.acquire(0)
         defer { locking.release(0) }

@@ -167,7 +167,7 @@ extension Executor {
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
         if outcome == .failed { statistics.countError(answer.dropFirst(1)) }
         call.reply.append(encoded: answer)
-        // It may have run out of memory.
+        // A failed script may have run out of memory.
         if outcome == .failed { lua.libraries.unloadIfCrowded() }
     }
 

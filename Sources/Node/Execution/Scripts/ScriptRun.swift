@@ -11,7 +11,7 @@ import Synchronization
 public enum LongScriptPolicy: Equatable {
     /// A loop rolls it back and hands it to the script thread.
     case handOver
-    /// It runs until it ends, is killed or reaches `script-time-limit`.
+    /// The script runs until it ends, is killed or reaches `script-time-limit`.
     case runHere
     /// The same on the runner, beside the script thread's script.
     case inKeyspace(ScriptKind)

@@ -72,7 +72,7 @@ public struct UserRules: Equatable, Sendable {
         case ("(", _):
             var selector = Selector(root.commands.table, allChannels: allChannels)
             for word in Array(operand.dropLast()).words {
-                // It would end the selector when the user is read back.
+                // A closing parenthesis would end the selector when the user is read back.
                 if word.last == UInt8(ascii: ")") { throw .syntax }
                 try selector.apply(word)
             }

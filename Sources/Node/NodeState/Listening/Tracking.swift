@@ -60,7 +60,7 @@ public final class TrackingTable: Sendable {
     public var clientCount: Int { state.withLock { $0.clients.count } }
     public var prefixCount: Int { state.withLock { $0.prefixes.count } }
 
-    /// Odd while any client tracks. It only rises, so the owner of a strong keyspace can tell which request is newer.
+    /// Odd while any client tracks. It only rises, so the owner of a strong keyspace knows which request is newer.
     public var generation: UInt64 { switches.load(ordering: .relaxed) }
 
     var isOverLimit: Bool {

@@ -6,7 +6,7 @@ import A2Base
 import A2CRDT
 import A2Keyspace
 
-/// What a client has asked for with REPLCONF and SYNC or PSYNC.
+/// The transfer that a client has asked for with REPLCONF and SYNC or PSYNC.
 public struct SyncRequest: Sendable {
     public enum Scope: Sendable { case stream, dump, functions }
 

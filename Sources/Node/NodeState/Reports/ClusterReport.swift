@@ -10,7 +10,7 @@ public struct ClusterReport: Sendable {
         public var placement = PlacementOptions()
         public var formats = FormatRecord()
         public var address = ""
-        /// Its client address; empty if it has announced none.
+        /// The peer's client address; empty if it has announced none.
         public var clientAddress = ""
         /// Nil while there is no link from it.
         public var entrance: Entrance?
@@ -55,7 +55,7 @@ public struct ClusterReport: Sendable {
         /// Clients are no longer sent to a peer that has been silent for this long.
         public static let silentMillisecondsMax: Int64 = 3000
 
-        /// Its client address, while it answers.
+        /// The peer's client address, while it answers.
         public var reachableEntrance: Entrance? {
             isPresent && outgoing == "up" && silentMilliseconds ?? .max < Self.silentMillisecondsMax ? entrance : nil
         }
@@ -82,7 +82,7 @@ public struct ClusterReport: Sendable {
     /// Whether the node has its cluster's data. If not, `obstacle` says what it is waiting for.
     public var isMember = true
     public var obstacle = ""
-    /// It knows of a member through which it can join.
+    /// This node knows of a member through which it can join.
     public var reachesMember = false
     /// Handshakes with nodes that have another cluster id.
     public var clusterConflicts: UInt64 = 0

@@ -1,4 +1,4 @@
-/// The nodes as Sentinel clients are told of them, and which one they should use.
+/// The nodes as Sentinel clients see them, and which one they should use.
 import A2Base
 import A2Options
 import A2PeerWire

@@ -32,7 +32,7 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let allowBusy = CommandFlags(rawValue: 1 << 16)
     public static let mayReplicate = CommandFlags(rawValue: 1 << 17)
     public static let sentinelOnly = CommandFlags(rawValue: 1 << 18)
-    /// Its keys are not at fixed positions.
+    /// The command's keys are not at fixed positions.
     public static let movableKeys = CommandFlags(rawValue: 1 << 19)
     /// Available only if enable-debug-command allows it.
     public static let protected = CommandFlags(rawValue: 1 << 21)

@@ -1,4 +1,5 @@
-/// What MIGRATE sends to its target, and what comes back. The command runs once to make the request, and again with the outcome.
+/// The request that MIGRATE sends to its target, and the outcome. The command runs once to make the request, and again
+/// with the outcome.
 ///
 /// For strong keys both runs are at the owner, so a round travels between the nodes:
 ///
@@ -37,7 +38,7 @@ public struct MigrationRequest: Sendable {
 }
 
 public struct MigrationOutcome: Sendable {
-    /// Those that the target has accepted.
+    /// The keys that the target has accepted.
     public var keys: [MigrationRequest.Key] = []
     public let round: Int
     /// The error reply.

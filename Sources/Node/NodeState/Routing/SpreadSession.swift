@@ -12,7 +12,7 @@ public struct SpreadSession: Sendable {
     public var isBatchOpen = false
     /// READONLY: any holder of a partition may answer reads.
     public var readsAtAnyHolder = false
-    /// It is no cluster client: it never gets MOVED, and SCAN, KEYS and DBSIZE cover all slots.
+    /// The client is not cluster-aware: it never gets MOVED, and SCAN, KEYS and DBSIZE cover all slots.
     public var seesWholeKeyspace = false
     /// The slot of the client's watched keys. Shared ones are watched on this node, the others at their home.
     public var watch: (slot: Int, isShared: Bool)?

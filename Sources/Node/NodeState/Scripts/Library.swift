@@ -35,7 +35,7 @@ public struct LibraryText: Sendable {
         codeStart = end
     }
 
-    /// Its field in `StoredCode.libraries`.
+    /// The library's field in `StoredCode.libraries`.
     public var field: String { name.lowercased() }
 
     public func doesNotLoad(_ failure: CommandError) -> String {

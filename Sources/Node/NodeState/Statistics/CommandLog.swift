@@ -1,4 +1,5 @@
-/// What needs the size of each request and reply: the large ones for COMMANDLOG, and a session of HOTKEYS.
+/// The statistics that need the size of each request and reply: the large ones for COMMANDLOG, and a session of
+/// HOTKEYS.
 ///
 /// The fast path measures nothing. A loop takes the slow path while its client's input exceeds `unmeasuredBytesMax`.
 import A2Base

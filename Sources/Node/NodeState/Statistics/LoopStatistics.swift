@@ -12,7 +12,7 @@ public final class LoopStatistics: Sendable {
 
     /// The counters of the loop's execution context, published once per iteration.
     private let published = LoopCounts()
-    /// Their values at the last reset.
+    /// The counters' values at the last reset.
     private let baseline = LoopCounts()
 
     public static let histogramBuckets = 44

@@ -81,7 +81,7 @@ public struct KeyspaceCatalog: Equatable, Sendable {
 
         public var isOpen: Bool { !isDropped && definition != nil && firstVoters != nil }
 
-        /// It is open, or may still open.
+        /// The keyspace is open, or may still open.
         public var isLive: Bool {
             isOpen || !isDropped && definition != nil && !votes.values.contains(where: \.isRefusal)
         }

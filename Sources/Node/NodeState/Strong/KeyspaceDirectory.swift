@@ -1,4 +1,5 @@
-/// What the threads of a node share about strong keyspaces: the catalog, the map that follows from it, and counters.
+/// The state that the threads of a node share about strong keyspaces: the catalog, the map that follows from it, and
+/// counters.
 import A2Base
 import A2Consensus
 import A2Options

@@ -25,12 +25,12 @@ public struct WatchToken: Equatable, Sendable {
 }
 
 public struct StrongSession: Sendable {
-    /// What happens to a script without KEYS that calls a command on a strong key.
+    /// The treatment of a script without KEYS that calls a command on a strong key.
     public enum Redirect: Sendable {
-        /// It fails with CROSSKEYSPACE.
+        /// The script fails with CROSSKEYSPACE.
         case refused
         case allowed
-        /// It was rolled back, and has to run there.
+        /// The script was rolled back, and has to run in this keyspace.
         case to(Keyspace)
     }
 

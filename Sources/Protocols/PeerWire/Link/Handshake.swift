@@ -24,7 +24,7 @@ public struct EstablishedPeer: Equatable, Sendable {
 }
 
 public enum HandshakeStep: Equatable {
-    /// Send it and go on.
+    /// Send the message and continue the handshake.
     case send(LinkMessage)
     /// The link is up; the acceptor sends its welcome first.
     case established(EstablishedPeer, send: LinkMessage?)

@@ -31,12 +31,12 @@ public struct Introduction: Equatable, Sendable {
     public enum Phase: UInt8, Sendable {
         /// The node has no cluster and no data.
         case waiting
-        /// It has chosen a cluster, and is loading its data.
+        /// The node has chosen a cluster, and is loading its data.
         case joining
         case member
         /// The only member of a cluster that has never had a write.
         case unused
-        /// It has left, was expelled, or is listed by another cluster. No node may join through it.
+        /// The node has left, was expelled, or is listed by another cluster. No node may join through it.
         case refused
 
         public var admitsJoiners: Bool { self == .member || self == .unused }

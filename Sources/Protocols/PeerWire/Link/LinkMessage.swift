@@ -159,11 +159,11 @@ public struct HandshakeClaims: Equatable, Sendable {
     public var horizon: Stamp
     /// The node accepted writes before all peers had reported its earlier writes.
     public var isUnsure = false
-    /// It has not loaded the cluster's data yet.
+    /// The node has not loaded the cluster's data yet.
     public var isJoining = false
-    /// Its id comes from the cluster, and not from --node-id.
+    /// The node's id comes from the cluster, and not from --node-id.
     public var hasAssignedID = false
-    /// It has a data directory.
+    /// The node has a data directory.
     public var isDurable = false
     /// The incarnations of the nodes that it counts as members, or has linked with.
     public var companions: [UInt128] = []
@@ -212,7 +212,7 @@ public struct Heartbeat: Equatable, Sendable {
     public var cut: Stamp
     /// The replicas that the sender's cut waits for.
     public var counted: [Replica]
-    /// A member has told the sender that it is no longer a member.
+    /// A member has notified the sender that it is no longer a member.
     public var isShutOut: Bool
     /// Raised by the sender to refute that it is suspect or dead.
     public var detectorIncarnation: UInt64

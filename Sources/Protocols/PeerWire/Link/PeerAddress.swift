@@ -53,7 +53,7 @@ public struct PeerAddress: Hashable, Sendable {
         guard !host.isEmpty else { throw .hostMissing }
         guard host.utf8.count <= hostBytesMax else { throw .hostTooLong(host.utf8.count) }
         let isV6 = host.utf8.contains(UInt8(ascii: ":"))
-        // What follows '%' names an interface.
+        // The text after '%' names an interface.
         let address = isV6 ? host.prefix { $0 != "%" } : host[...]
         let zone = host.utf8.dropFirst(address.utf8.count)
         let isAddress = address.utf8.allSatisfy { byte in

@@ -2,7 +2,7 @@
 import A2Base
 import A2CRDT
 
-/// It follows every frame that its sender had written before.
+/// A quota message follows every frame that its sender had written before.
 public struct QuotaMessage: Equatable, Sendable {
     public enum Content: Equatable, Sendable {
         case offer(QuotaOffer)

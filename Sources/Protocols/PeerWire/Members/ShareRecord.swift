@@ -12,7 +12,7 @@ public struct ShareRecord: Equatable, Sendable {
     public var restsFromMilliseconds: Int64 = 0
     /// The time from which it is certain to spend nothing.
     public var retiredMilliseconds: Int64 = 0
-    /// It left voluntarily, or an operator declared it dead.
+    /// The node left voluntarily, or an operator declared it dead.
     public var isOff = false
 
     public init() {}

@@ -22,7 +22,7 @@ struct CommandBatch {
     private(set) var entries: [Entry] = []
     private var ranges: [ArgumentRange] = []
 
-    /// These limit how long a batch keeps readers waiting.
+    /// These constants limit how long a batch keeps readers waiting.
     static let commandsMax = 512
     private static let bytesMax = 256 << 10
     /// The offsets of arguments have 32 bits.

@@ -23,7 +23,7 @@ final class ShardWriter {
     var keepAlive: () throws(FollowFailure) -> Void = {}
     private var bytesSinceCheck = 0
 
-    /// These limit how long a frame of loaded keys keeps readers waiting.
+    /// These constants limit how long a frame of loaded keys keeps readers waiting.
     private static let frameKeysMax = 16
     private static let frameBytesMax = 4096
 

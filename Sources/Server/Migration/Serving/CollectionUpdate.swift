@@ -174,7 +174,7 @@ struct CollectionUpdate {
             for rest in Set(rests(.pending) + rests(.reclaimed)) {
                 guard send(pending: rest.withView(StreamID.init(endOf:)), of: group) else { return false }
             }
-            // It also depends on the entries.
+            // The group's position also depends on the entries.
             sendPosition(of: group)
         }
         return true

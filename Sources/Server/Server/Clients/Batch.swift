@@ -303,7 +303,7 @@ struct Batch: ~Copyable {
                         : loop.runSlowPath(item.command, arguments: arguments, slot: slot, connection: connection)
                 guard hasRun else {
                     if connection.pointee.quorum != nil { announce(index + 1..<count, connection, loop) }
-                    // It has not run, and keeps its arguments until it does.
+                    // The command has not run, and keeps its arguments until it does.
                     connection.pointee.parser.putBack(
                         item.firstArgument..<item.firstArgument + item.argumentCount,
                         from: index == 0 ? 0 : prepared[index - 1].end, to: item.end,

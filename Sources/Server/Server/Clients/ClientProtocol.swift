@@ -9,7 +9,7 @@ import A2Keyspace
 import A2NodeState
 import A2RESP
 
-/// What the loop needs of every protocol but RESP.
+/// The interface that the loop needs of every protocol but RESP.
 protocol ProtocolDriver: AnyObject {
     /// The bytes for the client.
     var output: UnsafeMutablePointer<ReplyWriter> { get }

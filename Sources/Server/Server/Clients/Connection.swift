@@ -76,16 +76,17 @@ struct Connection: ~Copyable {
     /// In one of the loop's lists for this turn.
     var isReady = false
     var isScheduled = false
-    /// The backlog's end when the latest reply was made. A reply that awaits a sync is sent once the log is durable up to there.
+    /// The backlog's end when the latest reply was made. A reply that awaits a sync is sent once the log is durable up
+    /// to there.
     var replyPosition: UInt64 = 0
     /// Like `replyPosition`, but under every fsync policy, for a reply that grants quota tokens; 0 for none.
     var spendingPosition: UInt64 = 0
-    /// Its replies are waiting for the disk. Nothing more is read or run until they are sent; otherwise a client that
-    /// keeps sending would keep advancing the position and never get a reply.
+    /// The connection's replies are waiting for the disk. Nothing more is read or run until they are sent; otherwise a
+    /// client that keeps sending would keep advancing the position and never get a reply.
     var isAwaitingSync = false
-    /// Its next requests run once its replies have been sent.
+    /// The connection's next requests run once its replies have been sent.
     var isBackpressured = false
-    /// It became ready to run while its replies were awaiting sync.
+    /// The connection became ready to run while its replies were awaiting sync.
     var runsOnceSent = false
     /// Close once everything has been sent; nothing more is executed.
     var closesAfterReply = false

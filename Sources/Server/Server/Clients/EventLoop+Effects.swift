@@ -100,7 +100,7 @@ extension EventLoop {
         return true
     }
 
-    /// A command that is repeated has been accepted before, so it goes on waiting where a new one gets BUSY.
+    /// A command that is repeated has been accepted before, so it keeps waiting where a new one gets BUSY.
     func route(
         _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>,
         isRepeated: Bool = false

@@ -42,7 +42,8 @@ extension EventLoop {
         return connection.pointee.replyPosition > durable && (syncsBeforeReply || exceedsLogSpace)
     }
 
-    /// Syncs the log for the replies awaiting sync, or leaves that to the log thread if it would block this loop for long.
+    /// Syncs the log for the replies awaiting sync, or leaves that to the log thread if it would block this loop for
+    /// long.
     func syncForReplies() {
         // From here on, the thread that syncs the log notifies this loop.
         counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)

@@ -170,7 +170,7 @@ final class EventLoop {
     }
 
     /// While replies wait for the disk, nothing that arrives can be answered before them. So input is left to
-    /// accumulate for one turn and one sync (group commit), unless that takes long or a client must be told that the
+    /// accumulate for one turn and one sync (group commit), unless that takes long or a client must learn that the
     /// disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds

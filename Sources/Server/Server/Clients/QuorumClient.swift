@@ -39,7 +39,7 @@ final class QuorumClient {
     /// The latest catch-up, and the `Connection.commandCount` after the last command that it serves.
     private var caughtUp = QuorumOutcome(isReached: false)
     private var lastCommand = 0
-    /// Those that have run, and for which the copies have not been asked yet.
+    /// The writes that have run, and for which the copies have not been asked yet.
     private var writes: [Write] = []
     /// The replies since the first of them, which the client must not see yet.
     private(set) var reply: [UInt8] = []

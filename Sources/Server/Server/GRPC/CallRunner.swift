@@ -1,6 +1,7 @@
 /// Runs the commands of one gRPC call at a time, as a client of the loop that has no socket.
 ///
-/// So a call is admitted, limited and suspended as any client is, and while it waits, other runners serve its connection.
+/// So a call is admitted, limited and suspended as any client is, and while it waits, other runners serve its
+/// connection.
 import A2Base
 import A2Commands
 import A2GRPC
@@ -25,7 +26,7 @@ final class CallRunner: ClientProtocol {
     private var hasOverflowed = false
     /// The owner is running it, and needs no notice of its progress.
     private var isStarting = false
-    /// It is closed once its command has ended.
+    /// The runner is closed once its command has ended.
     private var isRetired = false
     private(set) var hasEnded = false
 
@@ -61,7 +62,7 @@ final class CallRunner: ClientProtocol {
 
     var user: User? { client?.session.pointee.user }
 
-    /// Its commands have ended, and their replies can be taken.
+    /// The runner's commands have ended, and their replies can be taken.
     var hasReplies: Bool { repliesAwaited == 0 && !hasOverflowed && client != nil }
 
     func start(_ commands: CommandQueue, as user: User, readMode: ReadMode, on loop: EventLoop) {

@@ -12,7 +12,7 @@ final class GRPCCall: HTTP2Stream {
         case ended
     }
 
-    /// It owns the session, and so this call.
+    /// The connection owns the session, and so this call.
     private let connection: Unmanaged<GRPCConnection>
     var stage = Stage.readsHead
     /// Set while the stage is `awaitsStart` or `runs`. As part of `Stage` it would be retained at every test of that.
@@ -20,12 +20,12 @@ final class GRPCCall: HTTP2Stream {
     private(set) var head = CallHead()
     /// Runs its commands, or checks its password if the stage is not `runs`.
     var runner: CallRunner?
-    /// Its password has been accepted, so it may hold more memory.
+    /// The call's password has been accepted, so it may hold more memory.
     var isAuthenticated = false
     var deadlineMilliseconds = Int64.max
-    /// It is in the connection's list of calls to advance.
+    /// The call is in the connection's list of calls to advance.
     var isDue = false
-    /// Its share of the connection's totals.
+    /// The call's share of the connection's totals.
     var counted = CallMemory()
     private var incoming = ByteBuffer(capacity: 64)
     /// The size of the request whose commands wait or run.

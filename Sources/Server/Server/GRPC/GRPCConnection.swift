@@ -24,7 +24,7 @@ final class GRPCConnection: ProtocolDriver {
     private var anonymousState: LoginState
     private var runners: [CallRunner] = []
     private var idleRunners: [CallRunner] = []
-    /// Calls that may be able to go on.
+    /// Calls that may be able to continue.
     private var due: [GRPCCall] = []
     /// Calls that wait for a runner, for another call's login, or until the client has read responses.
     private var waiting: [GRPCCall] = []
@@ -198,7 +198,7 @@ final class GRPCConnection: ProtocolDriver {
 
     private func expire(_ call: GRPCCall) {
         call.deadlineMilliseconds = .max
-        // Trailers would queue behind data that the client does not read.
+        // Trailers would wait for data that the client does not read.
         if !call.outgoing.isEmpty { session.reset(call) }
         if !call.hasEnded { finish(call, CallStatus(.deadlineExceeded, "the deadline has passed")) }
     }
@@ -226,7 +226,7 @@ final class GRPCConnection: ProtocolDriver {
         due.removeAll(keepingCapacity: true)
     }
 
-    /// Returns whether the call can go on at once.
+    /// Returns whether the call can continue at once.
     private func step(_ call: GRPCCall) throws(CallStatus) -> Bool {
         if let runner = call.runner { return try collect(call, runner) }
         guard let method = call.method else { return false }

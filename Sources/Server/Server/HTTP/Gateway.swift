@@ -8,9 +8,9 @@ struct HTTPRoute {
     /// The other commands run only if this one succeeds: after a rejected MULTI they would run one by one.
     var opening: [[UInt8]]?
     let commands: [[[UInt8]]]
-    /// It needs no password, and runs as `UserDirectory.observer`.
+    /// The route needs no password, and runs as `UserDirectory.observer`.
     var isPublic = false
-    /// It changes nothing, although the flags of its commands do not say so.
+    /// The route changes nothing, although the flags of its commands do not say so.
     var onlyReads = false
     let respond: ([ReplyValue]) -> HTTPResponse
 

@@ -30,7 +30,7 @@ final class HTTPProtocol: ClientProtocol {
     private var commands = CommandQueue()
     private var collector = ReplyCollector()
     private var replies: [ReplyValue] = []
-    /// These belong to the request under way.
+    /// These properties belong to the request under way.
     private var bodyBytes = 0
     private var closes = true
     private var wantsBody = true

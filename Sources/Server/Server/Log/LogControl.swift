@@ -78,7 +78,7 @@ final class LogControl: Sendable {
     @inline(__always)
     func notifyIfAsleep(_ backlog: Backlog) { notifier.notifyIfAsleep(backlog, besides: buffer.durablePosition) }
 
-    /// These return once the change is durable.
+    /// These functions return once the change is durable.
     func keep(_ members: [MemberEntry]) {
         do throws(StorageError) { try keeper.keep(members) } catch { die(error) }
     }
@@ -122,7 +122,7 @@ final class LogControl: Sendable {
         notifier.wakeUp.signal()
     }
 
-    /// Call at startup and on every change: once a client is told that the policy is `always`, its next write must get
+    /// Call at startup and on every change: once a client has seen that the policy is `always`, its next write must get
     /// it.
     func follow(_ policy: FsyncPolicy) {
         isAlways.withLock {

@@ -1,4 +1,4 @@
-/// Decides when writes have waited for the disk long enough to tell the operator. Times are monotonic.
+/// Decides when writes have waited for the disk long enough to warn the operator. Times are monotonic.
 
 struct SlowDiskAlarm {
     enum Change {

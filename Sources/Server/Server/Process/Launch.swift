@@ -6,7 +6,7 @@ public struct Launch: Sendable {
     public let settings: Settings
     /// Warnings about ignored option names, to be logged.
     public let warnings: [String]
-    /// What the options of earlier systems mean to a2, to be logged.
+    /// Notes on what the options of earlier systems mean to a2, to be logged.
     public let notes: [String]
     /// The file read, nil when there was none.
     public let configurationPath: String?

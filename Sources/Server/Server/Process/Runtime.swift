@@ -154,7 +154,7 @@ final class Runtime {
     /// Starts the log, the loops and the thread of the peers.
     func start() throws(SystemError) {
         // The peer thread opens the write gate and knows whether data must be loaded. Clients are served before it
-        // runs, and must neither write nor be told that keys are missing.
+        // runs, and must neither write nor conclude that keys are missing.
         let hasPeers =
             !peerOptions.seeds.isEmpty || recovered.cluster.isLoading
             || recovered.members.contains { $0.replica.node != shared.node.replica.node }

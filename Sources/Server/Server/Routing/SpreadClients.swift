@@ -235,7 +235,8 @@ final class SpreadClients {
         if loop.isStopping, key.link != .loopback { return post(.reply(ForwardedReply(.stopping)), to: key) }
         if key.link != .loopback { loop.node.cluster.routing.hostedRequests.add(1, ordering: .relaxed) }
         if let known = hosted[key], !known.isOpen || known.session.hasRequest {
-            // Its cache has to go now, because the notice at its close would be taken for the new session's.
+            // The client's cache has to be dropped now, because the notice at its close would be taken for the new
+            // session's.
             post(.invalidate(nil), to: key)
             release(key, loop)
         }
@@ -338,7 +339,7 @@ final class SpreadClients {
             homes: routes.wanted, neighbours: routes.view.neighbours, replaces: loopIndex == 0)
     }
 
-    /// They may wait on keys of several homes.
+    /// Unblocks all clients when the data becomes spread, because their keys may now have different homes.
     private func endWaitsOfUnspreadClients(_ loop: EventLoop) {
         for case (let slot, let connection?) in loop.connections.slots.enumerated() {
             guard case .blocked(let waiter) = connection.pointee.suspension,

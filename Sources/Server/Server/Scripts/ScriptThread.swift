@@ -17,12 +17,13 @@ final class ScriptJob: @unchecked Sendable {
     let client: ClientAddress
     let command: Transaction
     let partitions: PartitionSet
-    /// It would examine libraries while holding its partitions, stalling replication, so it waits until that is done.
+    /// The job would examine libraries while holding its partitions, stalling replication, so it waits until that is
+    /// done.
     let awaitsLibraries: Bool
     /// Holds the client's session meanwhile.
     let scratchClient: ScratchClient
     var effect = Effect.none
-    /// It has spent quota tokens, which must be durable before the reply.
+    /// The job has spent quota tokens, which must be durable before the reply.
     var needsDisk = false
 
     init(

@@ -20,7 +20,7 @@ struct SentinelReport {
 
     private var name: String { settings.text(.sentinelName) }
 
-    /// Those of this region only, because the others name another node.
+    /// The sentinels of this region only, because the others name another node.
     private var otherSentinels: [SentinelView.Member] {
         view.members.dropFirst().filter { $0.isInRegion && $0.entrance.sentinelPort != 0 }
     }

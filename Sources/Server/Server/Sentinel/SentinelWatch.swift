@@ -1,4 +1,4 @@
-/// Tells one loop's clients that Sentinel clients are now sent to another node.
+/// Notifies one loop's clients that Sentinel clients are now sent to another node.
 import A2Base
 import A2NodeState
 import Synchronization

@@ -151,7 +151,8 @@ final class DirectOutput: Sendable {
         }
     }
 
-    /// It stays open while any thread holds this object, so no thread can write to a later connection of that number.
+    /// The socket stays open while any thread holds this object, so no thread can write to a later connection of that
+    /// number.
     let descriptor: Int32
     private let isEncrypted: Bool
     private let state: Guarded<State>

@@ -13,7 +13,7 @@ enum VotingThreadMessage: Sendable {
     case link(DirectSocket)
     case peers(DirectPeers)
     case fail(LinkEnd, reason: String)
-    /// Its node sends no heartbeats. If this link is silent too, requests should not wait for it any longer.
+    /// The link's node sends no heartbeats. If this link is silent too, requests should not wait for it any longer.
     case closeIfSilent(LinkEnd)
 }
 
@@ -42,7 +42,7 @@ final class VotingControl: Sendable {
     let hasRetired = Atomic<Bool>(false)
     let isDiskRunning = Atomic<Bool>(false)
     let host: Host
-    /// Those of the open links. Only the voting thread changes it.
+    /// The outputs of the open links. Only the voting thread changes the table.
     let outputs = Guarded<[LinkEnd: DirectOutput]>([:])
     private let isStarted = Atomic<Bool>(false)
     private let isRetiring = Atomic<Bool>(false)

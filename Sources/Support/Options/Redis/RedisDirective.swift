@@ -1,11 +1,11 @@
-/// What a2 does with each directive of Redis and Valkey. redis.conf, Redis' flags and CONFIG SET all ask here.
+/// The treatment of each directive of Redis and Valkey. redis.conf, Redis' flags and CONFIG SET all ask here.
 
 public enum RedisDirective: Sendable, Equatable {
-    /// It is an option of a2, under this name or an alias.
+    /// The directive is an option of a2, under this name or an alias.
     case option(Option)
-    /// It is mapped to options in another form; see `RedisConfiguration`.
+    /// The directive is mapped to options in another form; see `RedisConfiguration`.
     case translated
-    /// It tunes something that a2 does not have, or does in its own way.
+    /// The directive tunes something that a2 does not have, or does in its own way.
     case withoutEffect
     /// Ignoring it would be unsafe, unless it has the `harmless` value.
     case refused(String, harmless: String?)

@@ -25,7 +25,7 @@ public struct CommandFlag: Sendable {
     public let isRepeatable: Bool
     /// Alternative long names from Redis' tools.
     public let aliases: [String]
-    /// Its heading in help.
+    /// The flag's heading in help.
     public let section: String
     public let summary: String
     /// For a letter that takes no value in another program.

@@ -67,7 +67,7 @@ public struct OptionRow: Sendable {
     public let name: String
     /// Redis' name where ours differs.
     public let alias: String?
-    /// Its table in the configuration file.
+    /// The option's table in the configuration file.
     public let section: String
     public let kind: OptionKind
     /// In flag syntax.

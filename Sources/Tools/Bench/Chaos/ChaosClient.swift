@@ -9,7 +9,7 @@ final class ChaosClient {
     enum Role: CaseIterable, Sendable {
         case ordinary, quorum, quota, administrator
 
-        /// Its part of --rate. The strong keyspace has the rest.
+        /// This workload's part of --rate. The strong keyspace has the rest.
         var percent: Int {
             switch self {
             case .ordinary: 70

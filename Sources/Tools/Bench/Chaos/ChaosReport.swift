@@ -8,7 +8,7 @@ struct ChaosReport {
     var discrepancies: [WriteKind: [String]] = [:]
     /// Nil if the run has ended before the final checks.
     var strong: LinearizableReport?
-    /// Those that belong to no kind of write.
+    /// The failures that belong to no kind of write.
     var otherFailures: [String] = []
 
     private static let columns = ["acknowledged", "removed", "refused", "unknown", "wrong"]

@@ -151,7 +151,7 @@ final class ChaosSchedule {
             for other in cluster.members where victims.contains(other) != victims.contains(member) {
                 try cluster.wait { () throws(BenchFailure) in
                     let outcome = cluster.session(member).run([["A2.LINK", "\(other.id)"] + state])
-                    // It may not know a joiner yet, or a leaver any more.
+                    // The node may not know a joiner yet, or a leaver any more.
                     if case .refused = outcome, outcome.problem == "ERR no such peer" { return nil }
                     return outcome.problem.map { "node \(member.id) fails A2.LINK: \($0)" }
                 }

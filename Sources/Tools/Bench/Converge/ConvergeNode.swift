@@ -11,7 +11,7 @@ struct ConvergeNode: Sendable {
     let id: Int
     /// Speaks A2.DIGEST.
     let hasDigest: Bool
-    /// It holds only some partitions.
+    /// The node holds only some partitions.
     let isSpread: Bool
 
     init(_ target: LoadTarget, number: Int) throws(BenchFailure) {

@@ -92,7 +92,7 @@ struct LoadResult: Sendable {
 }
 
 enum LoadRun {
-    /// Called once per interval while a run goes on; for the live line.
+    /// Called once per interval during a run; for the live line.
     typealias Watcher = (RunBoard) -> Void
 
     /// Runs `plan` until it ends or a signal arrives.

@@ -2,9 +2,9 @@
 import A2LoadGenerator
 
 public struct CatalogTest: Sendable {
-    /// Its name for `-t`.
+    /// The test's name for `-t`.
     public let name: String
-    /// Its name in reports.
+    /// The test's name in reports.
     public let title: String
     public let template: CommandTemplate
     /// A test to run beforehand if this one is first, so that there is data to read.

@@ -18,7 +18,7 @@ struct KeyDifference: Equatable {
 
 struct DigestReading: Equatable {
     struct Node: Equatable {
-        /// Its index in the reading's nodes.
+        /// The node's index in the reading.
         var index: Int
         /// Over everything, 32 hexadecimal digits.
         var root: String

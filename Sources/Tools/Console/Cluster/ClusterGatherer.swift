@@ -293,7 +293,7 @@ final class ClusterGatherer {
         }
     }
 
-    /// It does not answer, and no node that answers counts it as a member.
+    /// Whether the node does not answer, and no node that answers counts it as a member.
     private func hasLeft(_ member: GatheredNode) -> Bool {
         guard !member.isNamed, member.reading.condition.isSilent, member.reading.id != nil else { return false }
         return members.contains(where: \.reading.isAnswering)

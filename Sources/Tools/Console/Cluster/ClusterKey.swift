@@ -86,7 +86,8 @@ enum ClusterKey {
         // Each node drops merge metadata independently, once every member has the write.
         let settled = Set(replies.compactMap { $0?["settled"]?.boolean })
         let isComparable = settled.count <= 1
-        // The elements of a collection have replicated stamps. Its own tells when this node last changed or loaded it.
+        // The elements of a collection have replicated stamps. The collection's own shows when this node last changed
+        // or loaded it.
         let isReplicated = replies.allSatisfy { $0?["type"]?.text ?? "string" == "string" }
         var rows = [
             row("type") { reply in reply.isNull ? SideCell("absent", .null) : reply["type"]?.text.map { SideCell($0) }

@@ -15,7 +15,7 @@ final class ClusterMemory {
         if found.contains(where: { !$0.reading.condition.isSilent }) { nodes = found }
     }
 
-    /// It may have moved, so it must be rediscovered from its peers.
+    /// The node may have moved, so it must be rediscovered from its peers.
     func forget(_ address: String) { nodes.removeAll { $0.endpoint.description == address } }
 
     func forgetAll() { nodes = [] }

@@ -55,14 +55,14 @@ struct NodeReading: Equatable {
         let reason: String
     }
 
-    /// Its name, or else its address.
+    /// The node's name, or else its address.
     var label: String
     /// Where the console reached it, or tried to.
     var address: String
     var condition = NodeCondition.answering
-    /// It answers the console, and most of the other nodes have no link with it.
+    /// The node answers the console, and most of the other nodes have no link with it.
     var isCutOff = false
-    /// It does not answer the console, but may be running.
+    /// The node does not answer the console, but may be running.
     var isOutOfReach = false
     var relay: Relay?
     var id: Int?
@@ -86,7 +86,7 @@ struct NodeReading: Equatable {
     var stableMilliseconds: Int64 = 0
     /// Why it rejects writes; empty if it accepts them.
     var writeGate = ""
-    /// It evicts keys that others have room for.
+    /// Set if the node evicts keys that others have room for.
     var evictionWarning = ""
     var keysRepaired: Int64 = 0
     var keysDiverged: Int64 = 0
@@ -95,7 +95,7 @@ struct NodeReading: Equatable {
     var peers: [PeerReading] = []
     /// All INFO fields.
     var information: [String: String] = [:]
-    /// It belongs to a Redis Cluster, where each primary has other keys.
+    /// The node belongs to a Redis Cluster, where each primary has other keys.
     var isShard = false
     /// For a shard: the nodes in CLUSTER NODES, itself first.
     var shardAddresses: [String] = []
@@ -205,7 +205,7 @@ struct ClusterReading: Equatable {
     /// Every node answers, and every link between nodes of a2 is up.
     var isWhole: Bool { !nodes.contains { $0.condition.isSilent } && areAllLinksUp && unaddressed.isEmpty }
 
-    /// It is whole, and every node accepts writes.
+    /// The cluster is whole, and every node accepts writes.
     var isHealthy: Bool { isWhole && nodes.allSatisfy(\.writeGate.isEmpty) && keyspaces.allSatisfy(\.hasQuorum) }
 }
 

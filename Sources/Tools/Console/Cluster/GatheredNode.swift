@@ -12,7 +12,7 @@ final class GatheredNode {
     var isNamed = false
     /// If false, `link` has its peer address, which only identifies it.
     var hasClientAddress = true
-    /// It has answered through a peer, and never directly.
+    /// The node has answered through a peer, and never directly.
     var isBehindGateway: Bool { hasAnswered.relayed && !hasAnswered.directly }
     private var hasAnswered = (directly: false, relayed: false)
     /// Tries the client port in the background while the node is relayed.

@@ -202,7 +202,7 @@ struct Completion: Equatable {
             if part.hasPrefix("[") {
                 let upper = word.uppercased()
                 if let index = left.firstIndex(where: { tokens($0).contains(upper) }) {
-                    // Its value, if it takes one, is the next word.
+                    // The token's value, if it takes one, is the next word.
                     let inner = alternative(of: left[index], with: upper)
                     words = words.dropFirst(max(inner - 1, 0))
                     left.remove(at: index)

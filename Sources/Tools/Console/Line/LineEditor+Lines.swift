@@ -5,7 +5,7 @@ import A2Options
 extension LineEditor {
     var shownPrompt: String { unfinished == nil ? session.prompt.text : "...> " }
 
-    /// The next command; nil at the end or after Ctrl-C, which `wasInterrupted` tells apart.
+    /// The next command; nil at the end or after Ctrl-C, which `wasInterrupted` distinguishes.
     func read() -> String? {
         defer { unfinished = nil }
         while let line = readLine() {

@@ -92,7 +92,7 @@ extension ConsoleSession {
             guard let first = try nextReply(connection) else { break }
             let reply: ReplyValue
             do { reply = try follow(first, of: words) } catch {
-                // A MULTI that lacks this command must not go on at another node.
+                // A MULTI that lacks this command must not continue at another node.
                 prompt.answered(words, first)
                 throw error
             }

@@ -76,7 +76,7 @@ extension ConsoleSession {
         return fail(unknownNode: name)
     }
 
-    /// For the question before A2.EXPEL: peers cannot tell a stopped node from one behind a network partition.
+    /// For the question before A2.EXPEL: peers cannot distinguish a stopped node from one behind a network partition.
     func lossOfExpulsion(_ words: [[UInt8]]) -> String? {
         let texts = words.prefix(2).map { String(decoding: $0, as: UTF8.self) }
         guard texts.count == 2, texts[0].uppercased() == "A2.EXPEL", let target = endpoint(named: texts[1]),

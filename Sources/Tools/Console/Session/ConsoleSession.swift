@@ -18,7 +18,7 @@ enum CallFailure: Error {
 final class ConsoleSession {
     var settings: ConsoleSettings
     let nodes: NamedNodes
-    /// Those given with --node, for views and @all.
+    /// The nodes given with --node, for views and @all.
     let givenNodes: [Endpoint]
     private(set) var endpoint: Endpoint
     let version: Connection.ProtocolVersion
@@ -221,7 +221,7 @@ final class ConsoleSession {
         guard let password = given.last else { return }
         endpoint.user = given.count > 1 ? given.first : nil
         endpoint.password = password
-        // They belong to the former user.
+        // The other connections belong to the former user.
         others = [:]
         guard let connection, connection.needsAuthentication else { return }
         connection.hasAuthenticated()

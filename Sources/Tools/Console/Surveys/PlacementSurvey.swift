@@ -112,7 +112,7 @@ extension NodeReading {
     var listsOwnSlots: Bool {
         isAnswering && (information["cluster_enabled"] == "1" || information["a2_redirect"] == "1")
     }
-    /// Those whose data it has.
+    /// The partitions whose data the node has.
     var partitions: PartitionSet { PartitionSet(phaseLetters: information["a2_partition_phases"]) }
 }
 

@@ -52,7 +52,7 @@ enum ColonViews {
 }
 
 extension ConsoleSession {
-    /// Those given with --node, or the one connected to; the views find the others.
+    /// The nodes given with --node, or the one connected to; the views find the others.
     var viewedNodes: [Endpoint] {
         if givenNodes.isEmpty { return [endpoint] }
         return givenNodes.map { node in

@@ -25,7 +25,7 @@ extension ClusterView {
 }
 
 extension NodeReading {
-    /// It is reachable, but denies access.
+    /// The node is reachable, but denies access.
     var isRefusing: Bool {
         guard case .silent(let reason) = condition else { return false }
         return ["NOAUTH", "WRONGPASS", "NOPERM"].contains { reason.contains($0) }

@@ -33,7 +33,7 @@ struct ViewUsage: Error, Equatable, CustomStringConvertible {
 
 struct ViewCommand: Sendable {
     let row: ConsoleCommand
-    /// Its own flags, without and with a value.
+    /// The view's own flags, without and with a value.
     let flags: [String]
     let valued: [String]
     let takesKey: Bool

@@ -173,7 +173,7 @@ struct ViewDigest: ClusterView {
         return table
     }
 
-    /// Enough of each fingerprint to tell them apart; those that most nodes do not share are marked.
+    /// Enough of each fingerprint to distinguish them; those that most nodes do not share are marked.
     private func fingerprintCells(_ key: KeyDifference) -> [ViewCell] {
         let outliers = key.outliers
         return key.fingerprints.enumerated().map { node, fingerprint in

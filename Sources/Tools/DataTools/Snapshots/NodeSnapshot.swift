@@ -105,7 +105,7 @@ final class NodeSnapshot: SnapshotSource {
             progress.show("partition \(partition + 1) of \(Slots.partitionCount), \(digest.keys) keys")
         }
         progress.end()
-        // A restore tells strong keys from CRDT keys by the catalog.
+        // A restore distinguishes strong keys from CRDT keys by the catalog.
         guard try keyspaces() == strong().keyspaces else {
             throw .refused("a strong keyspace was created or dropped during the export: run it again")
         }

@@ -163,7 +163,7 @@ private final class KeyHistory {
     private let partition: UnsafeMutablePointer<Partition>
     private let show: (KeyVersion) -> Void
     private var hasShownSnapshot = false
-    /// Its clock is before every deadline, so that reading the key reclaims nothing that later frames need.
+    /// The context's clock is before every deadline, so that reading the key reclaims nothing that later frames need.
     private var context = ExecutionContext(random: SeededRandom(seed: 1))
 
     init(_ key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, show: @escaping (KeyVersion) -> Void) {

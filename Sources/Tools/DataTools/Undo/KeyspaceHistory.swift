@@ -76,7 +76,7 @@ struct KeyspaceHistory {
         let header: FrameHeader
         let records: ByteView
         let unixMilliseconds: Int64
-        /// It was written while the snapshot was taken, which may contain its effects.
+        /// The frame was written while the snapshot was taken, which may contain its effects.
         let isInSnapshot: Bool
     }
 

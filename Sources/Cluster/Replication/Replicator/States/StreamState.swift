@@ -68,7 +68,7 @@ extension PeerLink {
         var comparison = Comparison()
         /// The request whose state is being received.
         var stateRequest: UInt64?
-        /// That state so far, if it is the base of an empty partition.
+        /// The state received so far, if it is the base of an empty partition.
         var stagedBase: StagedBase?
         var lagMilliseconds: Int64?
         /// The replicas that the peer counts; nil before its first heartbeat.

@@ -59,7 +59,7 @@ open class ScriptHost {
 /// The functions that a library has registered so far.
 struct Registration {
     private(set) var functions: [LibraryFunction] = []
-    /// Their references in this thread's Lua state, by lowercase name.
+    /// The functions' references in this thread's Lua state, by lowercase name.
     private(set) var numbers: [String: Int32] = [:]
     private var bytesLeft: Int
 
