@@ -210,7 +210,7 @@ public final class Cluster {
         case .turn(let index, let life):
             if let node = running(index, life), node.nextTurn <= now { turn(index) }
         case .arrive(let connection, let end): arrive(connection, end)
-        case .connect(from: let index, life: let life, target: let target, to: let to):
+        case .connect(let index, let life, let target, let to):
             connect(from: index, life: life, target: target, to: to)
         case .lose(let connection, let end, let reason): lose(connection, end, reason)
         case .client:

@@ -100,7 +100,7 @@ final class RequestTracker {
         let script = kind.flatMap {
             pending.request.firstScript(of: $0, startMilliseconds: pending.startUnixMilliseconds)
         }
-        node.scripts.setOverdueStrong(script, requestSlot: pending.request.requestSlot.key(onNode: 0))
+        node.scripts.setOverdueStrong(script, slotKey: pending.request.requestSlot.key(onNode: 0))
     }
 
     private func takeNumber() -> UInt64 {

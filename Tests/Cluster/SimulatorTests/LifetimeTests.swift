@@ -97,91 +97,114 @@ extension Regions {
 @Suite struct LifetimeTests {
     static let stories: [LifetimeStory] = [
         .init(
-            "DEL ‖ INCR keeps the TTL", "0 INCR k, PEXPIRE k 600; sync; 0 DEL k; 1 INCR k; sync; 0 INCR k", "'2'", 600,
+            "DEL ‖ INCR keeps the TTL", steps: "0 INCR k, PEXPIRE k 600; sync; 0 DEL k; 1 INCR k; sync; 0 INCR k",
+            value: "'2'", milliseconds: 600,
             without: .noKeptDeadline),
         .init(
-            "DEL ‖ HSET keeps the TTL", "0 HSET k u 1; 0 PEXPIRE k 600; settle; 0 DEL k; 1 HSET k t 2", "hash {t 2}",
-            600,
+            "DEL ‖ HSET keeps the TTL", steps: "0 HSET k u 1; 0 PEXPIRE k 600; settle; 0 DEL k; 1 HSET k t 2",
+            value: "hash {t 2}",
+            milliseconds: 600,
             without: .noKeptDeadline),
-        .init("DEL ‖ APPEND keeps the TTL", "0 SET k a PX 600; settle; 0 DEL k; 1 APPEND k b", "'b'", 600),
         .init(
-            "An INCR outlives a shorter EXPIRE", "0 INCR k, PEXPIRE k 900; sync; 0 PEXPIRE k 50; wait 90; 1 INCR k",
-            "'1'",
-            900),
+            "DEL ‖ APPEND keeps the TTL", steps: "0 SET k a PX 600; settle; 0 DEL k; 1 APPEND k b", value: "'b'",
+            milliseconds: 600),
+        .init(
+            "An INCR outlives a shorter EXPIRE",
+            steps: "0 INCR k, PEXPIRE k 900; sync; 0 PEXPIRE k 50; wait 90; 1 INCR k",
+            value: "'1'",
+            milliseconds: 900),
         .init(
             "A DEL saw only the later EXPIRE",
-            "1 HSET k u 1, PEXPIRE k 600; 2<1; 2 HSET k v 2, PEXPIRE k 700; 0<2; 0 DEL k", "hash {u 1}", 600,
+            steps: "1 HSET k u 1, PEXPIRE k 600; 2<1; 2 HSET k v 2, PEXPIRE k 700; 0<2; 0 DEL k", value: "hash {u 1}",
+            milliseconds: 600,
             without: .expireRemovesKept),
         .init(
             "EXPIRE ‖ DEL, then a new hash",
-            "0 HSET k f 1; settle; 1 PEXPIRE k 300; 0 DEL k; 0 HSET k g 2; sync; wait 500", "hash {g 2}", nil,
+            steps: "0 HSET k f 1; settle; 1 PEXPIRE k 300; 0 DEL k; 0 HSET k g 2; sync; wait 500", value: "hash {g 2}",
+            milliseconds: nil,
             without: .ignoresBirths),
         .init(
             "EXPIRE ‖ DEL, then a new list that is written on",
-            "0 RPUSH k a; settle; 1 PEXPIRE k 300; 0 DEL k; 0 RPUSH k b; sync; 0 RPUSH k c; wait 500", "list {b c}", nil
+            steps: "0 RPUSH k a; settle; 1 PEXPIRE k 300; 0 DEL k; 0 RPUSH k b; sync; 0 RPUSH k c; wait 500",
+            value: "list {b c}", milliseconds: nil
         ),
         .init(
             "DEL and a new counter ‖ a later EXPIRE",
-            "0 INCRBY k 5; sync; 0 DEL k; 0 INCR k; beat; 1 PEXPIRE k 300; settle; wait 500", "'1'", nil,
+            steps: "0 INCRBY k 5; sync; 0 DEL k; 0 INCR k; beat; 1 PEXPIRE k 300; settle; wait 500", value: "'1'",
+            milliseconds: nil,
             without: .settlesBirthsEarly),
-        .init("SET ‖ a later EXPIRE", "0 SET k a; sync; 0 SET k b; 1 PEXPIRE k 300; wait 500", "'b'", nil),
+        .init(
+            "SET ‖ a later EXPIRE", steps: "0 SET k a; sync; 0 SET k b; 1 PEXPIRE k 300; wait 500", value: "'b'",
+            milliseconds: nil),
         .init(
             "RENAME onto a key ‖ EXPIRE of it",
-            "0 SADD k a; 0 SADD l b; sync; 1 PEXPIRE k 300; 0 RENAME l k; wait 500", "set {b}", nil),
+            steps: "0 SADD k a; 0 SADD l b; sync; 1 PEXPIRE k 300; 0 RENAME l k; wait 500", value: "set {b}",
+            milliseconds: nil),
         .init(
             "The new key is deleted too",
-            "0 HSET k f 1; sync; 1 PEXPIRE k 300; 0 DEL k; 0 HSET k g 2; 1<0; 1 HSET k h 3; 0 DEL k; wait 500",
-            "hash {h 3}", nil, without: .keepsOrphanMarks),
+            steps: "0 HSET k f 1; sync; 1 PEXPIRE k 300; 0 DEL k; 0 HSET k g 2; 1<0; 1 HSET k h 3; 0 DEL k; wait 500",
+            value: "hash {h 3}", milliseconds: nil, without: .keepsOrphanMarks),
         .init(
-            "An expired field stays expired", "0 HSET k u 1, PEXPIRE k 300; sync; 1 HSET k r 7; wait 400; 0 HSET k u 2",
-            "hash {u 2}", nil, without: .revivesEndedLives),
+            "An expired field stays expired",
+            steps: "0 HSET k u 1, PEXPIRE k 300; sync; 1 HSET k r 7; wait 400; 0 HSET k u 2",
+            value: "hash {u 2}", milliseconds: nil, without: .revivesEndedLives),
         .init(
             "It stays so when the key is written on",
-            "0 HSET k u 1, PEXPIRE k 300; sync; 1 HSET k r 7; wait 400; 0 HSET k u 2; sync; 1 PEXPIRE k 700",
-            "hash {u 2}", 700),
+            steps: "0 HSET k u 1, PEXPIRE k 300; sync; 1 HSET k r 7; wait 400; 0 HSET k u 2; sync; 1 PEXPIRE k 700",
+            value: "hash {u 2}", milliseconds: 700),
         .init(
-            "Two backlogs of a limiter", "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600", "'1'", 600,
+            "Two backlogs of a limiter", steps: "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600",
+            value: "'1'", milliseconds: 600,
             without: .revivesEndedLives),
         .init(
             "Both regions go on counting in the second backlog",
-            "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600; sync; 0 INCR k; 1 INCR k", "'3'", 600),
+            steps: "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600; sync; 0 INCR k; 1 INCR k",
+            value: "'3'", milliseconds: 600),
         .init(
             "The same after the cut has passed the first backlog",
-            "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600; settle; 0 INCR k; 1 INCR k", "'3'", 600),
+            steps: "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600; settle; 0 INCR k; 1 INCR k",
+            value: "'3'", milliseconds: 600),
         .init(
             "Two backlogs of a limiter in a hash",
-            "0 HINCRBY k f 9, PEXPIRE k 200; wait 300; 1 HINCRBY k f 1, PEXPIRE k 600; sync; 0 HINCRBY k f 1; "
-                + "1 HINCRBY k f 1", "hash {f 3}", 600),
+            steps: "0 HINCRBY k f 9, PEXPIRE k 200; wait 300; 1 HINCRBY k f 1, PEXPIRE k 600; sync; 0 HINCRBY k f 1; "
+                + "1 HINCRBY k f 1", value: "hash {f 3}", milliseconds: 600),
         .init(
             "Two backlogs in a sorted set",
-            "0 ZINCRBY k 9 a, ZADD k 5 b, PEXPIRE k 200; wait 300; 1 ZINCRBY k 1 a, ZADD k 3 c, PEXPIRE k 600",
-            "zset {a 1 c 3}", 600),
+            steps: "0 ZINCRBY k 9 a, ZADD k 5 b, PEXPIRE k 200; wait 300; 1 ZINCRBY k 1 a, ZADD k 3 c, PEXPIRE k 600",
+            value: "zset {a 1 c 3}", milliseconds: 600),
         .init(
             "A longer life joins a new one",
-            "0 HSET k u 1, PEXPIRE k 200; 1<0; 1 PEXPIRE k 2000; wait 300; 2 HSET k n 2, PEXPIRE k 600; sync; "
-                + "1 PEXPIRE k 900", "hash {n 2 u 1}", 900, without: .noSpannedLives),
+            steps: "0 HSET k u 1, PEXPIRE k 200; 1<0; 1 PEXPIRE k 2000; wait 300; 2 HSET k n 2, PEXPIRE k 600; sync; "
+                + "1 PEXPIRE k 900", value: "hash {n 2 u 1}", milliseconds: 900, without: .noSpannedLives),
         .init(
             "An EXPIRE does not bring back what had expired",
-            "0 HSET k a 1; sync; 0 PEXPIRE k 100; wait 200; 1 HSET k b 2; sync; 0 PEXPIRE k 800", "hash {b 2}", 800,
+            steps: "0 HSET k a 1; sync; 0 PEXPIRE k 100; wait 200; 1 HSET k b 2; sync; 0 PEXPIRE k 800",
+            value: "hash {b 2}", milliseconds: 800,
             without: .keepsHiddenParts),
         .init(
-            "The longest EXPIRE wins", "0 HSET k f 1; sync; 0 PEXPIRE k 500; 1 PEXPIRE k 100; wait 200", "hash {f 1}",
-            500),
-        .init("PERSIST wins", "0 SET k a PX 200; sync; 0 PERSIST k; 1 PEXPIRE k 500; wait 600", "'a'", nil),
+            "The longest EXPIRE wins", steps: "0 HSET k f 1; sync; 0 PEXPIRE k 500; 1 PEXPIRE k 100; wait 200",
+            value: "hash {f 1}",
+            milliseconds: 500),
         .init(
-            "A shorter EXPIRE ‖ HSET", "0 HSET k f 1, PEXPIRE k 900; sync; 0 PEXPIRE k 300; 1 HSET k g 2",
-            "hash {f 1 g 2}", 300, without: .keptDeadlinesCompete),
-        .init("The first EXPIRE ‖ INCR", "0 INCR k; sync; 0 PEXPIRE k 600; 1 INCR k", "'2'", 600),
+            "PERSIST wins", steps: "0 SET k a PX 200; sync; 0 PERSIST k; 1 PEXPIRE k 500; wait 600", value: "'a'",
+            milliseconds: nil),
         .init(
-            "Two creators, one EXPIRE", "0 HSET k u 1, PEXPIRE k 600; 1 HSET k s 2", "hash {s 2 u 1}", 600,
+            "A shorter EXPIRE ‖ HSET", steps: "0 HSET k f 1, PEXPIRE k 900; sync; 0 PEXPIRE k 300; 1 HSET k g 2",
+            value: "hash {f 1 g 2}", milliseconds: 300, without: .keptDeadlinesCompete),
+        .init(
+            "The first EXPIRE ‖ INCR", steps: "0 INCR k; sync; 0 PEXPIRE k 600; 1 INCR k", value: "'2'",
+            milliseconds: 600),
+        .init(
+            "Two creators, one EXPIRE", steps: "0 HSET k u 1, PEXPIRE k 600; 1 HSET k s 2", value: "hash {s 2 u 1}",
+            milliseconds: 600,
             without: .needsEveryBirth),
-        .init("SET PX ‖ INCR", "0 INCR k; sync; 0 SET k 10 PX 600; 1 INCR k", "'11'", 600),
-        .init("SET PX loses to SET", "0 SET k a PX 200; 1 SET k b; wait 300", "'b'", nil),
+        .init("SET PX ‖ INCR", steps: "0 INCR k; sync; 0 SET k 10 PX 600; 1 INCR k", value: "'11'", milliseconds: 600),
+        .init("SET PX loses to SET", steps: "0 SET k a PX 200; 1 SET k b; wait 300", value: "'b'", milliseconds: nil),
         .init(
             "An EXPIRE that comes late brings the elements back",
-            "0 SADD k a, PEXPIRE k 100; settle; 2 PEXPIRE k 900; 1<2; wait 200; 1 SADD k b; 0<1; 0 SCARD k",
-            "set {a b}",
-            900),
+            steps: "0 SADD k a, PEXPIRE k 100; settle; 2 PEXPIRE k 900; 1<2; wait 200; 1 SADD k b; 0<1; 0 SCARD k",
+            value: "set {a b}",
+            milliseconds: 900),
     ]
 
     @Test("Every node ends with the documented value and TTL", arguments: stories, [2, 3])

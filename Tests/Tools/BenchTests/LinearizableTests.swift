@@ -26,12 +26,15 @@ struct OrderSearchTests {
     @Test("A read may miss a write that overlaps it, but not one that has ended")
     func staleRead() {
         #expect(
-            isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, start: 5, end: 20, reply: 0)]) == true)
+            isLinearizable(
+                .register, [call(0, .write(1), start: 0, end: 10), call(1, .read, start: 5, end: 20, reply: 0)]) == true
+        )
         #expect(
-            isLinearizable(.register, [call(0, .write(1), 0, 10), call(1, .read, start: 11, end: 20, reply: 0)])
+            isLinearizable(
+                .register, [call(0, .write(1), start: 0, end: 10), call(1, .read, start: 11, end: 20, reply: 0)])
                 == false)
         let goesBack = [
-            call(0, .write(1), 0, 100), call(1, .read, start: 5, end: 10, reply: 1),
+            call(0, .write(1), start: 0, end: 100), call(1, .read, start: 5, end: 10, reply: 1),
             call(2, .read, start: 11, end: 20, reply: 0),
         ]
         #expect(isLinearizable(.register, goesBack) == false)
@@ -61,18 +64,18 @@ struct OrderSearchTests {
             isLinearizable(
                 .queue, [push, call(0, .pop, start: 2, end: 9, reply: 7), call(1, .pop, start: 2, end: 9, reply: 7)])
                 == false)
-        #expect(isLinearizable(.queue, [push, call(1, .pop, 2, 9)]) == false)
+        #expect(isLinearizable(.queue, [push, call(1, .pop, start: 2, end: 9)]) == false)
         let transfer = call(
-            0, .transfer(from: 0, to: 1, amount: 5, allowsDebt: true), start: 0, end: 9, reply: -5, reply: 5, reply: 0)
+            0, .transfer(from: 0, to: 1, amount: 5, allowsDebt: true), start: 0, end: 9, reply: -5, 5, 0)
         #expect(
-            isLinearizable(.accounts, [transfer, call(1, .read, start: 1, end: 8, reply: -5, reply: 0, reply: 0)])
+            isLinearizable(.accounts, [transfer, call(1, .read, start: 1, end: 8, reply: -5, 0, 0)])
                 == false)
     }
 
     @Test("A job that was popped for a disconnected client may return, once")
     func putBack() {
         let calls = [
-            call(0, .push(7), start: 0, end: 1, reply: 7), unknown(1, .pop, 2), call(0, .pop, 3, 4),
+            call(0, .push(7), start: 0, end: 1, reply: 7), unknown(1, .pop, 2), call(0, .pop, start: 3, end: 4),
             call(0, .pop, start: 5, end: 6, reply: 7),
         ]
         #expect(isLinearizable(.queue, calls) == false)
@@ -84,11 +87,11 @@ struct OrderSearchTests {
 
     @Test("A push with an unknown outcome explains an element, once") func unknownPush() {
         let calls = [
-            unknown(0, .push(7), 0), unknown(1, .push(8), 0), call(2, .push(9), start: 1, end: 2, reply: 7, reply: 9),
+            unknown(0, .push(7), 0), unknown(1, .push(8), 0), call(2, .push(9), start: 1, end: 2, reply: 7, 9),
         ]
         #expect(isLinearizable(.queue, calls) == true)
         #expect(
-            isLinearizable(.queue, calls + [call(2, .read, start: 3, end: 4, reply: 7, reply: 9, reply: 7)]) == false)
+            isLinearizable(.queue, calls + [call(2, .read, start: 3, end: 4, reply: 7, 9, 7)]) == false)
     }
 
     @Test("Many clients with many unknown outcomes get a verdict", arguments: [ObjectKind.queue, .accounts, .register])

@@ -62,7 +62,7 @@ public final class ScriptStore: Sendable {
     public let isKilled = Atomic<Bool>(false)
     /// The script on a strong keyspace, once it has run for as long as a loop would allow.
     public let strong = Guarded<(kind: ScriptKind, isKilled: Bool)?>(nil)
-    /// The overdue scripts that this node's clients have sent to strong keyspaces, by lane.
+    /// The overdue scripts that this node's clients have sent to strong keyspaces, by request slot.
     private let overdue = Guarded<[UInt64: LongScript]>([:])
     private let busyThreshold = Atomic<Int64>(0)
     /// The process is shutting down, and no script may delay it.
@@ -151,7 +151,7 @@ public final class ScriptStore: Sendable {
         overdue.withLock { $0.values.min { $0.startMilliseconds < $1.startMilliseconds } }
     }
 
-    public func setOverdueStrong(_ script: LongScript?, lane: UInt64) { overdue.withLock { $0[lane] = script } }
+    public func setOverdueStrong(_ script: LongScript?, slotKey: UInt64) { overdue.withLock { $0[slotKey] = script } }
 
     /// Returns whether a script of this kind was running on a strong keyspace.
     public func killStrong(_ kind: ScriptKind) -> Bool {
