@@ -306,8 +306,7 @@ public final class ForwardingWorld {
                 case .forward(let slotRoute):
                     user.isSuspended = peer.forwarder.append(
                         slotRoute, command: command, arguments: arguments, session: session, reply: reply,
-                        consistency: .local,
-                        executor: &peer.sim.executor)
+                        consistency: .local, executor: &peer.sim.executor)
                 default:
                     if case .run = route { noteRun(arguments, on: peer) }
                     _ = peer.sim.executor.follow(route, command, arguments, reply: reply, session: session)

@@ -40,8 +40,7 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
     public static let all = [
         Self(
             "F4", before: "FUNCTION LOAD old:f0=1", first: "FUNCTION FLUSH; FUNCTION LOAD two:f2=1",
-            second: "FUNCTION LOAD new:f4=2",
-            answers: ["FCALL f0 0": "ERR Function not found", "FCALL f4 0": "2"]),
+            second: "FUNCTION LOAD new:f4=2", answers: ["FCALL f0 0": "ERR Function not found", "FCALL f4 0": "2"]),
         Self(
             "F1", before: "", first: "FUNCTION LOAD REPLACE one:f1=1", second: "FUNCTION LOAD REPLACE one:f1=2",
             answers: ["FCALL f1 0": "2"]),
@@ -79,20 +78,17 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
         Self("X6", before: group, first: "DEL s", second: "XGROUP CREATE s h 0", answers: ["EXISTS s": "0"]),
         Self(
             "both anew", before: group, first: "XGROUP DESTROY s g; XGROUP CREATE s g 0",
-            second: "XGROUP DESTROY s g; XGROUP CREATE s g 0",
-            answers: ["XPENDING s g": "0"]),
+            second: "XGROUP DESTROY s g; XGROUP CREATE s g 0", answers: ["XPENDING s g": "0"]),
         Self(
             "anew and set", before: group, first: "XGROUP DESTROY s g; XGROUP CREATE s g 0",
-            second: "XGROUP SETID s g 0",
-            answers: ["XPENDING s g": "0"]),
+            second: "XGROUP SETID s g 0", answers: ["XPENDING s g": "0"]),
         Self("replaced", before: group, first: "SET s v", second: read, answers: ["GET s": "v"]),
         Self(
             "anew", before: group, first: "DEL s; \(group)", second: read,
             answers: ["XINFO GROUPS s": state(consumers: 0, pending: 0, last: "0-0", read: "", lag: 1)]),
         Self(
             "X7 with CREATE", before: "XADD s 1 f a", first: "XGROUP CREATE s g 0; XGROUP DESTROY s g",
-            second: "XGROUP CREATE s g 0",
-            answers: ["XINFO GROUPS s": ""]),
+            second: "XGROUP CREATE s g 0", answers: ["XINFO GROUPS s": ""]),
         Self(
             "made twice", before: "", first: "XGROUP CREATE s g 0 MKSTREAM", second: "XGROUP CREATE s h 0 MKSTREAM",
             answers: ["XPENDING s g": "0", "XPENDING s h": "0"]),

@@ -204,8 +204,7 @@ final class ForwardedBatch {
 
     private func appendKeyed(
         _ target: Target, command: Command.Reference, arguments: Arguments, flags: ItemFlags,
-        session: UnsafeMutablePointer<Session>, code: inout CodeLookup,
-        executor: inout Executor<some PartitionLocking>
+        session: UnsafeMutablePointer<Session>, code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
     ) {
         var piece = Piece(bytes: body.count..<body.count, target: target, mayWrite: command.pointee.flags.mayWrite)
         let isWatching = session.pointee.spread.watch != nil || session.pointee.isWatching

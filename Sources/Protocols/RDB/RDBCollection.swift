@@ -135,8 +135,7 @@ public struct RDBCollectionForm: Sendable {
     }
 
     private func readElements<Failure: Error>(
-        _ parts: inout NameList, length: () throws(Failure) -> Int,
-        string: (inout ByteBuffer) throws(Failure) -> Void,
+        _ parts: inout NameList, length: () throws(Failure) -> Int, string: (inout ByteBuffer) throws(Failure) -> Void,
         bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     ) throws(Failure) -> Bool {
         var part = ByteBuffer(capacity: 256)

@@ -17,7 +17,7 @@ extension Double {
         guard text.count > 0, text.count <= 17 else { return nil }
         let isNegative = text.start[0] == UInt8(ascii: "-")
         let first = isNegative ? 1 : 0
-        var magnitude = 0 as UInt64
+        var magnitude: UInt64 = 0
         var point = -1
         for index in first..<text.count {
             let digit = text.start[index] &- 48

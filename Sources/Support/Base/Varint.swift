@@ -107,8 +107,8 @@ public struct ByteReader {
 
     @inline(never)
     private mutating func longVarint() -> UInt64 {
-        var value = 0 as UInt64
-        var shift = 0 as UInt64
+        var value: UInt64 = 0
+        var shift: UInt64 = 0
         var at = offset
         while at < bytes.count {
             let next = bytes.start[at]

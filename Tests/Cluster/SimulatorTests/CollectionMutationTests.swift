@@ -29,16 +29,13 @@
         static let rules = [
             Rule(
                 "a DEL that comes early is remembered", faults: .noPendingClear,
-                steps: "0 HSET k f v; 0>1; 1 DEL k; 1>2", question: "EXISTS k",
-                answer: "0"),
+                steps: "0 HSET k f v; 0>1; 1 DEL k; 1>2", question: "EXISTS k", answer: "0"),
             Rule(
                 "an SREM that comes early is remembered", faults: .noPendingClear,
-                steps: "0 SADD k a b; 0>1; 1 SREM k a; 1>2",
-                question: "SMEMBERS k", answer: "b"),
+                steps: "0 SADD k a b; 0>1; 1 SREM k a; 1>2", question: "SMEMBERS k", answer: "b"),
             Rule(
                 "an LTRIM waits for the pushes it saw", faults: .noPendingClear,
-                steps: "0 RPUSH k a b c; 0>1; 1 LTRIM k 2 2; 1>2",
-                question: "LRANGE k 0 -1", answer: "c"),
+                steps: "0 RPUSH k a b c; 0>1; 1 LTRIM k 2 2; 1>2", question: "LRANGE k 0 -1", answer: "c"),
             Rule(
                 "an LSET waits for the push it changes", faults: .noPendingClear,
                 steps: "0 RPUSH k a b; 0>1; 1 LSET k 0 x; 1 LPOP k; 1>2", question: "LRANGE k 0 -1", answer: "b"),
@@ -48,8 +45,7 @@
                 answer: "1"),
             Rule(
                 "a write to one type removes the other", faults: .keepsOtherTypes,
-                steps: "1 SADD k a; 0 HSET k f v; sync; 0 HDEL k f",
-                question: "EXISTS k", answer: "0"),
+                steps: "1 SADD k a; 0 HSET k f v; sync; 0 HDEL k f", question: "EXISTS k", answer: "0"),
             Rule(
                 "settling does not change which type shows", faults: .settlesContested,
                 steps: "0 SET k v; 1 SADD k a; 0 EXPIRE k 9000; sync; settle", question: "TYPE k", answer: "set"),

@@ -98,31 +98,24 @@ extension Regions {
     static let stories: [LifetimeStory] = [
         .init(
             "DEL ‖ INCR keeps the TTL", steps: "0 INCR k, PEXPIRE k 600; sync; 0 DEL k; 1 INCR k; sync; 0 INCR k",
-            value: "'2'", milliseconds: 600,
-            without: .noKeptDeadline),
+            value: "'2'", milliseconds: 600, without: .noKeptDeadline),
         .init(
             "DEL ‖ HSET keeps the TTL", steps: "0 HSET k u 1; 0 PEXPIRE k 600; settle; 0 DEL k; 1 HSET k t 2",
-            value: "hash {t 2}",
-            milliseconds: 600,
-            without: .noKeptDeadline),
+            value: "hash {t 2}", milliseconds: 600, without: .noKeptDeadline),
         .init(
             "DEL ‖ APPEND keeps the TTL", steps: "0 SET k a PX 600; settle; 0 DEL k; 1 APPEND k b", value: "'b'",
             milliseconds: 600),
         .init(
             "An INCR outlives a shorter EXPIRE",
-            steps: "0 INCR k, PEXPIRE k 900; sync; 0 PEXPIRE k 50; wait 90; 1 INCR k",
-            value: "'1'",
-            milliseconds: 900),
+            steps: "0 INCR k, PEXPIRE k 900; sync; 0 PEXPIRE k 50; wait 90; 1 INCR k", value: "'1'", milliseconds: 900),
         .init(
             "A DEL saw only the later EXPIRE",
             steps: "1 HSET k u 1, PEXPIRE k 600; 2<1; 2 HSET k v 2, PEXPIRE k 700; 0<2; 0 DEL k", value: "hash {u 1}",
-            milliseconds: 600,
-            without: .expireRemovesKept),
+            milliseconds: 600, without: .expireRemovesKept),
         .init(
             "EXPIRE ‖ DEL, then a new hash",
             steps: "0 HSET k f 1; settle; 1 PEXPIRE k 300; 0 DEL k; 0 HSET k g 2; sync; wait 500", value: "hash {g 2}",
-            milliseconds: nil,
-            without: .ignoresBirths),
+            milliseconds: nil, without: .ignoresBirths),
         .init(
             "EXPIRE ‖ DEL, then a new list that is written on",
             steps: "0 RPUSH k a; settle; 1 PEXPIRE k 300; 0 DEL k; 0 RPUSH k b; sync; 0 RPUSH k c; wait 500",
@@ -131,8 +124,7 @@ extension Regions {
         .init(
             "DEL and a new counter ‖ a later EXPIRE",
             steps: "0 INCRBY k 5; sync; 0 DEL k; 0 INCR k; beat; 1 PEXPIRE k 300; settle; wait 500", value: "'1'",
-            milliseconds: nil,
-            without: .settlesBirthsEarly),
+            milliseconds: nil, without: .settlesBirthsEarly),
         .init(
             "SET ‖ a later EXPIRE", steps: "0 SET k a; sync; 0 SET k b; 1 PEXPIRE k 300; wait 500", value: "'b'",
             milliseconds: nil),
@@ -154,8 +146,7 @@ extension Regions {
             value: "hash {u 2}", milliseconds: 700),
         .init(
             "Two backlogs of a limiter", steps: "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600",
-            value: "'1'", milliseconds: 600,
-            without: .revivesEndedLives),
+            value: "'1'", milliseconds: 600, without: .revivesEndedLives),
         .init(
             "Both regions go on counting in the second backlog",
             steps: "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600; sync; 0 INCR k; 1 INCR k",
@@ -179,12 +170,10 @@ extension Regions {
         .init(
             "An EXPIRE does not bring back what had expired",
             steps: "0 HSET k a 1; sync; 0 PEXPIRE k 100; wait 200; 1 HSET k b 2; sync; 0 PEXPIRE k 800",
-            value: "hash {b 2}", milliseconds: 800,
-            without: .keepsHiddenParts),
+            value: "hash {b 2}", milliseconds: 800, without: .keepsHiddenParts),
         .init(
             "The longest EXPIRE wins", steps: "0 HSET k f 1; sync; 0 PEXPIRE k 500; 1 PEXPIRE k 100; wait 200",
-            value: "hash {f 1}",
-            milliseconds: 500),
+            value: "hash {f 1}", milliseconds: 500),
         .init(
             "PERSIST wins", steps: "0 SET k a PX 200; sync; 0 PERSIST k; 1 PEXPIRE k 500; wait 600", value: "'a'",
             milliseconds: nil),
@@ -196,15 +185,13 @@ extension Regions {
             milliseconds: 600),
         .init(
             "Two creators, one EXPIRE", steps: "0 HSET k u 1, PEXPIRE k 600; 1 HSET k s 2", value: "hash {s 2 u 1}",
-            milliseconds: 600,
-            without: .needsEveryBirth),
+            milliseconds: 600, without: .needsEveryBirth),
         .init("SET PX ‖ INCR", steps: "0 INCR k; sync; 0 SET k 10 PX 600; 1 INCR k", value: "'11'", milliseconds: 600),
         .init("SET PX loses to SET", steps: "0 SET k a PX 200; 1 SET k b; wait 300", value: "'b'", milliseconds: nil),
         .init(
             "An EXPIRE that comes late brings the elements back",
             steps: "0 SADD k a, PEXPIRE k 100; settle; 2 PEXPIRE k 900; 1<2; wait 200; 1 SADD k b; 0<1; 0 SCARD k",
-            value: "set {a b}",
-            milliseconds: 900),
+            value: "set {a b}", milliseconds: 900),
     ]
 
     @Test("Every node ends with the documented value and TTL", arguments: stories, [2, 3])

@@ -160,7 +160,6 @@ final class ToyRunner {
             .propose(
                 Proposal(
                     ballot: ballot, payload: payload, needsRound: request.kind != .localRead,
-                    replies: [message(.reply)],
-                    notices: request.number % 4 == 0 ? [message(.notice)] : [])))
+                    replies: [message(.reply)], notices: request.number % 4 == 0 ? [message(.notice)] : [])))
     }
 }

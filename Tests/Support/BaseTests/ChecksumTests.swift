@@ -16,7 +16,7 @@ import Testing
     func slotLengths() {
         var random = SeededRandom(seed: 4)
         var bytes = [UInt8]()
-        var expected = 0 as UInt16
+        var expected: UInt16 = 0
         for _ in 0..<40 {
             #expect(bytes.withView { crc16($0) } == expected, "\(bytes.count) bytes")
             bytes.append(UInt8(truncatingIfNeeded: random.next()))

@@ -9,8 +9,7 @@ import Testing
     ) throws -> (settings: Settings, warnings: [String], notes: [String]) {
         try Settings.load(
             flags: ParsedArguments(["serve"] + line.split(separator: " ").map(String.init)).options,
-            environment: environment,
-            file: json.map { ConfigurationFile(path: "c.json", text: $0) })
+            environment: environment, file: json.map { ConfigurationFile(path: "c.json", text: $0) })
     }
 
     @Test("Each spelling has one row, and hides none of a2's own") func table() {

@@ -169,8 +169,7 @@ extension PartitionDraft {
                 guard old.hasHistories(after: partition.pointee.settleCut) || dependencies != nil else { return }
                 let new = partition.pointee.makeCollection(
                     old.pointee.type, database: flush.database, key: slot.entry.key,
-                    hash: partition.pointee.hash(of: slot.entry.key),
-                    access: slot.entry.access)
+                    hash: partition.pointee.hash(of: slot.entry.key), access: slot.entry.access)
                 partition.pointee.touch(new)
                 new.pointee.mayHaveHistories = true
                 if old.pointee.mayHaveMarks { new.pointee.mayHaveMarks = true }

@@ -53,8 +53,7 @@ extension Partition {
     /// Frees an expired key if it is causally stable. Nothing is replicated, because every node does the same.
     @inline(never)
     mutating func reclaimExpired(
-        at position: SlotPosition, table: UnsafeMutablePointer<Table>, hash: UInt64,
-        context: inout ExecutionContext
+        at position: SlotPosition, table: UnsafeMutablePointer<Table>, hash: UInt64, context: inout ExecutionContext
     ) {
         if position.entry.kind == .collection, !position.entry.isClosed, position.entry.collection.pointee.isTouched {
             return

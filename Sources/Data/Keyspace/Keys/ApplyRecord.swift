@@ -129,8 +129,7 @@ extension KeyHandle {
     /// SET and DEL of a marked value.
     @inline(never)
     private func replaceMarked<Author: Observation>(
-        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?,
-        block: CountedBlock?
+        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?, block: CountedBlock?
     ) -> Bool {
         let author = copy author
         guard let entry = position?.entry, record.clears, !record.increments, record.resetCount == 0,
@@ -212,8 +211,7 @@ extension KeyHandle {
     /// The remaining cases: converting a number to a counter, starting a run, and applying resets.
     @inline(never)
     private func applyToCounter<Author: Observation>(
-        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?,
-        block: CountedBlock?
+        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?, block: CountedBlock?
     ) -> Bool {
         let settleCut = partition.pointee.settleCut
         if let entry = position?.entry, entry.hasDeadline, partition.pointee.hasSettledPast(entry) { return false }

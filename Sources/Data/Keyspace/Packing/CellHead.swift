@@ -108,7 +108,7 @@ struct CellHead {
         at += stride
         if byte < 128 { return byte }
         var number = byte & 127
-        var shift = 7 as UInt64
+        var shift: UInt64 = 7
         repeat {
             byte = UInt64(at[backwards ? -1 : 0])
             at += stride

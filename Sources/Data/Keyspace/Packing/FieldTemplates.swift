@@ -60,7 +60,7 @@ struct FieldTemplates {
     /// Adds the template if it is new and there is room.
     private mutating func number(of template: ByteView) -> UInt32? {
         var offset = 0
-        var number = 1 as UInt32
+        var number: UInt32 = 1
         while offset < bytes.count {
             if self.template(at: offset) == template { return number }
             offset += 1 + Int(bytes[offset])

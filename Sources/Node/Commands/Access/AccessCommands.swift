@@ -73,8 +73,7 @@ let accessCommands: [Command] = [
                 handler: aclSetUser),
             row(
                 "USERS", arity: 2, flags: flags, arguments: "", summary: "Names the users that this node knows.",
-                complexity: "O(N) for N users.",
-                handler: aclUsers),
+                complexity: "O(N) for N users.", handler: aclUsers),
             row(
                 "WHOAMI", arity: 2, flags: [.noScript, .loading, .stale], arguments: "",
                 summary: "Names the user that this connection is logged in as.", handler: aclWhoAmI),

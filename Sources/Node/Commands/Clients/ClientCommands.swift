@@ -50,12 +50,10 @@ let clientCommands: [Command] = [
             ),
             row(
                 "HELP", arity: 2, flags: [.loading, .stale], since: "5.0.0",
-                summary: "Lists the subcommands with their arguments.",
-                handler: clientHelp),
+                summary: "Lists the subcommands with their arguments.", handler: clientHelp),
             row(
                 "ID", arity: 2, flags: own, since: "5.0.0",
-                summary: "Reports the number that identifies this connection on this node.",
-                handler: clientID),
+                summary: "Reports the number that identifies this connection on this node.", handler: clientID),
             row(
                 "INFO", arity: 2, flags: own, since: "6.2.0", complexity: "O(N) for N connections to this node.",
                 tips: "nondeterministic_output",

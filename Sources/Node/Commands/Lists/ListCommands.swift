@@ -21,12 +21,10 @@ let listCommands: [Command] = [
         since: "1.0.0", end: .right),
     push(
         "LPUSHX", summary: "Works like LPUSH, but does nothing and replies 0 if the key is missing.", since: "2.2.0",
-        end: .left,
-        needsList: true),
+        end: .left, needsList: true),
     push(
         "RPUSHX", summary: "Works like RPUSH, but does nothing and replies 0 if the key is missing.", since: "2.2.0",
-        end: .right,
-        needsList: true),
+        end: .right, needsList: true),
     pop(
         "LPOP",
         "Takes one element, or up to count, from the head of a list. An empty list ceases to exist.",

@@ -21,8 +21,7 @@ let functionCommands: [Command] = [
         subcommands: [
             row(
                 "DELETE", arity: 3, flags: reads.union(.write), arguments: "library-name",
-                summary: "Removes the named library from all nodes.", conflict: removal,
-                handler: delete),
+                summary: "Removes the named library from all nodes.", conflict: removal, handler: delete),
             row(
                 "DUMP", arity: 2, flags: reads, arguments: "",
                 summary: "Exports the source of every library in the format that FUNCTION RESTORE reads.",
@@ -30,8 +29,7 @@ let functionCommands: [Command] = [
             row(
                 "FLUSH", arity: -2, flags: reads.union(.write), arguments: "[ASYNC | SYNC]",
                 summary: "Removes every library from all nodes. ASYNC and SYNC behave the same.",
-                complexity: "O(N) for N libraries.", conflict: removal,
-                handler: flush),
+                complexity: "O(N) for N libraries.", conflict: removal, handler: flush),
             row(
                 "HELP", arity: 2, flags: [.loading, .stale], arguments: "",
                 summary: "Lists the subcommands with their arguments.", conflict: "", handler: help),
@@ -56,8 +54,7 @@ let functionCommands: [Command] = [
             row(
                 "STATS", arity: 2, flags: [.noScript, .allowBusy], arguments: "",
                 summary: "Shows the long-running function, if any, and counts the libraries and functions.",
-                conflict: "",
-                handler: statistics),
+                conflict: "", handler: statistics),
         ])
 ]
 

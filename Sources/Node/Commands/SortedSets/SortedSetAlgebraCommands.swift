@@ -26,26 +26,22 @@ let sortedSetAlgebraCommands: [Command] =
         reading(
             "ZDIFF",
             summary: "Lists the members of the first input that occur in none of the others, ordered by score.",
-            complexity: differenceComplexity,
-            arguments: "numkeys key [key ...] [WITHSCORES]", operation: .difference),
+            complexity: differenceComplexity, arguments: "numkeys key [key ...] [WITHSCORES]", operation: .difference),
         storing(
             "ZUNIONSTORE", summary: "Replaces the destination with the result of ZUNION and replies with its size.",
-            since: "2.0.0",
-            complexity: sumComplexity,
+            since: "2.0.0", complexity: sumComplexity,
             arguments:
                 "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
             operation: .union),
         storing(
             "ZINTERSTORE", summary: "Replaces the destination with the result of ZINTER and replies with its size.",
-            since: "2.0.0",
-            complexity: intersectionComplexity,
+            since: "2.0.0", complexity: intersectionComplexity,
             arguments:
                 "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
             operation: .intersection),
         storing(
             "ZDIFFSTORE", summary: "Replaces the destination with the result of ZDIFF and replies with its size.",
-            since: "6.2.0",
-            complexity: differenceComplexity,
+            since: "6.2.0", complexity: differenceComplexity,
             arguments: "destination numkeys key [key ...]", operation: .difference),
         Command(
             name: "ZINTERCARD", arity: -3, flags: [.readOnly, .movableKeys],

@@ -28,33 +28,27 @@ let sortedSetRangeCommands: [Command] = [
         conflict: storeConflict, handler: store),
     old(
         "ZREVRANGE", summary: "Reads the members between two ranks, highest score first, like ZRANGE with REV.",
-        since: "1.2.0",
-        arguments: "key start stop [WITHSCORES]", kind: .places, reversed: true),
+        since: "1.2.0", arguments: "key start stop [WITHSCORES]", kind: .places, reversed: true),
     old(
         "ZRANGEBYSCORE", summary: "Reads the members between two scores, lowest first, like ZRANGE with BYSCORE.",
-        since: "1.0.5",
-        arguments: "key min max [WITHSCORES] [LIMIT offset count]", kind: .scores, reversed: false),
+        since: "1.0.5", arguments: "key min max [WITHSCORES] [LIMIT offset count]", kind: .scores, reversed: false),
     old(
         "ZREVRANGEBYSCORE",
         summary: "Reads the members between two scores, highest first, like ZRANGE with BYSCORE and REV.",
-        since: "2.2.0",
-        arguments: "key max min [WITHSCORES] [LIMIT offset count]", kind: .scores, reversed: true),
+        since: "2.2.0", arguments: "key max min [WITHSCORES] [LIMIT offset count]", kind: .scores, reversed: true),
     old(
         "ZRANGEBYLEX",
         summary: "Reads the members between two names in byte order, like ZRANGE with BYLEX. All scores must be equal.",
-        since: "2.8.9",
-        arguments: "key min max [LIMIT offset count]", kind: .names, reversed: false),
+        since: "2.8.9", arguments: "key min max [LIMIT offset count]", kind: .names, reversed: false),
     old(
         "ZREVRANGEBYLEX",
         summary:
             "Reads the members between two names in descending byte order, like ZRANGE with BYLEX and REV. All scores must be equal.",
-        since: "2.8.9",
-        arguments: "key max min [LIMIT offset count]", kind: .names, reversed: true),
+        since: "2.8.9", arguments: "key max min [LIMIT offset count]", kind: .names, reversed: true),
     count("ZCOUNT", summary: "Reports how many members lie between two scores.", since: "2.0.0", kind: .scores),
     count(
         "ZLEXCOUNT", summary: "Reports how many members lie between two names in byte order. All scores must be equal.",
-        since: "2.8.9",
-        kind: .names),
+        since: "2.8.9", kind: .names),
     removal(
         "ZREMRANGEBYRANK",
         summary: "Deletes the members between two ranks and replies with their number.",
@@ -97,8 +91,7 @@ private func count(
 }
 
 private func removal(
-    _ name: StaticString, summary: StaticString, since: StaticString, arguments: StaticString,
-    kind: MemberRange.Kind
+    _ name: StaticString, summary: StaticString, since: StaticString, arguments: StaticString, kind: MemberRange.Kind
 ) -> Command {
     Command(
         name: name, arity: 4, flags: [.write], keys: [.one("RW DELETE")], arguments: arguments, summary: summary,

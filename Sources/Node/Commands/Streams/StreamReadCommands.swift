@@ -203,8 +203,7 @@ private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
 extension Invocation {
     /// Returns whether any entry was delivered to the consumer.
     fileprivate func handOut(
-        from group: GroupHandle, fresh: StreamClaim, request: ReadRequest, turns: Turns?,
-        streams: inout StreamsReply
+        from group: GroupHandle, fresh: StreamClaim, request: ReadRequest, turns: Turns?, streams: inout StreamsReply
     ) -> Bool {
         let idle =
             request.claimMilliseconds.map { longestIdle(in: group, milliseconds: $0, limit: request.limit) } ?? []

@@ -57,7 +57,7 @@ extension Executor {
         session: UnsafeMutablePointer<Session>, scriptTicksAtStart: UInt64? = nil
     ) -> HostRequest? {
         var partition = -1
-        var hash = 0 as UInt64
+        var hash: UInt64 = 0
         if command.pointee.hasSingleKey {
             partition = partitions.index(of: arguments[command.pointee.firstKey])
             hash = partitions[partition].pointee.hash(of: arguments[command.pointee.firstKey])

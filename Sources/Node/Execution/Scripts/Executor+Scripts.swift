@@ -139,8 +139,7 @@ extension Executor {
     }
 
     private mutating func run(
-        _ code: CompiledCode, script: ScriptCall, call: borrowing Invocation, host: ScriptRun,
-        lua: ScriptState
+        _ code: CompiledCode, script: ScriptCall, call: borrowing Invocation, host: ScriptRun, lua: ScriptState
     ) throws(CommandError) {
         let isHosted = call.session.strong.isHosted
         let isShort =

@@ -151,7 +151,7 @@ struct Batch: ~Copyable {
     /// Returns whether consecutive commands have the same key.
     @inline(__always)
     private borrowing func prefetchBuckets(_ count: Int, _ database: Int, _ partitions: PartitionArray) -> Bool {
-        var previous = 0 as UInt64
+        var previous: UInt64 = 0
         var isRepeated = false
         for index in 0..<count where prepared[index].partition >= 0 {
             let partition = partitions[prepared[index].partition]
@@ -213,8 +213,7 @@ struct Batch: ~Copyable {
     /// The fast path for MULTI, EXEC and the commands between them. Returns false if it does not apply.
     @inline(__always)
     private borrowing func runInTransaction(
-        _ item: Prepared, arguments: Arguments, slot: Int, connection: UnsafeMutablePointer<Connection>,
-        loop: EventLoop
+        _ item: Prepared, arguments: Arguments, slot: Int, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Bool {
         guard let command = item.command, item.partition >= 0 || command.pointee.flags.contains(.notQueued),
             let effect = loop.executor.followPlainTransaction(

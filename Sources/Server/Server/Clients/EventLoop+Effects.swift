@@ -18,8 +18,7 @@ extension EventLoop {
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
     func runSlowPath(
-        _ found: Command.Reference?, arguments: Arguments, slot: Int,
-        connection: UnsafeMutablePointer<Connection>
+        _ found: Command.Reference?, arguments: Arguments, slot: Int, connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
         let session = connection.session
         let reply = connection.reply

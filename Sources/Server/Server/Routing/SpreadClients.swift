@@ -66,8 +66,7 @@ final class SpreadClients {
     /// The fast paths for a command with one key: its partition has its home here, or it joins an open batch.
     @inline(never)
     func runAtHome(
-        _ item: Batch.Prepared, arguments: Arguments, slot: Int,
-        connection: UnsafeMutablePointer<Connection>,
+        _ item: Batch.Prepared, arguments: Arguments, slot: Int, connection: UnsafeMutablePointer<Connection>,
         loop: EventLoop
     ) -> Bool {
         guard !wasLoading, let command = item.command, item.partition >= 0, SlotRoute.followsKey(command),

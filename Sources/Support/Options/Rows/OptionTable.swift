@@ -134,8 +134,7 @@ public enum OptionTable {
             summary: "Idle seconds after which a client is disconnected. 0 disables the timeout."),
         OptionRow(
             .maxclients, section: "network", kind: .integer(1...Int(UInt32.max)), defaultText: "10000",
-            changeable: true,
-            summary: "Maximum number of connected clients."),
+            changeable: true, summary: "Maximum number of connected clients."),
         OptionRow(
             .threads, section: "network", kind: .integer(0...256), defaultText: "0",
             summary: "Number of event loop threads. 0 starts one per core."
@@ -323,8 +322,7 @@ public enum OptionTable {
             summary: "Whether clients must present a certificate. With auto they must if a CA is configured."),
         OptionRow(
             .tlsAuthClientsUser, section: "tls", kind: .choice(["off", "cn", "uri"]), defaultText: "off",
-            changeable: true,
-            summary: "Authenticate a client as the ACL user named in this field of its certificate."),
+            changeable: true, summary: "Authenticate a client as the ACL user named in this field of its certificate."),
         OptionRow(
             .tlsProtocols, section: "tls", kind: .text, defaultText: "", changeable: true,
             summary: "Allowed protocol versions: TLSv1.2, TLSv1.3, or by default both."),
@@ -350,8 +348,7 @@ public enum OptionTable {
             summary: "Eviction policy at maxmemory. An eviction deletes the key on all nodes."),
         OptionRow(
             .maxmemorySamples, section: "memory", kind: .integer(1...Int(Int32.max)), defaultText: "5",
-            changeable: true,
-            summary: "Number of keys sampled for each eviction."),
+            changeable: true, summary: "Number of keys sampled for each eviction."),
         OptionRow(
             .lfuLogFactor, section: "memory", kind: .integer(natural), defaultText: "10", changeable: true,
             summary: "Higher values make the LFU access counter of a key grow more slowly."),
@@ -376,8 +373,7 @@ public enum OptionTable {
                 "Directory for the write-ahead log, the snapshots and the node's identity. Created if it is missing."),
         OptionRow(
             .fsync, section: "persistence", kind: .choice(["always", "everysec", "no"]), defaultText: "everysec",
-            alias: "appendfsync",
-            changeable: true,
+            alias: "appendfsync", changeable: true,
             summary: "When to sync the write-ahead log: before each reply, every second, or only every few seconds "
                 + "with no write waiting for it."),
         OptionRow(
@@ -445,8 +441,7 @@ public enum OptionTable {
                 "Maximum size of one argument from a client. Replicated values are accepted up to 512 MB regardless."),
         OptionRow(
             .clientQueryBufferLimit, section: "server", kind: .bytes(1 << 20...Int.max), defaultText: "1gb",
-            changeable: true,
-            summary: "Maximum size of a client's unprocessed input."),
+            changeable: true, summary: "Maximum size of a client's unprocessed input."),
         OptionRow(
             .clientOutputBufferLimit, section: "server", kind: .outputLimits,
             defaultText: "normal 0 0 0 slave 256mb 64mb 60 pubsub 32mb 8mb 60", changeable: true,
@@ -458,8 +453,7 @@ public enum OptionTable {
             summary: "Allow clients to run Lua scripts."),
         OptionRow(
             .scriptMemoryMax, section: "server", kind: .bytes(1 << 20...Int.max), defaultText: "256mb",
-            changeable: true,
-            summary: "Memory limit for the Lua scripts of each thread."),
+            changeable: true, summary: "Memory limit for the Lua scripts of each thread."),
         OptionRow(
             .scriptTimeLimit, section: "server", kind: .integer(0...natural.upperBound), defaultText: "60000",
             changeable: true,
@@ -468,8 +462,7 @@ public enum OptionTable {
         ),
         OptionRow(
             .busyReplyThreshold, section: "server", kind: .integer(0...natural.upperBound), defaultText: "5000",
-            alias: "lua-time-limit",
-            changeable: true,
+            alias: "lua-time-limit", changeable: true,
             summary: "Milliseconds that a script may run before PING and commands that need its keys fail with BUSY."),
         OptionRow(
             .quotaWait, section: "server", kind: .integer(0...3_600_000), defaultText: "300", changeable: true,
@@ -530,8 +523,7 @@ public enum OptionTable {
                 + "several writing nodes, ordered for all streams, eager for none."),
         OptionRow(
             .streamOrderedWait, section: "server", kind: .integer(0...natural.upperBound), defaultText: "5000",
-            changeable: true,
-            summary: "Milliseconds that an ordered XREAD waits for an unreachable peer."),
+            changeable: true, summary: "Milliseconds that an ordered XREAD waits for an unreachable peer."),
         OptionRow(
             .streamIDMPDuration, section: "server", kind: .integer(1...86_400), defaultText: "100", changeable: true,
             summary:
@@ -564,20 +556,17 @@ public enum OptionTable {
             summary: "Record requests of at least this many bytes in COMMANDLOG. 0 records all, and -1 none."),
         OptionRow(
             .largeRequestLogLength, section: "monitoring", kind: .integer(0...Int.max), defaultText: "128",
-            changeable: true,
-            summary: "Maximum number of large requests in COMMANDLOG."),
+            changeable: true, summary: "Maximum number of large requests in COMMANDLOG."),
         OptionRow(
             .largeReplyBytes, section: "monitoring", kind: .integer(-1...Int.max), defaultText: "-1", changeable: true,
             summary: "Record commands whose reply has at least this many bytes in COMMANDLOG. Measuring slows every "
                 + "command a little. -1 records none."),
         OptionRow(
             .largeReplyLogLength, section: "monitoring", kind: .integer(0...Int.max), defaultText: "128",
-            changeable: true,
-            summary: "Maximum number of large replies in COMMANDLOG."),
+            changeable: true, summary: "Maximum number of large replies in COMMANDLOG."),
         OptionRow(
             .logLevel, section: "logging", kind: .choice(["trace", "debug", "info", "notice", "warning", "error"]),
-            defaultText: "notice",
-            alias: "loglevel", changeable: true, summary: "Minimum severity of log messages."),
+            defaultText: "notice", alias: "loglevel", changeable: true, summary: "Minimum severity of log messages."),
         OptionRow(
             .logFormat, section: "logging", kind: .choice(["auto", "pretty", "json", "plain"]), defaultText: "auto",
             summary: "Format of log messages. With auto it is plain under the systemd journal, and pretty otherwise."),

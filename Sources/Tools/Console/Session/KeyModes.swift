@@ -139,8 +139,7 @@ enum KeyModes {
     private static func superlative(_ measure: Measure) -> String { measure == .frequency ? "Most used" : "Largest" }
 
     private static func note(
-        _ tally: inout Tally, type: String, key: [UInt8], size: Int64, measure: Measure,
-        session: ConsoleSession
+        _ tally: inout Tally, type: String, key: [UInt8], size: Int64, measure: Measure, session: ConsoleSession
     ) {
         guard tally.add(size, key, keeping: measure == .frequency ? 16 : 5) else { return }
         if session.isTerminalOutput, session.settings.format == nil, !session.settings.isQuiet {
