@@ -108,7 +108,7 @@ import Testing
         for client in clients { #expect(try poll(forSeconds: 30) { try hasRoundTrip(client) }) }
         for directory in directories { _ = try directory.write("0", to: "offset") }
         for (number, client) in clients.enumerated() {
-            // Whose clock is set back later leads the other's until then, and takes no writes.
+            // The node whose clock is set back later leads the other until then, and rejects writes.
             #expect(try poll(forSeconds: 30) { try client.call("SET", "after:\(number)", "1") == .ok })
             let isThere = try poll(forSeconds: 30) {
                 try clients[1 - number].call("GET", "after:\(number)").string == "1"

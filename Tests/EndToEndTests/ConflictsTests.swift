@@ -77,7 +77,7 @@ extension EndToEnd {
             }
         }
 
-        @Test("What real nodes wrote while they were parted comes out as the table says", arguments: [2, 3])
+        @Test("Writes of real nodes during a network partition merge as the table says", arguments: [2, 3])
         func table(size: Int) throws {
             let rows = Conflict.all.filter { size >= $0.nodeCount }
             try run(rows.filter { !$0.isAlone }, size: size)

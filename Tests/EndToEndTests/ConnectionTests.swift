@@ -68,7 +68,7 @@ extension EndToEnd {
             #expect(try admin.receiveToEnd().isEmpty)
         }
 
-        @Test("What a transaction lists comes in the protocol it was asked in", arguments: ["LIST", "INFO"])
+        @Test("A listing in a transaction comes in the protocol it was asked in", arguments: ["LIST", "INFO"])
         func listBeforeHello(word: String) throws {
             let pair = try ServerPair()
             let answers = try [pair.oracle, pair.subject].map { server in

@@ -6,7 +6,7 @@ import Testing
 extension EndToEnd {
     @Suite struct DropIn {
         @Test(
-            "What was set up for Redis works with a2",
+            "A setup for Redis works with a2",
             arguments: [
                 "sentinel_clients", "sentinel_pair", "sentinel_port", "debian_file", "directives", "dump_at_start",
                 "unix_socket",

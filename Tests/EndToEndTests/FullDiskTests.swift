@@ -174,7 +174,7 @@ import Testing
         peer.end(SIGKILL)
     }
 
-    @Test("What peers send while the disk is full waits, whatever its size, and nothing of it is lost")
+    @Test("Data that peers send while the disk is full waits, whatever its size, and nothing of it is lost")
     func fullBesidePeer() throws {
         let directory = try TemporaryDirectory()
         let peerDirectory = try TemporaryDirectory()

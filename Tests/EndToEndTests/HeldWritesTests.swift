@@ -187,7 +187,7 @@ import Testing
         peer.end(SIGTERM)
     }
 
-    @Test("What one turn writes may be more than the backlog holds: the log's reader is fetched", arguments: [1, 2])
+    @Test("One turn may write more than the backlog holds: the log's reader is woken", arguments: [1, 2])
     func turnLargerThanBacklog(threads: Int) throws {
         let directory = try TemporaryDirectory()
         let server = try DurableServer(

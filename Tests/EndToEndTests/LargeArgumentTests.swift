@@ -12,7 +12,7 @@ extension EndToEnd {
             try client.send(raw: bytes("\r\n"))
         }
 
-        @Test("What clients announce costs nothing, and what the system has no memory for is refused")
+        @Test("Announced lengths cost no memory, and arguments that cannot be allocated are refused")
         func systemLimit() throws {
             let server = try startSubject(.init(threads: 1))
             // The table of the key's partition is there before the limit is.

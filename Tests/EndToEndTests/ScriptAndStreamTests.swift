@@ -72,7 +72,7 @@ extension EndToEnd {
             }
         }
 
-        @Test("What has broken other servers is an error here") func hostile() throws {
+        @Test("Input that has broken other servers is an error here") func hostile() throws {
             let server = try startSubject(
                 .init(settings: [("script-time-limit", "200"), ("script-memory-max", "16mb")]))
             let client = try server.connect()

@@ -31,7 +31,7 @@ extension EndToEnd {
         }
 
         @Test(
-            "What no server should send is refused",
+            "A reply that no server should send is refused",
             arguments: [
                 ":01\r\n", ":+1\r\n", ":\r\n", ":1 \r\n", "$-2\r\n", "$1\r\nab\r\n", "*-2\r\n", "?\r\n", "+a\rb\r\n",
                 "_x\r\n",

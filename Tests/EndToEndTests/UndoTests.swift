@@ -168,7 +168,7 @@ extension EndToEnd {
             #expect(try client.call("EXISTS", "{a}lost", "{b}kept") == .integer(2))
         }
 
-        @Test("What cannot be undone is said, and nothing changes")
+        @Test("An impossible undo is reported, and nothing changes")
         func refusals() throws {
             let directory = try TemporaryDirectory()
             let server = try DurableServer(

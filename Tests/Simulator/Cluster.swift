@@ -1,7 +1,8 @@
 /// Whole nodes with the shipping replication between them: a simulated network, simulated clocks, one seed.
 ///
-/// What a process would do for its node is done here: dialling, moving bytes, calling `turn` when it is wanted. What
-/// goes wrong is in `Cluster+Faults`, the clients in `Cluster+Clients`, what must hold in `Cluster+Checks`.
+/// The work that a process would do for its node is done here: dialling, moving bytes, calling `turn` when it is
+/// wanted. What goes wrong is in `Cluster+Faults`, the clients in `Cluster+Clients`, what must hold in
+/// `Cluster+Checks`.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -54,7 +55,7 @@ public final class Cluster {
         public var setBack = 0
         /// Short-lived keys that a sweep has removed by a frame.
         public var sweptKeys = 0
-        /// Of the partitions that clients use.
+        /// Counts only the partitions that clients use.
         public var takes = 0
         public var drops = 0
 
@@ -266,7 +267,7 @@ public final class Cluster {
         if seeds.count > 1, chance(50), case let one = pick(seeds), slots[one].node?.isComplete == true {
             seeds = [one]
         }
-        // Whom it knew it finds by itself.
+        // The node finds its former peers by itself.
         if let disk = slots[index].disk, !disk.cluster.isLoading, chance(30) {
             let known = (KeptReplication(disk.members)?.members ?? []).map(\.replica.node)
             if seeds.allSatisfy({ known.contains(slots[$0].number) }), !seeds.isEmpty { seeds = [] }

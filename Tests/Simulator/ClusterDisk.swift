@@ -66,7 +66,7 @@ struct ClusterDisk {
     var isWhole = false
     var isCopy = false
 
-    /// Whom the log began with, and in which of the place's lives.
+    /// The replica that the log began with, and in which of the place's lives.
     let founder: Replica
     var firstLife = 0
     var snapshot: Snapshot?
@@ -101,7 +101,7 @@ struct ClusterDisk {
 
     var batchesWritten: Int { batchesDropped + batches.count }
 
-    /// Whom a node is before the log is replayed to it.
+    /// The node's replica before the log is replayed to it.
     var replicaAtStart: Replica { snapshot?.replica ?? founder }
 
     mutating func drop(before batch: Int) {

@@ -81,7 +81,7 @@ final class ClusterNode {
     var isUnsure: Bool
     /// The name it was last seen under.
     var formerReplica: Replica
-    /// Of its own frames, how many have been looked at.
+    /// The number of the node's own frames that have been read.
     var framesRead = 0
 
     /// A snapshot being written, where there is a disk.

@@ -5,7 +5,7 @@ import A2PeerWire
 
 public struct MessageMaker {
     public var random: SeededRandom
-    /// Whom the messages speak of, and up to which time.
+    /// The replicas that the messages name, and up to which time.
     public var nodes: ClosedRange<UInt8> = 1...255
     public var latestTick: UInt64 = 1 << 54 - 1
     public var hosts = ["localhost", "10.0.0.7", "fe80::1%eth0", "a-very.long_name.example.org"]

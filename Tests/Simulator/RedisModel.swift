@@ -34,7 +34,7 @@ public struct RedisModel: Equatable {
         }
     }
 
-    /// Of a hash or a sorted set.
+    /// The pairs of a hash or a sorted set.
     private func pairs(_ key: Bytes, _ type: ValueType = .hash) throws -> [(name: Bytes, value: Bytes)] {
         let parts = try elements(key, type)
         return stride(from: 0, to: parts.count, by: 2).map { (parts[$0], parts[$0 + 1]) }

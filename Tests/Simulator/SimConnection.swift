@@ -26,7 +26,7 @@ final class SimConnection {
         var isFinished = false
         /// Some of what was sent is lost, so nothing that is sent after it may come.
         var isBroken = false
-        /// Of a flip: this many bytes later one bit turns.
+        /// For a flip: this many bytes later one bit turns.
         var bytesToFlip: Int?
 
         var room: Int { max(capacity - bytesWaiting, 0) }

@@ -67,7 +67,7 @@ public final class SimNode {
     /// The time that the node's monotonic clock shows to a command.
     public var steadyMilliseconds: Int64 = 0
     public private(set) var sent: [SentFrame] = []
-    /// Of each partition, the stamps of all frames sent.
+    /// For each partition, the stamps of all frames sent.
     public private(set) var stamps: [Int: Set<Stamp>] = [:]
     /// The errors from reading back the node's own backlog.
     public private(set) var failures: [String] = []

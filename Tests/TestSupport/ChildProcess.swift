@@ -80,7 +80,7 @@ public final class ChildProcess: Sendable {
     /// The highest resident memory so far.
     public var peakResidentBytes: Int { statusKilobytes("VmHWM:") * 1024 }
 
-    /// Of its address space, used or not.
+    /// The size of the process's address space, used or not.
     public var mappedBytes: Int { statusKilobytes("VmSize:") * 1024 }
 
     private func statusKilobytes(_ field: String) -> Int {

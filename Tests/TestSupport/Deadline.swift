@@ -32,8 +32,8 @@ public func secondsTaken(_ body: () throws -> Void) rethrows -> Double {
     return Double(duration.components.seconds) + Double(duration.components.attoseconds) / 1e18
 }
 
-/// Of a bound on elapsed time, which a busy machine misses with correct code. A miss is printed, and fails a test only with
-/// A2_TIMING=1: run that on an idle machine.
+/// Checks a bound on elapsed time, which a busy machine misses with correct code. A miss is printed, and fails a test
+/// only with A2_TIMING=1: run that on an idle machine.
 public func isTimely(_ isMet: Bool, file: String = #fileID, line: Int = #line) -> Bool {
     if !isMet { print("\(file):\(line): slower than on an idle machine") }
     return isMet || TestEnvironment.variable("A2_TIMING") == nil

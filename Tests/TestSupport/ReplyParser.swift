@@ -1,6 +1,6 @@
 /// RESP2 and RESP3 replies, read strictly: a spelling that no server should send is an error, not a value.
 ///
-/// It shares nothing with the server's own RESP code, so that the two cannot be wrong together.
+/// This parser shares nothing with the server's own RESP code, so that the two cannot be wrong together.
 import Glibc
 
 public struct ReplyParser {

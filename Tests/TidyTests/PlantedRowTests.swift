@@ -66,7 +66,7 @@ import Testing
         #expect(CommandRules.location(of: "CLIENT", in: [file]) == "Sources/Node/Commands/F.swift:3")
     }
 
-    @Test("What counts as a test of a command: literals, not titles, not comments")
+    @Test("Literals count as a test of a command; titles and comments do not")
     func coverage() {
         let file = SourceFile(
             path: "Tests/XTests/F.swift",

@@ -106,7 +106,7 @@ import Testing
             "Sources/Support/OS/HugePages.swift": "guarded by its lock",
             "Sources/Support/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
             "Sources/Data/Backlog/LargeFrames.swift": "bytes that no longer change",
-            "Sources/Data/Backlog/Backlog.swift": "positions are atomic, bytes belong to who reserved them",
+            "Sources/Data/Backlog/Backlog.swift": "positions are atomic, bytes belong to the thread that reserved them",
             "Sources/Support/TLS/TLSContext.swift": "nothing changes it once it is made",
             "Sources/Server/Server/Log/IdentityKeeper.swift": "guarded by its lock",
             "Sources/Server/Server/Log/LogPump.swift": "guarded by its lock",

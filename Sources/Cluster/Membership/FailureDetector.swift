@@ -1,10 +1,10 @@
 import A2Base
 /// The failure detector. It is used for reporting and dialling only, and has no influence on causal stability.
 ///
-/// It follows SWIM, over the existing links: every node hears every other several times a second, so no ping target has
-/// to be chosen. A heartbeat reports first-hand how long ago its sender heard each other node; a peer that is silent
-/// here but heard elsewhere is unreachable, not dead. On silence a few other nodes are also probed in turn, because a
-/// reply to a probe is known to be fresh.
+/// The detector follows SWIM, over the existing links: every node hears every other several times a second, so no ping
+/// target has to be chosen. A heartbeat reports first-hand how long ago its sender heard each other node; a peer that
+/// is silent here but heard elsewhere is unreachable, not dead. On silence a few other nodes are also probed in turn,
+/// because a reply to a probe is known to be fresh.
 ///
 /// A suspicion carries the suspect's incarnation number, and the suspect refutes it by raising that number. Reports
 /// about a lower incarnation are stale and ignored.

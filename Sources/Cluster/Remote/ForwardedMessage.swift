@@ -3,8 +3,8 @@ import A2Consensus
 import A2NodeState
 /// The messages between the node that a client has asked, the *origin*, and the home of a partition.
 ///
-/// They travel on one direct link, in order, and all that follow a lost one are lost too. Nothing is sent twice, so
-/// requests need no numbers: a client has one under way on a link, and gets one reply.
+/// The messages travel on one direct link, in order, and all that follow a lost one are lost too. Nothing is sent
+/// twice, so requests need no numbers: a client has one under way on a link, and gets one reply.
 ///
 ///     message   = kind(1) loop id …            `loop` is the origin's; `id` is its client, or a handover
 ///     request  = database(1) protocol(1) consistency(1) flags(1) address user hashes texts codeVersions scope slots body

@@ -1,6 +1,7 @@
 /// The requests that one loop has under way: it numbers them, sends them, repeats them and gives them up.
 ///
-/// It does not look into their bodies. A request is sent again, under the same number, whenever its route changes.
+/// The tracker does not look into the bodies of requests. A request is sent again, under the same number, whenever its
+/// route changes.
 import A2Base
 import A2Consensus
 import A2NodeState

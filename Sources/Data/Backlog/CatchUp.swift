@@ -1,6 +1,7 @@
 /// Chooses how a peer catches up from `position` in this node's backlog.
 ///
-/// It uses the backlog if possible, then the log, which has the same entries in the same order, then state transfer.
+/// Catch-up uses the backlog if possible, then the log, which has the same entries in the same order, then state
+/// transfer.
 /// The log costs what was written meanwhile, and a state at most the size of the data, so a state is chosen if the log
 /// range is larger than all data.
 

@@ -1,7 +1,7 @@
 /// The records of this node's large frames, kept for peers outside the backlog's ring, which has only their headers.
 ///
-/// They take at most the ring's capacity or four times the largest of them, just as the ring holds at least four
-/// entries. So no frame is too large to send, and a peer loses its position only by falling several frames behind.
+/// Large frames take at most the ring's capacity or four times the largest of them, just as the ring holds at least
+/// four entries. So no frame is too large to send, and a peer loses its position only by falling several frames behind.
 import A2Base
 
 /// Immutable bytes that are too large for the ring.

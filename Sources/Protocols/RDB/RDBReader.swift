@@ -23,7 +23,7 @@ public final class RDBReader {
     private let version: Int
     private let isValkey: Bool
     public private(set) var database = 0
-    /// Of the key last returned. Unix milliseconds.
+    /// The deadline of the key last returned. Unix milliseconds.
     public private(set) var deadline: Int64?
     /// The file's auxiliary fields: redis-ver, ctime…
     public private(set) var facts: [(name: String, value: String)] = []

@@ -4,7 +4,7 @@
 /// and ThreadSanitizer does not see it. In a ThreadSanitizer build (-Xswiftc -DA2_THREAD_SANITIZER) this is a
 /// pthread mutex.
 ///
-/// It may live in a class, a struct, or memory initialised in place; once used it must not move.
+/// A lock may live in a class, a struct, or memory initialised in place; once used it must not move.
 import A2CLinux
 import Glibc
 import Synchronization

@@ -39,7 +39,7 @@ public enum ProcessFacts {
             userMicroseconds: times.children_user_microseconds, systemMicroseconds: times.children_system_microseconds)
     }
 
-    /// Of the calling thread alone.
+    /// The CPU times of the calling thread alone.
     public static var threadCPUTimes: CPUTimes {
         let times = readTimes()
         return CPUTimes(

@@ -119,7 +119,7 @@ public final class TLSStream {
         return SSL_get0_peer_certificate(session).map(Certificate.init(sharing:))
     }
 
-    /// Describes the peer's certificate, regardless of its issuer. The handshake has proved that the peer has its key.
+    /// The hash of the peer's certificate, regardless of its issuer. The handshake proved that the peer has its key.
     public var presentedFingerprint: String? {
         SSL_get0_peer_certificate(session).map { Certificate(sharing: $0).fingerprint }
     }

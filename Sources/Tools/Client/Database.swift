@@ -2,8 +2,8 @@
 
 /// A client of an a2 cluster, which any number of tasks may share.
 ///
-/// It connects when the first call needs it. If a node fails, calls move to the next one. A call is repeated only if
-/// that cannot apply a write twice; otherwise it throws `DatabaseError.outcomeUnknown`.
+/// A database connects when the first call needs it. If a node fails, calls move to the next one. A call is repeated
+/// only if that cannot apply a write twice; otherwise it throws `DatabaseError.outcomeUnknown`.
 ///
 /// `get`, `put`, `delete`, `scan` and `batch` work on strong keyspaces. `command` and `pipeline` work on all keys.
 ///

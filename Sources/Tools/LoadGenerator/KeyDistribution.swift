@@ -42,7 +42,7 @@ struct KeyChooser {
     private let count: Int
     private let zipf: ZipfSampler
     private let hotCount: Int
-    /// Of `latest` and `seq`: workers take turns, so that together they walk through all keys.
+    /// The position of `latest` and `seq`: workers take turns, so that together they walk through all keys.
     private var cursor: Int
     private var stride: Int
 

@@ -67,7 +67,7 @@ public struct LoadPlan: Sendable {
     public var distribution = KeyDistribution.uniform
     public var shape = RequestShape()
     public var mode = LoadMode.closed
-    /// Of all targets together.
+    /// The number of clients of all targets together.
     public var clients = 50
     /// A client has a connection to every target and takes turns.
     public var takesTurns = false

@@ -14,7 +14,7 @@ struct ReplyScanner {
     /// Longest line: an error's.
     static let lineBytesMax = 1 << 20
 
-    /// Of the reply being read; 0 between replies.
+    /// The remaining elements of the reply being read; 0 between replies.
     private var elementsLeft = 0
     /// Remaining bytes of a bulk string, including its line end.
     private var bulkBytesLeft = 0
@@ -27,7 +27,7 @@ struct ReplyScanner {
     private(set) var isAsExpected = true
     /// The position of an error's text in the input.
     private(set) var line = 0..<0
-    /// Of a bulk string.
+    /// The length of a bulk string.
     private(set) var bulkBytes = 0
 
     /// Scans from `at` and advances it. A value is compared with `expected`, if given.

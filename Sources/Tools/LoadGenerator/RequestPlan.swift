@@ -180,7 +180,7 @@ struct RequestRenderer: ~Copyable {
     private let ranges: UnsafeMutableBufferPointer<Command>
     private var random: SeededRandom
     private var keys: KeyChooser
-    /// Of the key drawn last.
+    /// The number of the key drawn last.
     private(set) var lastKey = 0
 
     private struct Command {

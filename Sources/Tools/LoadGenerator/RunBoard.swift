@@ -65,7 +65,7 @@ public struct LoadStep: Sendable {
 public struct WorkerReport: Sendable {
     public var cpuMicroseconds: Int64 = 0
     public var wallMicroseconds: Int64 = 0
-    /// Of the warm-up.
+    /// The replies during the warm-up.
     public var unmeasuredReplies: Int64 = 0
     public var acknowledged: [UInt32] = []
     public var unacknowledged: [UInt32] = []

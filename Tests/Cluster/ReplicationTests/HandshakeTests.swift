@@ -202,7 +202,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     private static func code(_ step: HandshakeStep) -> RefusalCode? { refusal(step)?.code }
 
-    // MARK: Who is who
+    // MARK: Identities
 
     private func ending(_ claims: HandshakeClaims, _ facts: HandshakeFacts = HandshakeFacts()) throws -> Ending {
         var dialling = Handshake(.dialler, identity: try identity(1), nonce: 1, claims: claims)

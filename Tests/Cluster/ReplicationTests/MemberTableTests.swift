@@ -163,7 +163,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         #expect(one.current(replica(3))?.incarnation == 11)
     }
 
-    @Test("What has changed since a version is all that another table lacks, in messages of bounded size")
+    @Test("The changes since a version are all that another table lacks, in messages of bounded size")
     func changes() throws {
         var one = MemberTable()
         var other = MemberTable()
@@ -237,7 +237,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         #expect(table.counted(own: replica(1), unfinished: [replica(4)]) == [1, 2].map { replica($0) })
     }
 
-    @Test("What any counted one counts is counted, however long the chain and whatever the order")
+    @Test("A replica that any counted member counts is counted, however long the chain and whatever the order")
     func chain() throws {
         let table = try table(1...2, members: [1, 2])
         let announced = [says(5, 6), says(2, 1, 3), says(9, 10), says(3, 5)]

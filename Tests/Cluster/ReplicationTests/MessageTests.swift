@@ -167,7 +167,7 @@ extension MessageMaker {
         }
     }
 
-    @Test("What is no message is named")
+    @Test("A malformed message is rejected with its reason")
     func failures() {
         #expect(decode(MessageMaker.envelope([])) == .failure(.unknownType(0)))
         #expect(decode(MessageMaker.envelope([0])) == .failure(.unknownType(0)))

@@ -24,7 +24,7 @@ import Testing
     }
 
     @Test(
-        "What is no address says why",
+        "An invalid address is rejected with its reason",
         arguments: [
             ("", PeerAddressFailure.empty, "an address is missing: write host:port"),
             (":7000", .hostMissing, "the host before ':' is missing: write host:port"),

@@ -17,7 +17,7 @@ import Testing
             region: "", address: try PeerAddress("host\(number):1"))
     }
 
-    /// Whom the node has last said that it counts.
+    /// The replicas that the node has last said that it counts.
     private func counted(_ desk: Desk, _ link: Int) throws -> [Replica] {
         try desk.heard(link) { message in
             if case .heartbeat(let heartbeat) = message { heartbeat.counted } else { nil }
@@ -79,7 +79,7 @@ import Testing
         #expect(zip(announced, announced.dropFirst()).allSatisfy { $0 < $1 })
     }
 
-    @Test("Of whom the members may know more since one is gone, they are asked before the gate opens")
+    @Test("Before the gate opens, members are asked about replicas of which they may know more since a departure")
     func gate() throws {
         let desk = try Desk()
         let from = try desk.linkFrom()

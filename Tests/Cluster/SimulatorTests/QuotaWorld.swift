@@ -89,7 +89,7 @@ final class QuotaWorld {
         scenario.pass(1200)
     }
 
-    /// Of a rule as the cell spells it, without the mode.
+    /// Takes a rule as the cell spells it, without the mode.
     @discardableResult
     func make(_ text: String, on index: Int = 0, pause: Int64 = 150) -> Quota {
         guard let rule = (text + " strict").withBytes({ QuotaRule(text: $0) }) else { preconditionFailure(text) }

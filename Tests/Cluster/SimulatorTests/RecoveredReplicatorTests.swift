@@ -84,7 +84,8 @@ import Testing
         #expect(desk.node.core.node.writeGate == nil)
     }
 
-    @Test("Whose disk has everything keeps its name, and waits neither for who cannot be reached nor long for others")
+    @Test(
+        "A node whose disk has everything keeps its name, and waits neither for unreachable peers nor long for others")
     func whole() throws {
         var past = try Self.past(of: Desk())
         past.isWhole = true

@@ -28,7 +28,7 @@ import Testing
         return cluster.failures
     }
 
-    @Test("What a client has removed does not come back")
+    @Test("A value that a client has removed does not come back")
     func agreement() {
         let asked = getenv("A2_SIM_SEED").flatMap { UInt64(String(cString: $0)) }
         for seed in asked.map({ $0..<$0 + 1 }) ?? 0..<max(ClusterTests.seeds / 3, 1) {

@@ -24,7 +24,7 @@ import Testing
         #expect(scenario.rest() == [])
     }
 
-    @Test("What is written while a link is down comes when it is up, from where it broke")
+    @Test("Writes made while a link is down arrive when it is up, from where it broke")
     func down() {
         let scenario = Scenario.mesh(2)
         for round in 0..<5 {

@@ -31,7 +31,7 @@ final class Desk {
     /// The names it gave to be kept.
     var names: [(replica: Replica, isUnsure: Bool)] = []
     private var links = 0
-    /// Of each channel of a link, what has not made a whole message yet.
+    /// For each channel of a link, the bytes of the incomplete message.
     private var pieces: [Int: [LinkChannel: [UInt8]]] = [:]
     let peer: PeerIdentity
 
@@ -342,7 +342,7 @@ final class Desk {
         #expect(2...60 ~= dials, "\(dials) dials")
     }
 
-    @Test("What no correct peer sends ends the link", arguments: 0..<3)
+    @Test("A message that no correct peer sends ends the link", arguments: 0..<3)
     func refusesLies(_ number: Int) throws {
         let desk = try Desk()
         let (from, to) = try desk.becomeWritable()

@@ -21,7 +21,7 @@ import Testing
     }
 
     @Test(
-        "What is no decimal, too fine or too large is none",
+        "An amount is rejected if it is not decimal, too precise or too large",
         arguments: [
             "", "-", "+", ".", "e5", "1e", "abc", "1x", " 1", "1 ", "1e-18", "1e22", "0x10", "inf", "nan",
             "1e9999999999",

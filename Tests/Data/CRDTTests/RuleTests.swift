@@ -46,7 +46,7 @@ struct Rule: Sendable, CustomTestStringConvertible {
         #expect(cluster.views("k")[3] == cluster.views("k")[2])
     }
 
-    @Test("What two nodes write ends with its key, however far their stamps lead", arguments: [0, 3000])
+    @Test("A value that two nodes write ends with its key, however far their stamps lead", arguments: [0, 3000])
     func leadingStamps(leadMilliseconds: Int64) {
         var cluster = Cluster(2)
         let lead = UInt64(cluster.now + leadMilliseconds - Stamp.epochMilliseconds) << Stamp.counterBits

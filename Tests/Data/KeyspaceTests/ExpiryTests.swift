@@ -133,7 +133,7 @@ import Testing
         for (picked, count) in zip(picks, keyCounts) { #expect(abs(picked - count * 10) < 60, "\(picks)") }
     }
 
-    @Test("What is evicted is deleted by a frame of its own")
+    @Test("An evicted key is deleted by a frame of its own")
     func evict() {
         let bench = crowd()
         var sampler = EvictionSampler(.allKeysLRU)

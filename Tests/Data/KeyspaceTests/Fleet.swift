@@ -202,7 +202,7 @@ struct Fleet {
     var lost: [[Int]]
     var nextBeat: [[Int]]
     var speed: [[Int]]
-    /// Of each node its latest frame that a state may have shown some of.
+    /// For each node, its latest frame that a state may have shown some of.
     var shown: [Stamp]
     var failures: [String] = []
     var transfers = 0

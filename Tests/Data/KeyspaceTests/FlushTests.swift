@@ -145,7 +145,7 @@ private final class FlushingReplica {
         #expect(!one.exists("c"))
     }
 
-    @Test("What a MULTI writes after its flush survives it, what it wrote before does not")
+    @Test("The writes of a MULTI after its flush survive, and the earlier ones do not")
     func insideTransaction() {
         for isAlone in [false, true] {
             let one = FlushingReplica(node: 1, members: isAlone ? [1] : [1, 2])

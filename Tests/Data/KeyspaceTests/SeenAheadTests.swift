@@ -71,7 +71,7 @@ private enum Removal: CaseIterable {
         return Set(nodes.map { $0.shown("k") })
     }
 
-    @Test("What was removed stays away", arguments: [false, true])
+    @Test("A removed write does not return", arguments: [false, true])
     func removals(removesFirst: Bool) {
         for removal in Removal.allCases {
             #expect(shown(removal, removesFirst: removesFirst) == ["nil until -"], "\(removal)")
@@ -94,7 +94,7 @@ private enum Removal: CaseIterable {
         #expect(Set(nodes.map { $0.shown("k") }) == ["{y} until \(start + 50_000)"])
     }
 
-    @Test("What the state had not shown survives the remove", arguments: [false, true])
+    @Test("A write that the state had not shown survives the remove", arguments: [false, true])
     func unseen(removesFirst: Bool) {
         let nodes = nodes { $0.set("k", "v", 10) }
         nodes[0].append("k", "w", 15)

@@ -27,7 +27,7 @@ private final class Member {
     let bench: PartitionBench
     let way: Way
     var frames: [(frame: FrameContext, records: [UInt8])] = []
-    /// Of each other member, how many of its frames are here.
+    /// For each other member, how many of its frames are here.
     var taken = [0, 0, 0, 0]
 
     init(node: UInt8, _ way: Way) {

@@ -65,7 +65,7 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("k") == "nil until -")
     }
 
-    @Test("What a cut never spoke of does not settle until a later one does")
+    @Test("A write that a cut never covered does not settle until a later one does")
     func strangersUnderACut() {
         let nodes = pair()
         let stranger = FleetNode(replica: Replica(node: 9, generation: 0), members: [], seed: 9)
@@ -90,7 +90,7 @@ private let start = PartitionBench.start
 
     /// The receiver has settled nothing, and came back from a crash with fences that lie before the sender's settle cut:
     /// but it has all that went into what has settled of this key.
-    @Test("What one side has settled and the other has not is one past", arguments: [false, true], [40, 60])
+    @Test("Writes that only one side has settled count as the same history", arguments: [false, true], [40, 60])
     func onePast(isFaulty: Bool, fenceAt: Int64) {
         let nodes = pair(isFaulty ? .joinIgnoresPast : [])
         nodes[2].increment("n", 4, 1)
@@ -150,7 +150,7 @@ private let start = PartitionBench.start
 
     /// The receiver has settled nothing, and has never heard of the name under which the sender has written since: that
     /// lies above the cut that it had.
-    @Test("What one side has settled is one past for who had the cut, also where the other has a new name")
+    @Test("Settled writes count as the same history for a node that had the cut, also if the other has a new name")
     func onePastUnderNewName() {
         let nodes = pair()
         nodes[2].increment("n", 4, 1)
@@ -197,8 +197,8 @@ private let start = PartitionBench.start
         }
     }
 
-    /// A node that comes back empty meets one who has settled, and one who has not heard of him since: the fence of its
-    /// own former life is all that says that the one had what the other has.
+    /// A node that comes back empty meets one that has settled, and one that has not heard of it since: the fence of
+    /// its own former life is all that says that the one had what the other has.
     @Test("A node that comes back empty learns up to where the others have all of its former life")
     func formerFence() {
         let nodes = pair()
@@ -265,7 +265,7 @@ private let start = PartitionBench.start
         #expect(again.shown("n") == (isFaulty ? "'120' until -" : "'110' until -"))
     }
 
-    @Test("What the sender deleted goes, what it has not heard of stays")
+    @Test("Keys that the sender deleted are removed, and those it never saw stay")
     func deletions() {
         let nodes = pair()
         nodes[0].set("gone", "1", 1)
@@ -327,9 +327,9 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("k") == "'b' until -")
     }
 
-    /// A state has said that its sender removed the key. What is here he had not seen, and what he had removed was never
-    /// here: nothing changes. But another node has both.
-    @Test("What a state removed of a key that stays comes to those who have it")
+    /// A state has said that its sender removed the key. The sender had not seen the value here, and what it had
+    /// removed was never here: nothing changes. But another node has both.
+    @Test("A state's removal from a surviving key reaches the peers that have the removed write")
     func removedElsewhere() {
         let nodes = pair()
         nodes[2].append("k", "z", 1)
@@ -390,7 +390,7 @@ private let start = PartitionBench.start
     }
 
     /// The sender has applied a remove of a write that has come to neither of the two.
-    @Test("What the sender removed ahead of its coming never comes", arguments: [false, true])
+    @Test("A write that the sender removed before its arrival never appears", arguments: [false, true])
     func pending(isFaulty: Bool) {
         #if DEBUG
             let nodes = pair(isFaulty ? .joinForgetsPending : [])

@@ -73,7 +73,7 @@ import Testing
             ("what the sender does not have goes", .joinKeepsAbsent, 0..<150),
         ]
 
-        @Test("What the sender removed ahead of its coming is remembered", arguments: [true, false])
+        @Test("The sender's removal of a write that has not arrived is remembered", arguments: [true, false])
         func earlyRemove(hasRule: Bool) {
             let members = (1...4).map { Replica(node: $0, generation: 0) }
             let nodes = members.map {

@@ -39,7 +39,7 @@ struct CrashTests {
     }
 
     @Test(
-        "What was synced survives every crash, nothing else comes back out of order, and no crash is taken for damage",
+        "Synced data survives every crash, nothing else comes back out of order, and no crash is taken for damage",
         .longRunning)
     func crashes() {
         for seed in 0..<seedCount(600) {

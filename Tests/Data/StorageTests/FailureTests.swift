@@ -174,7 +174,7 @@ struct FailureTests {
             ])
         let newest = try StartingPoint.find(in: directory, manifest)
         #expect(newest.facts?.number == 3)
-        // Going on from the newest must leave what the older one needs.
+        // Continuing from the newest must leave what the older one needs.
         writer = try LogWriter.open(
             continuing: LogRecovery.open(directory, from: newest.from, durable: 0, owner: Self.owner), in: directory,
             owner: Self.owner, segmentBytes: 4096)

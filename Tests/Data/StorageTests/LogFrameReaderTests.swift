@@ -51,7 +51,7 @@ private final class Writing {
         count = 0
     }
 
-    /// Of everything that a log holds something.
+    /// Writes entries of every kind that a log holds.
     func mixture(_ tick: UInt64, largeBytes: Int = 100) throws {
         let single = frame(tick, own)
         enter(.frames, single, forPeer: single)

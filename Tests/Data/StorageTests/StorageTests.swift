@@ -8,7 +8,7 @@ import Testing
 struct StorageTests {
     static let owner = LogOwner(node: 3, generation: 1, incarnation: 0x0123_4567_89AB_CDEF_0011_2233_4455_6677)
 
-    @Test("What was written is read again, over several segments") func logRoundTrip() throws {
+    @Test("Written entries read back, over several segments") func logRoundTrip() throws {
         try inTemporaryDirectory { path in
             let disk = SystemDisk()
             var written: [[UInt8]] = []

@@ -1,4 +1,4 @@
-/// Zeros ahead of the batches, for who syncs after each.
+/// Zeros ahead of the batches, for a writer that syncs after each.
 import A2Base
 import A2OS
 import A2Simulator

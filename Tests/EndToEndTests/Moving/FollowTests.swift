@@ -134,7 +134,7 @@ extension EndToEnd {
             #expect(!mesh.log(0).contains("secret"))
         }
 
-        @Test("What a2 cannot take stops the follower, and changes nothing") func stops() throws {
+        @Test("Unsupported data stops the follower, and changes nothing") func stops() throws {
             let source = try RedisServer(RedisServer.programs[0], "--databases 20")
             let server = try ServerProcess.start(.a2)
             let redis = try source.connect()

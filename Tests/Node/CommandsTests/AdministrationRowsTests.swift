@@ -68,7 +68,7 @@ import Testing
         #expect(reply.contains("$5 calls :2"))
     }
 
-    @Test("What concerns caching, peers and saves is answered as by a server that does none of it")
+    @Test("Commands for caching, peers and saves are answered as by a server that does none of it")
     func none() {
         let harness = NodeHarness()
         #expect(harness("CLIENT", "CACHING", "YES").hasPrefix("-ERR CLIENT CACHING can be called only when"))

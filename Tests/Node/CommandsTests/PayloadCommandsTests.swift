@@ -125,13 +125,13 @@ import Testing
         ),
     ]
 
-    @Test("What Redis dumped is restored", arguments: recorded)
+    @Test("A payload that Redis dumped is restored", arguments: recorded)
     func restoring(_ value: String, _ payload: [UInt8]) {
         #expect(restore("k", payload) == "+OK")
         #expect(redis("GET", "k") == "$\(value.utf8.count) \(value)")
     }
 
-    @Test("What is not compressed is dumped as Redis dumps it", arguments: recorded)
+    @Test("A value that is not compressed is dumped as Redis dumps it", arguments: recorded)
     func dumping(_ value: String, _ payload: [UInt8]) {
         guard payload[1] != 0xC3 else { return }
         #expect(redis("SET", "k", value) == "+OK")

@@ -101,7 +101,7 @@ struct PeerCommandsTests {
         #expect(harness("A2.PEERS", "2") == "-ERR wrong number of arguments for 'a2.peers' command")
     }
 
-    @Test("What waits for a peer is counted while there is no link, from what it acknowledged last")
+    @Test("Data that waits for a peer is counted while there is no link, from what it acknowledged last")
     func pendingBytes() {
         let harness = harness()
         _ = harness("SET", "k", "v")
@@ -172,7 +172,7 @@ struct PeerCommandsTests {
         #expect(harness.requests.isEmpty)
     }
 
-    @Test("What can hurt is kept out of transactions, and out of reach where debugging is not allowed")
+    @Test("Dangerous commands are kept out of transactions, and out of reach where debugging is not allowed")
     func guarded() {
         let harness = harness()
         #expect(harness("A2.LINK", "2", "DOWN").hasPrefix("-ERR DEBUG command not allowed."))

@@ -193,7 +193,7 @@ struct ConfigurationCommandTests {
         #expect(harness("SLOWLOG", "LEN") == ":1")
     }
 
-    @Test("What clients keep counts toward maxmemory, and has at most half of the data evicted")
+    @Test("Memory that clients keep counts toward maxmemory, and has at most half of the data evicted")
     func clientMemory() {
         let harness = NodeHarness()
         _ = harness("CONFIG", "SET", "maxmemory", "1mb")

@@ -124,7 +124,7 @@ import Testing
         #expect(all.elements?.last?.bytes == value + Array("19999".utf8))
     }
 
-    @Test("What CLIENT REPLY silences is not waited for")
+    @Test("A reply that CLIENT REPLY silences is not waited for")
     func muted() throws {
         let server = try ServerProcess.start(.a2)
         let connection = try Connection(endpoint(server))

@@ -27,7 +27,7 @@ import Testing
     }
 
     @Test(
-        "What is no address is refused, and no refusal shows a password",
+        "An invalid address is refused, and no refusal shows a password",
         arguments: [
             "http://joe:hunter2@h", "rediss://joe:hunter2@h:0", "redis://h:0", "redis://h:70000", "redis://h/x",
             "redis://h/-1",

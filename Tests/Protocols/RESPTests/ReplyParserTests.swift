@@ -85,7 +85,7 @@ private func text(_ value: String) -> ReplyValue { .bulk(bytes(value)) }
         #expect(parse(bytes("*2147483647\r\n%2147483647\r\n$536870912\r\n")).end == .incomplete)
     }
 
-    @Test("What the writer writes reads back as written, in any pieces")
+    @Test("The writer's output reads back as written, in any pieces")
     func roundTrips() {
         let seed: UInt64 = 0xA2_0003
         var random = SeededRandom(seed: seed)

@@ -46,7 +46,7 @@ import Testing
         #expect(list.bytes(at: 2, in: buffer.view).string == "x")
     }
 
-    @Test("What was parsed ahead can be given back")
+    @Test("A request that was parsed ahead can be given back")
     func rewinding() {
         var parser = RequestParser()
         var list = ArgumentList()

@@ -19,7 +19,7 @@ import Testing
         #expect(watch.look([2, 1], excusing: [1], nowMilliseconds: 10_000) == [0])
     }
 
-    @Test("What comes often is logged at once, then once an interval with how many were withheld")
+    @Test("A frequent event is logged at once, then once an interval with how many were suppressed")
     func limiter() {
         var limiter = LogLimiter(intervalMilliseconds: 100)
         #expect(limiter.note(nowMilliseconds: 5) == 0)

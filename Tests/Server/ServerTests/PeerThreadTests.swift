@@ -243,7 +243,7 @@ import Testing
         #expect(!pace.isSpent(8))
     }
 
-    @Test("The bell rings once, for frames the sleeper has not seen, and not for one who is awake")
+    @Test("The notifier signals once, for frames that a sleeping thread has not seen, and never a thread that is awake")
     func notifier() throws {
         let post = try PeerControl()
         let memory = UnsafeMutableRawPointer.allocate(byteCount: 4096, alignment: 64)

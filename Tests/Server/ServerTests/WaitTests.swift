@@ -1,4 +1,4 @@
-/// WAIT with a loop and a peer thread: who is woken when peers acknowledge, and who goes without.
+/// WAIT with a loop and a peer thread: which clients are woken when peers acknowledge, and which are not.
 import A2Backlog
 import A2Base
 import A2Commands

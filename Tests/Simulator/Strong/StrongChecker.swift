@@ -32,9 +32,9 @@
             let allowsStaleState: Bool
             /// The least index of the state that it may see.
             let indexMin: Int
-            /// Of a request that may write. No replies mean that it was cancelled.
+            /// The replies to a request that may write. No replies mean that it was cancelled.
             var replies: [ReplyValue]?
-            /// Of each time that a read ran within a batch, by that batch's index.
+            /// The replies of each time that a read ran within a batch, by that batch's index.
             var readsInBatches: [Int: [[ReplyValue]]] = [:]
             /// The replies that its origin has received, and whether its client has received a timeout.
             var delivered: [[ReplyValue]] = []

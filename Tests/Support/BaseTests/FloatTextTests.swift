@@ -34,7 +34,7 @@ import Testing
     }
 
     @Test(
-        "What Redis refuses as a float is refused",
+        "Text that Redis refuses as a float is refused",
         arguments: [
             "", " 1", "1 ", "1x", "nan", "-nan", "1e5000", "1e-5000", "abc", "0x", "1e", "--1", "1,5", "e5", ".",
         ])
@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test(
-        "What Redis takes as a float is taken",
+        "Text that Redis accepts as a float is accepted",
         arguments: [
             ("+1.5", 1.5), ("-.5", -0.5), ("5.", 5), ("1e3", 1000), ("1E-2", 0.01), ("0x10", 16), ("0x1p4", 16),
             ("0e10", 0), ("000", 0), ("inf", Double.infinity), ("-Infinity", -Double.infinity),

@@ -18,7 +18,7 @@ import Testing
     }
 
     @Test(
-        "What is not a canonical integer is not an integer",
+        "Text that is not a canonical integer is not an integer",
         arguments: [
             "", "-", "-0", "+1", "01", "-01", " 1", "1 ", "1.0", "1e3", "9223372036854775808", "-9223372036854775809",
             "99999999999999999999", "999999999999999999999", "a", "1a",

@@ -76,7 +76,7 @@ import Testing
         #expect(end.reservedBytes % HugePages.chunkBytes == 0)
     }
 
-    @Test("What was freed is used again before more is reserved, whatever the order", arguments: [false, true])
+    @Test("Freed memory is used again before more is reserved, whatever the order", arguments: [false, true])
     func reuse(isReversed: Bool) {
         let pages = HugePages()
         for _ in 0..<100 {
@@ -141,7 +141,7 @@ import Testing
     }
 }
 
-/// Of these bytes alone: what else the process has comes and goes with the tests beside this one.
+/// Measures these bytes alone: what else the process has comes and goes with the tests beside this one.
 private func residentBytes(at start: UnsafeMutableRawPointer, _ count: Int) -> Int {
     var pages = [UInt8](repeating: 0, count: count / 4096)
     guard mincore(start, count, &pages) == 0 else { return -1 }

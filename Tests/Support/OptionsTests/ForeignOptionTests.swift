@@ -70,7 +70,7 @@ import Testing
         #expect(pod.list(.peer) == ["kv-0:8001", "kv-1:8001"])
     }
 
-    @Test("What would leave a node alone or unencrypted is refused") func refusals() throws {
+    @Test("An option that would leave a node alone or unencrypted is refused") func refusals() throws {
         #expect(throws: SettingsError.self) { try load("", ["NODE_NUM": "1", "PEERS": "a:1"]) }
         #expect(throws: SettingsError.self) { try load("", json: #"{"discovery_mode": "etcd"}"#) }
         let encrypted = try load("", json: #"{"enable_tls": true, "server_port": 7}"#).settings

@@ -85,7 +85,7 @@ import Testing
         #expect(Self.tool.verbs[0].bareLetterHIsHelp && !Self.tool.verbs[1].bareLetterHIsHelp)
     }
 
-    @Test("What follows the first operand belongs to it where the table says so; elsewhere negative numbers do")
+    @Test("Words after the first operand belong to it where the table says so; elsewhere negative numbers do")
     func operands() throws {
         let run = try ParsedArguments(Self.tool, ["-p", "7", "SET", "k", "-1", "--port", "9", "--"])
         #expect(run.operands == ["SET", "k", "-1", "--port", "9", "--"] && run.value("port") == "7")

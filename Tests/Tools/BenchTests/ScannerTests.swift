@@ -62,6 +62,7 @@ import Testing
     }
 
     @Test(
-        "What is no reply is seen", arguments: ["HTTP/1.1 400\r\n", "$x\r\n", "*1a\r\n", "$-2\r\n", "+OK\rX", "?\r\n"])
+        "A malformed reply is detected",
+        arguments: ["HTTP/1.1 400\r\n", "$x\r\n", "*1a\r\n", "$-2\r\n", "+OK\rX", "?\r\n"])
     func malformed(text: String) { #expect(scan(text, step: 1000) == nil) }
 }

@@ -110,7 +110,7 @@ import Testing
     }
 
     @Test(
-        "What makes no sense is refused with a reason",
+        "An invalid option is refused with a reason",
         arguments: [
             ("clients", "0"), ("clients", "x"), ("port", "65536"), ("mix", "get"), ("mix", "get=0"), ("mix", "fly=1"),
             ("tests", "set,fly"), ("dist", "zipf:0"), ("dist", "round"), ("ramp", "5..1/1@1s"), ("ramp", "1..2"),
@@ -124,7 +124,7 @@ import Testing
         #expect(failure?.exitStatus == 2)
     }
 
-    @Test("What excludes each other, and verbs without what they need")
+    @Test("Conflicting options, and verbs without their required arguments")
     func combinations() {
         #expect(throws: BenchFailure.self) { try options([("tests", "set"), ("mix", "get=1")]) }
         #expect(throws: BenchFailure.self) { try options([("tests", "set")], operands: ["PING"]) }

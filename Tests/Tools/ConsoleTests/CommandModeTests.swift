@@ -76,7 +76,7 @@ import Testing
         #expect(try console(guarded, ["PING"], environment: ["REDISCLI_AUTH": "sesame"]).output == "PONG\n")
     }
 
-    @Test("What cannot be written is no success, and who reads the beginning alone ends it")
+    @Test("Output that cannot be written is a failure, and a reader that closes early ends the command")
     func fullDisk() throws {
         let server = try ServerProcess.start(.a2)
         let console = "'\(try TestEnvironment.a2Binary())' console -p \(server.port)"

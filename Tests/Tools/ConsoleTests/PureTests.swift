@@ -39,7 +39,7 @@ import Testing
         #expect(state.text == "h:1> ")
     }
 
-    @Test("What a lost connection takes with it has a name")
+    @Test("The state that is lost with a connection is named")
     func loss() {
         var state = PromptState(label: "h:1")
         func after(_ lines: String..., during line: String = "") -> String? {

@@ -58,7 +58,7 @@ import Testing
         #expect(ConsoleSession.splitPipe("XREADGROUP GROUP g c STREAMS a b > 0") == nil)
     }
 
-    @Test("What a node has kept is drawn at its time, and a gap stays blank")
+    @Test("A node's history is drawn at its time, and a gap stays blank")
     func past() throws {
         let samples = [(20_000, 5000), (60_000, 100)].map { end, commands in
             ReplyValue.array(request("unix-ms \(end) length-ms 20000 commands \(commands)").map { .bulk($0) })

@@ -76,7 +76,7 @@ import Testing
         #expect(mode == 0o600)
     }
 
-    @Test("What the server says appears above a half-typed line, which stays; Ctrl-C ends MONITOR")
+    @Test("The server's output appears above a half-typed line, which stays; Ctrl-C ends MONITOR")
     func monitor() throws {
         let stage = try TerminalStage()
         try stage.run("MONITOR", shows: stage.prompt("(monitor)"))
@@ -167,7 +167,7 @@ import Testing
         try stage.run("EXEC", shows: "1) PONG\r\n")
     }
 
-    @Test("What destroys much is asked about; anything but yes leaves it")
+    @Test("A destructive command needs confirmation; anything but yes cancels it")
     func asking() throws {
         let stage = try TerminalStage()
         try stage.run("SET a 1", shows: "OK\r\n")

@@ -1,4 +1,4 @@
-/// Three real nodes, seen with nothing but the console: who lags, by how much, and which key has diverged.
+/// Three real nodes, seen with nothing but the console: which node lags, by how much, and which key has diverged.
 import A2Base
 import A2Options
 import A2RESPClient
@@ -12,7 +12,7 @@ import Testing
 private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] ?? [] }
 
 @Suite(.blocking) struct ViewClusterTests {
-    @Test("Someone with only the console finds which node lags, by how much, and which key has diverged")
+    @Test("An operator with only the console finds which node lags, by how much, and which key has diverged")
     func detective() throws {
         let trio = try ClusterTrio()
         for index in 0..<300 { _ = try trio.call(index % 3, "SET", "key:\(index)", "value:\(index)") }

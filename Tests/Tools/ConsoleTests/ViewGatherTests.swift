@@ -73,7 +73,7 @@ import Testing
         for node in [mute, late, well] { node.close() }
     }
 
-    @Test("What is no RESP, wants a password or hangs up says so")
+    @Test("A node that speaks no RESP, wants a password or hangs up is reported as such")
     func refusals() throws {
         let cases: [(ViewScriptedNode.Answer, String)] = [
             (.bytes("HTTP/1.1 400 Bad Request\r\n\r\n"), "the server does not speak RESP"),

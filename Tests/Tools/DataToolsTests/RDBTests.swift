@@ -98,7 +98,7 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         #expect(try read(dump(body, magic: magic)) == ["0 k \(name)", "0 behind=v -1"])
     }
 
-    @Test("What is no dump, or has a type to come, is refused in words")
+    @Test("A file that is no dump, or has an unknown type, is refused with a reason")
     func refusals() {
         func refusal(_ bytes: [UInt8]) -> String {
             do throws(RDBFailure) { return "\(try read(bytes))" } catch { return error.description }

@@ -197,7 +197,7 @@ private func readBack(_ text: [UInt8]) throws(ToolFailure) -> (partition: Int, p
         var readable = 0
         for round in 0..<200 {
             let state = states.state()
-            // Only what a node would read is worth telling; the generator makes some that are not.
+            // Only states that a node would read are worth printing; the generator makes some that are not.
             let isReadable = state.withView { view in
                 guard var reader = try? StateReader(view) else { return false }
                 do throws(StateFailure) { while try reader.next() != nil {} } catch { return false }

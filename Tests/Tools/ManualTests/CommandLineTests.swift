@@ -71,7 +71,7 @@ import Testing
         }
     }
 
-    /// Of a tool that is hidden too, so that it can be shown whenever it is ready.
+    /// Covers a hidden tool too, so that it can be shown whenever it is ready.
     @Test(
         "The page of every tool is well-formed and has all sections a page must have", .blocking,
         arguments: tools.indices)

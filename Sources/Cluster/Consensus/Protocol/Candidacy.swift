@@ -1,7 +1,7 @@
 /// Phase 1 of W-Paxos: a voter collects promises for a new ballot, and copies the best log among them.
 ///
-/// It takes one log as a whole, because each entry builds on the state that the previous one left. Fetching that log,
-/// where Raft would refuse a candidate that is behind, lets any region take a keyspace over.
+/// A candidate takes one log as a whole, because each entry builds on the state that the previous one left. Fetching
+/// that log, where Raft would refuse a candidate that is behind, lets any region take a keyspace over.
 
 final class Candidacy {
     private struct Source {

@@ -1,8 +1,8 @@
 /// A node's links to its peers: dialling, handshakes, the member table and failure detection.
 ///
-/// It is a state machine without sockets, clocks or threads. Its driver (the peer thread, or the simulator) opens
-/// connections when an action asks for it, and moves the bytes. The network handles membership and health messages
-/// itself, and passes every other message to the `PeerProtocol` that owns its kind.
+/// The network is a state machine without sockets, clocks or threads. Its driver (the peer thread, or the simulator)
+/// opens connections when an action asks for it, and moves the bytes. The network handles membership and health
+/// messages itself, and passes every other message to the `PeerProtocol` that owns its kind.
 import A2Backlog
 import A2Base
 import A2Execution

@@ -70,8 +70,8 @@ struct QuorumRegion {
 
     /// Nil unless a silent node has not been compared with since a departure.
     ///
-    /// It matters where every node has a copy, because the departure has then made the quorums smaller. Elsewhere
-    /// another node takes the copy, and is not confirmed while a member is silent.
+    /// The former quorum matters where every node has a copy, because the departure has then made the quorums smaller.
+    /// Elsewhere another node takes the copy, and is not confirmed while a member is silent.
     func formerQuorum(
         of partition: Int, copies: Int, silent: @autoclosure () -> [UInt8], _ departures: Departures
     ) -> FormerQuorum? {

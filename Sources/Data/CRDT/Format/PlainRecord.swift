@@ -1,7 +1,7 @@
 /// The common record shapes: SET, DEL, integer INCR and EXPIRE, with counter resets.
 ///
-/// It is decoded without allocating, encoded, and applied to a key by `KeyHandle.apply`. Decoding must give the same
-/// result as `RecordCodec.decode`, which handles all other shapes and invalid input.
+/// A plain record is decoded without allocating, encoded, and applied to a key by `KeyHandle.apply`. Decoding must give
+/// the same result as `RecordCodec.decode`, which handles all other shapes and invalid input.
 import A2Base
 
 public struct PlainRecord {

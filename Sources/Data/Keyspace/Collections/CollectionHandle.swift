@@ -21,7 +21,7 @@ public struct CollectionElement {
     public let id: UInt
     /// For a hash field.
     public let deadlineMilliseconds: Int64?
-    /// Of the latest write. Nil for the current frame's.
+    /// The stamp of the latest write. Nil for the current frame's.
     let stamp: Stamp?
 
     /// For a member of a sorted set.

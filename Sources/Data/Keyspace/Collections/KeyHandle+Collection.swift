@@ -3,7 +3,7 @@ import A2Base
 import A2CRDT
 
 extension KeyHandle {
-    /// Of a key, not of an element.
+    /// Applies to a key, not to an element.
     @inline(__always)
     var values: KeyValues { partition.pointee.openValues(self.database, name, hash) }
 

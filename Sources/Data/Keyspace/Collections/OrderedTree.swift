@@ -1,7 +1,7 @@
 /// A counted B+tree (order-statistic tree) over the elements of a list or a sorted set.
 ///
-/// It finds an element by position, or the position of an element, in logarithmic time. Items compare by `rank`, then
-/// by name. The tree points at the entries of the collection's table and does not own them.
+/// The tree finds an element by position, or the position of an element, in logarithmic time. Items compare by `rank`,
+/// then by name. The tree points at the entries of the collection's table and does not own them.
 import A2Base
 import A2CIntrinsics
 

@@ -1,7 +1,8 @@
 /// The result of a large COPY, RENAME or STORE, built in slices before the command runs.
 ///
-/// It holds the destination's cells and the frame's records. The command installs both in one step, so the write is
-/// atomic for readers, the log and peers. If a source has changed meanwhile, the command computes the result itself.
+/// A prepared store holds the destination's cells and the frame's records. The command installs both in one step, so
+/// the write is atomic for readers, the log and peers. If a source has changed meanwhile, the command computes the
+/// result itself.
 import A2Base
 import A2CIntrinsics
 import A2CRDT

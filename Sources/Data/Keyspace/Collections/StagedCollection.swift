@@ -1,7 +1,7 @@
 /// A large collection built in slices in a partition's memory, not yet under any key.
 ///
-/// It is invisible to readers, snapshots and peers until it atomically replaces a key's cells. Every method needs the
-/// partition locked.
+/// A staged collection is invisible to readers, snapshots and peers until it atomically replaces a key's cells. Every
+/// method needs the partition locked.
 import A2Base
 import A2CRDT
 

@@ -1,6 +1,6 @@
 /// Estimates INFO's avg_ttl by sampling a few buckets each second.
 ///
-/// It stores the mean deadline instead of the mean TTL, so the estimate stays valid as time passes.
+/// The sample stores the mean deadline instead of the mean TTL, so the estimate stays valid as time passes.
 
 struct DeadlineSample {
     private var nextMilliseconds = Int64.min

@@ -1,6 +1,6 @@
 /// A command's handle to a key or an element of a collection. It caches the partition, table, hash and name.
 ///
-/// It is valid until the command returns and unlocks the partition. This file reads; `KeyHandle+Write` writes.
+/// A handle is valid until the command returns and unlocks the partition. This file reads; `KeyHandle+Write` writes.
 import A2Base
 import A2CRDT
 

@@ -1,7 +1,7 @@
 /// The keys of one partition that clients WATCH, and whether each has been written since.
 ///
-/// It is nearly always empty, so a write pays for one test. Otherwise watches are found by key hash, so a client that
-/// watches many keys does not slow other clients' writes.
+/// The list is nearly always empty, so a write pays for one test. Otherwise watches are found by key hash, so a client
+/// that watches many keys does not slow other clients' writes.
 import A2Base
 import A2CRDT
 

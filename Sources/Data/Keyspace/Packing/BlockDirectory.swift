@@ -17,7 +17,7 @@ struct BlockDirectory {
     private var items = UnsafeMutableBufferPointer<Item>(start: nil, count: 0)
     private(set) var low = 0
     private(set) var high = 0
-    /// Of all blocks.
+    /// The number of cells in all blocks.
     private(set) var cellCount = 0
     private var blockBytes = 0
 

@@ -1,6 +1,6 @@
 /// The packed cells of a list, or the packed entries of a stream, in the order of their names.
 ///
-/// They need no table slot and no tree item. A search by name tries both ends first, where pushes and pops happen.
+/// The cells need no table slot and no tree item. A search by name tries both ends first, where pushes and pops happen.
 import A2Base
 import A2CIntrinsics
 import A2CRDT

@@ -33,7 +33,7 @@ struct NamedBlock {
 
     func free() { BlockMemory.free(address, Self.headerBytes + length) }
 
-    /// Of the stamps and cells. Offsets count from the first stamp.
+    /// The length of the stamps and cells. Offsets count from the first stamp.
     @inline(__always)
     private(set) var length: Int {
         get { Int(address.load(as: UInt32.self)) }

@@ -70,7 +70,7 @@ struct NamedCells {
     /// The result of a search. Valid until the next change.
     struct Spot {
         fileprivate let bucket: Int
-        /// Of the cell or its placeholder.
+        /// The offset of the cell or its placeholder.
         fileprivate let offset: Int?
         /// Nil if there is no such cell.
         let stamp: Stamp?

@@ -1,8 +1,8 @@
 /// Writes one element straight to its block, without an entry. This is the path of single-element commands outside a draft, of
 /// peers' frames, of log replay and of state transfer.
 ///
-/// It has no merge rule of its own: it asks `PlainRecord.replaces`, as `KeyHandle.apply` does. In every other case the caller
-/// unpacks the cell and uses a `KeyHandle`.
+/// This path has no merge rule of its own: it asks `PlainRecord.replaces`, as `KeyHandle.apply` does. In every other
+/// case the caller unpacks the cell and uses a `KeyHandle`.
 import A2Base
 import A2CRDT
 

@@ -1,9 +1,9 @@
 /// One of a node's 256 partitions: the keys of 64 consecutive hash slots, their hybrid logical clock and causal
 /// context.
 ///
-/// It is the unit of locking. Callers hold the lock; nothing here deals with threads. A write takes a stamp from the
-/// clock, is applied, and leaves its record in the execution context. After the command, Core encodes the records as a
-/// frame, the unit of logging and replication, and closes the draft.
+/// A partition is the unit of locking. Callers hold the lock; nothing here deals with threads. A write takes a stamp
+/// from the clock, is applied, and leaves its record in the execution context. After the command, Core encodes the
+/// records as a frame, the unit of logging and replication, and closes the draft.
 import A2Base
 import A2CIntrinsics
 import A2CRDT

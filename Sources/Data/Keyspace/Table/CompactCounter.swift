@@ -1,8 +1,8 @@
 /// A counter with unsettled increments, stored inside its entry without a heap allocation.
 ///
-/// It is equivalent to a `KeyState` whose cell holds at most one integer base and the integer increments of a few
-/// replicas; `state` and `init(_: KeyState)` convert losslessly. Other values, patches, many lifetime marks and sums
-/// beyond Int64 need the general form.
+/// A compact counter is equivalent to a `KeyState` whose cell holds at most one integer base and the integer increments
+/// of a few replicas; `state` and `init(_: KeyState)` convert losslessly. Other values, patches, many lifetime marks
+/// and sums beyond Int64 need the general form.
 ///
 ///     value    shown(8) flags(1) parts(1), parts of 24 bytes, [base's dot(8) base(8)] [settled sum(8)]
 ///     part     start(8, all ones for a reset) last(8) sum(8)

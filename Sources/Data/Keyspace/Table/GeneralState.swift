@@ -1,6 +1,6 @@
 /// The heap object that holds a key's unsettled history.
 ///
-/// Its size counts as the partition's memory: while a member is unreachable, histories may be most of the data.
+/// The state's size counts as the partition's memory: while a member is unreachable, histories may be most of the data.
 import A2Base
 import A2CRDT
 

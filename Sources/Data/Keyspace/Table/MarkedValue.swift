@@ -1,7 +1,8 @@
 /// A string with an unsettled EXPIRE, or a collection's lifetime marks, stored inside an entry without a heap
 /// allocation.
 ///
-/// It is equivalent to a `KeyState` whose cell is one SET or empty. The entry's own deadline is the one in force.
+/// A marked value is equivalent to a `KeyState` whose cell is one SET or empty. The entry's own deadline is the one in
+/// force.
 ///
 ///     value = flags(1) where the text begins(1) [the SET's dot(8) [its deadline(8)]] marks text     marks: `CompactLifetime`
 import A2Base

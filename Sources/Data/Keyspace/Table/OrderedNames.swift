@@ -1,6 +1,7 @@
 /// The key names of one database in byte order, for range scans.
 ///
-/// It holds every name of the table, and possibly names that have left it: a rollback can bring any of them back.
+/// The index holds every name of the table, and possibly names that have left it: a rollback can bring any of them
+/// back.
 /// Readers look each name up, and `prune` removes the absent ones between transactions. It is a B+tree of two levels.
 import A2Base
 

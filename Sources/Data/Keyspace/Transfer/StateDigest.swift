@@ -1,7 +1,7 @@
 /// The digest of a snapshot's visible data, and its key counts by kind.
 ///
-/// It sums as `PartitionDigest` does, over the keys that exist at a given time, so A2.DIGEST can compare a snapshot
-/// with a node. The sum does not depend on the order of partitions or keys.
+/// The digest sums as `PartitionDigest` does, over the keys that exist at a given time, so A2.DIGEST can compare a
+/// snapshot with a node. The sum does not depend on the order of partitions or keys.
 import A2Base
 import A2CRDT
 

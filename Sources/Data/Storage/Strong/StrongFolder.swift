@@ -21,7 +21,7 @@ public struct StrongFolder<D: Disk> {
     let log: RecoveredLog
     private let disk: D
     private(set) var outline: LogOutline
-    /// Of the entries after the snapshot.
+    /// The locations of the entries after the snapshot.
     private(set) var places: [EntryPlace] = []
 
     public var label: [UInt8] { checkpoint.label }

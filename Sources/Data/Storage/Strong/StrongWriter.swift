@@ -22,7 +22,8 @@ final class StrongWriter<D: Disk> {
     private var unopenedLog: RecoveredLog?
     private var promised: Ballot
     private var commit: Int
-    /// Of the entries after the snapshot. The last `unplacedCount` are still in `batch`, and hold their offset in it.
+    /// The locations of the entries after the snapshot. The last `unplacedCount` are still in `batch`, and hold their
+    /// offset in it.
     private var places: [EntryPlace]
     private var unplacedCount = 0
     private var batch = ByteBuffer()

@@ -23,7 +23,7 @@ struct PlacementReport {
 
     let isSpread: Bool
     let own: Member
-    /// Of all regions, with this node, ascending by id.
+    /// The members of all regions, with this node, ascending by id.
     let members: [Member]
     let waits: [MoveWait]
     let cluster: ClusterReport

@@ -1,7 +1,8 @@
 /// A client on a thread of the node itself, which reads and writes without admission, a socket or an event loop. It
 /// carries out Redis' replication protocol in both directions.
 ///
-/// Its writes are ordinary frames. Its clock is that of `ExecutionContext.replayPrimary` if it `replaysPrimary`.
+/// The client's writes are ordinary frames. Its clock is that of `ExecutionContext.replayPrimary` if it
+/// `replaysPrimary`.
 import A2Base
 import A2Commands
 import A2Keyspace

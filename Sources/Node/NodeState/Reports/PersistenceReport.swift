@@ -17,7 +17,7 @@ public struct PersistenceReport: Sendable {
     public var diskIsFull = false
     /// Writes have recently waited seconds for the disk.
     public var diskIsSlow = false
-    /// Of the file system that holds the log; nil until it was measured.
+    /// The space of the file system that holds the log; nil until it was measured.
     public var diskSpace: DiskSpace?
 
     public var isSaving = false

@@ -1,8 +1,8 @@
 /// The format level: one number for everything that nodes of different releases must agree on.
 ///
-/// It covers the log, snapshots, the peer protocol, strong keyspaces, the merge rules and the digests. A binary reads
-/// every level up to its own, and writes the level of its cluster, which only the operator raises. A frame has the same
-/// bytes in the log and on every link, so a node cannot translate for one peer.
+/// A level covers the log, snapshots, the peer protocol, strong keyspaces, the merge rules and the digests. A binary
+/// reads every level up to its own, and writes the level of its cluster, which only the operator raises. A frame has
+/// the same bytes in the log and on every link, so a node cannot translate for one peer.
 ///
 /// To change a format or a rule:
 /// 1. Add a level here, make it `released`, and give `trial` the next number.

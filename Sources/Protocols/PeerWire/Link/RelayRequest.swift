@@ -12,7 +12,7 @@ public struct RelayRequest: Equatable, Sendable {
 
     public static let commandsMax = 256
     public static let wordsPerCommandMax = 16
-    /// Of all words together.
+    /// The size limit of all words together.
     public static let bytesMax = 1 << 20
     public static let replyBytesMax = 16 << 20
 

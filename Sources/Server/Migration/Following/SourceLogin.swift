@@ -1,7 +1,7 @@
 /// Keeps the login at the source across a restart, if CONFIG SET has given it, as `a2 migrate` does.
 ///
-/// It is a file of its own, which only the node's user can read and which exists only while the node follows. In a
-/// system database the password would reach the write-ahead log, the peers and every backup.
+/// The login has its own file, which only the node's user can read and which exists only while the node follows. In
+/// a system database the password would reach the write-ahead log, the peers and every backup.
 ///
 ///     the source's address; then one line for each option: its name, a space, its value in hexadecimal digits
 import A2Base

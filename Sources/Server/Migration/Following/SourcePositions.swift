@@ -1,8 +1,8 @@
 /// How far each shard's replication stream has been applied. Every batch stores the positions in its own transaction,
 /// so after a restart the log has a batch and its position, or neither.
 ///
-/// That does not hold for data that has come from peers, as after the loss of a disk, because a peer applies a
-/// transaction one partition at a time. So the text includes the sum of the follower's latest stamps in all other
+/// That guarantee does not hold for data that has come from peers, as after the loss of a disk, because a peer applies
+/// a transaction one partition at a time. So the text includes the sum of the follower's latest stamps in all other
 /// partitions. If the partitions give another sum, the positions are void and a full transfer follows.
 ///
 ///     replica, sum of stamps; then for each shard: name, order, replication id or "-", offset, database

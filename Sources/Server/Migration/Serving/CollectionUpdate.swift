@@ -7,7 +7,7 @@ import A2Keyspace
 struct Outline {
     let type: ValueType
     let deadline: Int64?
-    /// Of a list's elements, or a stream's entries.
+    /// The number of a list's elements, or a stream's entries.
     private(set) var count: Int
     /// The names of a list's end elements.
     private(set) var first: [UInt8] = [], last: [UInt8] = []

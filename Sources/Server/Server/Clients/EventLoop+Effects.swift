@@ -80,7 +80,7 @@ extension EventLoop {
         return true
     }
 
-    /// Whether the command cannot run here now. If so, its client has been set to wait.
+    /// Whether the command has to wait, and be routed again later.
     @inline(__always)
     private func defers(
         _ route: Route, command: Command.Reference?, arguments: Arguments, slot: Int,

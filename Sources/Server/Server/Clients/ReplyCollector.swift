@@ -6,7 +6,7 @@ import A2RESP
 struct ReplyCollector: ~Copyable {
     private var unparsed = ByteBuffer(capacity: 256)
     private var parser = ReplyParser()
-    /// Of the request under way.
+    /// The reply bytes of the request under way.
     private var replyBytes = 0
 
     private static let replyBytesMax = 64 << 20

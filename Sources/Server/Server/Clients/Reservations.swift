@@ -1,6 +1,6 @@
 /// Partitions that another thread locks for a long time: for a script, a large copy, or a peer's state.
 ///
-/// That thread notifies the loops first. A loop then holds the commands that need these partitions and serves all
+/// That thread notifies the loops first. A loop then suspends the commands that need these partitions and serves all
 /// others, instead of blocking on a lock with all its clients.
 import A2Base
 import A2Commands

@@ -1,8 +1,8 @@
 /// The thread that reads the log for peers that have fallen out of the backlog. The peer thread sends what it reads.
 ///
-/// It reads only on request, and each link requests one chunk at a time, so memory is bounded by one chunk per peer and
-/// one batch. A segment stays open while it is read, since a snapshot may remove it meanwhile. Any failure only ends
-/// the reading for that peer, which then catches up by state transfer.
+/// The service reads only on request, and each link requests one chunk at a time, so memory is bounded by one chunk per
+/// peer and one batch. A segment stays open while it is read, since a snapshot may remove it meanwhile. Any failure
+/// only ends the reading for that peer, which then catches up by state transfer.
 import A2Base
 import A2OS
 import A2Replication

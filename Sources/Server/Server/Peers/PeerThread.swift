@@ -1,8 +1,8 @@
 /// The thread that links this node with its peers: one epoll, the sockets of all links, and the timers.
 ///
-/// It makes no replication decisions. It passes input to the `PeerMachine`, runs the machine's turn, carries out its
-/// actions and sends its output. Between turns it sleeps until a socket, a message, a new frame (see `PeerControl`) or
-/// a deadline wakes it. Nothing here may block; names are resolved on another thread.
+/// The thread makes no replication decisions. It passes input to the `PeerMachine`, runs the machine's turn, carries
+/// out its actions and sends its output. Between turns it sleeps until a socket, a message, a new frame (see
+/// `PeerControl`) or a deadline wakes it. Nothing here may block; names are resolved on another thread.
 import A2Backlog
 import A2Base
 import A2Commands

@@ -137,7 +137,7 @@ final class SpreadClients {
         return false
     }
 
-    /// Sends the client's open batch, and holds the client until it has completed.
+    /// Sends the client's open batch, and suspends the client until it has completed.
     func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         isBatchComplete = false
         forwarder.send(session: connection.session, reply: connection.reply, now: loop.steadyMilliseconds)

@@ -1,7 +1,7 @@
 /// The open invitations of `a2 cluster add`.
 ///
-/// They exist only in the memory of one node, so each is redeemed at most once, also during a network partition, and
-/// none reaches a log, a snapshot or a peer. The node knows only the digest of each secret.
+/// Invitations exist only in the memory of one node, so each is redeemed at most once, also during a network partition,
+/// and none reaches a log, a snapshot or a peer. The node knows only the digest of each secret.
 import A2Base
 import A2Commands
 import A2RESP

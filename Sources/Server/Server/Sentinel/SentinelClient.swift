@@ -1,7 +1,8 @@
 /// A connection to the Sentinel port. It answers the commands that clients use to find a master, and nothing else.
 ///
-/// Its session never counts as authenticated, whatever password it gives. It therefore cannot run any command of the
-/// table or hear any channel of the data port, and the size limits for unauthenticated clients always apply to it.
+/// The client's session never counts as authenticated, whatever password it gives. It therefore cannot run any command
+/// of the table or hear any channel of the data port, and the size limits for unauthenticated clients always apply to
+/// it.
 import A2Base
 import A2Commands
 import A2NodeState

@@ -102,7 +102,7 @@ final class StrongClients {
             || connection.session.pointee.strong.gathered != nil
     }
 
-    /// Sends the client's open request, and holds the client until it has completed.
+    /// Sends the client's open request, and suspends the client until it has completed.
     func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         isRequestComplete = false
         remoteSession.send(

@@ -1,6 +1,6 @@
 /// The thread that drives `ConsensusNode` and owns the direct links.
 ///
-/// It runs no command and touches no file, so neither a long script nor a slow disk delays its heartbeats.
+/// The thread runs no command and touches no file, so neither a long script nor a slow disk delays its heartbeats.
 import A2Base
 import A2Consensus
 import A2OS

@@ -1,7 +1,7 @@
 /// A JSON reader (RFC 8259) whose errors give line and column.
 ///
-/// It is stricter than the RFC, to catch mistakes in configuration files: a duplicate key is an error, and an integer
-/// must fit in 64 bits.
+/// The reader is stricter than the RFC, to catch mistakes in configuration files: a duplicate key is an error, and an
+/// integer must fit in 64 bits.
 
 public struct JSONReader {
     private var scanner: TextScanner

@@ -69,7 +69,7 @@ public enum SharedFlags {
 
     public static let quiet = CommandFlag("quiet", letter: "q", section: "Output", "Print results only.")
 
-    /// Of tools that color what they print.
+    /// The flags of tools that color what they print.
     public static let output: [CommandFlag] = [
         json,
         CommandFlag(

@@ -82,7 +82,7 @@ struct LoadResult: Sendable {
     var latency: Histogram { plan.isOpen ? all.response : all.service }
 
     var cpuMicroseconds: Int64 { workers.reduce(0) { $0 + $1.cpuMicroseconds } }
-    /// Of the busiest thread.
+    /// The CPU share of the busiest thread.
     var cpuShareMax: Double {
         workers.map { $0.wallMicroseconds > 0 ? Double($0.cpuMicroseconds) / Double($0.wallMicroseconds) : 0 }.max()
             ?? 0

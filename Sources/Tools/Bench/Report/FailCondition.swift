@@ -145,7 +145,7 @@ public enum BenchMetric: Sendable, Hashable {
         }
     }
 
-    /// Of microseconds.
+    /// Formats a time given in microseconds.
     static func time(_ microseconds: Double) -> String {
         switch microseconds {
         case ..<1000: String(fixed: microseconds, decimals: microseconds < 10 ? 2 : 0) + " µs"

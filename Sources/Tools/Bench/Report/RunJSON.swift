@@ -130,7 +130,7 @@ enum RunJSON {
         ]
     }
 
-    /// Of a ramp.
+    /// The steps of a ramp.
     private static func steps(_ result: LoadResult, _ percentiles: [Double]) -> [JSONValue] {
         result.steps.indices.map { index in
             let step = result.steps[index]

@@ -16,7 +16,7 @@ struct RunText {
 
     private func milliseconds(_ microseconds: Int64) -> String { milliseconds(Double(microseconds)) }
 
-    /// Of `-q`.
+    /// The output of `-q`.
     var quiet: String {
         var line = "\(plan.name): \(String(fixed: result.requestsPerSecond, decimals: 2)) requests per second, "
         line += "p50=\(milliseconds(latency.value(atPercentile: 50))) msec"
@@ -30,7 +30,7 @@ struct RunText {
         "\"test\",\"rps\",\"avg_latency_ms\",\"min_latency_ms\",\"p50_latency_ms\",\"p95_latency_ms\","
         + "\"p99_latency_ms\",\"max_latency_ms\"\n"
 
-    /// Of `--csv`: the columns of redis-benchmark.
+    /// The output of `--csv`: the columns of redis-benchmark.
     var csv: String {
         let times = [
             latency.mean, Double(latency.minimum), Double(latency.value(atPercentile: 50)),

@@ -1,6 +1,7 @@
 /// The views' connection to one node, driven by its owner's poll loop.
 ///
-/// It connects on the first request, and again on the first request after a failure. Each batch of requests is pipelined.
+/// The link connects on the first request, and again on the first request after a failure. Each batch of requests is
+/// pipelined.
 /// A timeout closes the connection, so that a late reply cannot be mistaken for the reply to a later request.
 import A2Base
 import A2OS

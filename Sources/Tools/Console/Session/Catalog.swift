@@ -1,6 +1,7 @@
 /// Metadata of the server's commands, for hints, help, completion and detecting writes.
 ///
-/// It comes from COMMAND DOCS and COMMAND. Until those arrive, or if the server lacks them, a2's own table is used.
+/// The catalog comes from COMMAND DOCS and COMMAND. Until those arrive, or if the server lacks them, a2's own table is
+/// used.
 import A2Base
 import A2Commands
 import A2NodeState

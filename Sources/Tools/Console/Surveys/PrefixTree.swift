@@ -14,7 +14,7 @@ final class PrefixTree {
         }
     }
 
-    /// Of all keys below this node.
+    /// The tally of all keys below this node.
     private(set) var tally = Tally()
     /// By part, with its separator. The last part of a name has none, and no children.
     private var children: [[UInt8]: PrefixTree] = [:]

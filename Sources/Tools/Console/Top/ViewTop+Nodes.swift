@@ -27,7 +27,7 @@ extension ViewTop {
         load(node).map { Int64($0.commandsPerSecond.rounded()) } ?? reading.nodes[node].operationsPerSecond
     }
 
-    /// Of the last seconds or, before the second reading, since the node started.
+    /// The latencies of the last seconds or, before the second reading, since the node started.
     func latency(_ node: Int) -> LatencyHistogram {
         load(node)?.latency ?? LatencyHistogram(reading.nodes[node].information["a2_application_latency_ns"] ?? "")
     }

@@ -22,7 +22,7 @@ struct ViewContext {
     var isStopped: () -> Bool = { false }
     var print: (String) -> Void = { Terminal.draw($0) }
 
-    /// Of the first named node.
+    /// The address of the first named node.
     var namedAddress: String { endpoints.first?.description ?? "" }
 }
 

@@ -18,7 +18,7 @@ struct SideRow: Equatable {
     /// Equal on converged nodes. Other rows are node-local, such as a value's encoding.
     var isShared = true
 
-    /// Of the nodes that were asked and answered.
+    /// Compares only the nodes that were asked and answered.
     func differs(among nodes: [Int]) -> Bool {
         guard isShared, let first = nodes.first else { return false }
         return nodes.contains { cells[$0]?.json != cells[first]?.json }
@@ -46,7 +46,7 @@ struct ViewSides: ClusterView {
 
     private static let stackedWidth = 14
 
-    /// Of one node alone.
+    /// The side of one node alone.
     func only(_ node: Int) -> ViewSides {
         var sides = self
         sides.nodes = [nodes[node]]

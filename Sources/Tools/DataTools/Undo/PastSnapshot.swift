@@ -43,7 +43,7 @@ final class PastSnapshot: SnapshotSource {
     let moment: UndoMoment
     let keys: KeySelection
     let strong: PastStrongKeys
-    /// Of the partitions read so far: see `MomentReplayer.doubted`.
+    /// The doubted replicas of the partitions read so far: see `MomentReplayer.doubted`.
     private(set) var doubted: Set<Replica> = []
     /// Likewise: those of which the node had no copy at the moment.
     private(set) var absent = PartitionSet()
