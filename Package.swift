@@ -7,6 +7,7 @@ let modules: [Module] = [
     .c("Support/C/CIntrinsics", .pure),
     .c("Support/C/CCrypto", .pure, links: ["crypto"]),
     .c("Support/C/CLua", .pure, uses: ["CCrypto"], links: ["luajit-5.1", "m"]),
+    .c("Support/C/CLZF", .pure, links: ["lzf"]),
     .c("Support/C/CXXHash", .pure, links: ["xxhash"]),
     .c("Support/C/CLinux", .system),
     .c("Support/C/COpenSSL", .system, links: ["ssl", "crypto"]),
@@ -21,7 +22,7 @@ let modules: [Module] = [
 
     .swift("Data/CRDT", .pure, .hot, uses: ["Base"]),
     .swift("Protocols/RESP", .pure, .hot, uses: ["Base"]),
-    .swift("Protocols/RDB", .pure, .warm, uses: ["CRDT", "CIntrinsics"]),
+    .swift("Protocols/RDB", .pure, .warm, uses: ["CRDT", "CLZF"]),
     .swift("Protocols/PeerWire", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Protocols/GRPC", .system, .hot, uses: ["RESP", "CHTTP2"]),
     .swift("Protocols/RESPClient", .system, .warm, uses: ["RESP", "Options", "TLS"]),

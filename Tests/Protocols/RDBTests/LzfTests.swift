@@ -87,4 +87,25 @@ import Testing
         #expect(expand([0xFF, 0xFF, 0xFF], .max) == nil)
         #expect(expand([0x20, 0x00], 3) == nil)
     }
+
+    @Test("Lengths that liblzf cannot take are refused")
+    func hostileLengths() {
+        #expect(expand([], 0) == [])
+        #expect(expand([], 1) == nil)
+        #expect(expand([0, 7], 1) == [7])
+        for count in [-1, 0, 1 << 32 + 1] { #expect(expand([0, 7], count) == nil) }
+        #expect(expand([UInt8](repeating: 0, count: 50 << 20), 1 << 32) == nil)
+    }
+
+    /// liblzf does not clear its hash table. With its default settings no stale entry can match, and MIGRATE relies on
+    /// that when it compares two payloads of one key.
+    @Test("The compressed bytes do not depend on earlier calls")
+    func repeatable() {
+        var random = SeededRandom(seed: 3)
+        let inputs = (0..<200).map { _ in (0..<300).map { _ in UInt8(random.below(4)) } }
+        let forwards = inputs.map { compress($0, bytesMax: 400) }
+        let backwards = inputs.reversed().map { compress($0, bytesMax: 400) }
+        #expect(!forwards.contains(nil))
+        #expect(forwards == Array(backwards.reversed()))
+    }
 }
