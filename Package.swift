@@ -54,7 +54,8 @@ let modules: [Module] = [
     .swift("Tools/Linearizability", .pure, .warm, uses: ["Base"]),
     .swift("Tools/Bench", .system, .cold, uses: ["LoadGenerator", "Linearizability"]),
     .swift("Tools/Console", .system, .cold, uses: ["Commands", "RESPClient", "CEdit"]),
-    .swift("Tools/Manual", .pure, .cold, uses: ["Commands"]),
+    .c("Tools/Guides", .pure),
+    .swift("Tools/Manual", .pure, .cold, uses: ["Commands", "Guides"]),
     .executable("a2", uses: ["Server", "Admin", "Bench", "Console", "Manual"]),
 
     .testLibrary("TestSupport"),

@@ -1,4 +1,4 @@
-"""Runs the sessions of one guide, as `a2 help NAME` prints them: guides.py BINARY NAME. Guide.swift has the format."""
+"""Runs the sessions of one guide, as `a2 help NAME` prints them: guides.py BINARY NAME. See Sources/Tools/README.md."""
 import re, sys, time
 from machines import *
 

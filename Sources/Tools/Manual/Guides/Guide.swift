@@ -1,11 +1,8 @@
 /// A guide to one task. `a2 help NAME` prints it, a2-guide-NAME(7) is generated from it, and a test runs its commands.
 ///
-/// To add one, define it in a file of this folder and list it in `Guide.all`. Its text has:
-/// - paragraphs, separated by blank lines, and headings that start with "# ";
-/// - sessions, indented by four spaces. "eu$ COMMAND" runs on the machine eu; a final backslash continues it, and a
-///   final "&" leaves it running. The lines after it must appear in its output, where "..." matches anything, and so
-///   does any address, size or duration. "(exit status 1)" expects that status; any other line in parentheses is an
-///   event that Tests/EndToEndTests/Scripts/guides.py has to stage.
+/// Each guide is a text file in `Sources/Tools/Guides`, whose format is in `Sources/Tools/README.md`.
+import A2Guides
+
 public struct Guide: Sendable {
     public let name: String
     /// In lower case, without a full stop.
@@ -14,18 +11,27 @@ public struct Guide: Sendable {
     /// Such as "a2-cluster(1)".
     let seeAlso: [String]
 
-    public static let all: [Guide] = [
-        firstCluster,
-        connections,
-        backup,
-        replace,
-        partition,
-        undo,
-        strong,
-        spread,
-        upgrade,
-        moving,
-    ]
+    public static let all: [Guide] = {
+        var files: [String] = []
+        while let file = a2_guide_text(files.count) { files.append(String(cString: file)) }
+        return files.compactMap(Guide.init)
+    }()
+
+    /// Nil unless the file begins with the three fields and a blank line.
+    init?(file: String) {
+        var lines = file.split(separator: "\n", omittingEmptySubsequences: false)[...]
+        func field(_ label: String) -> String? {
+            guard let line = lines.popFirst(), line.hasPrefix(label) else { return nil }
+            return String(line.dropFirst(label.count))
+        }
+        guard let name = field("name: "), let summary = field("summary: "), let pages = field("see also: "),
+            lines.popFirst() == ""
+        else { return nil }
+        self.name = name
+        self.summary = summary
+        seeAlso = pages.split { $0 == "," || $0 == " " }.map(String.init)
+        text = lines.joined(separator: "\n")
+    }
 
     public static func named(_ name: String) -> Guide? { all.first { $0.name == name } }
 
