@@ -4,7 +4,6 @@ import A2Base
 import A2Manual
 import A2OS
 import A2Options
-import Glibc
 
 enum DebianPackage {
     private static var maintainer: String {
@@ -34,17 +33,14 @@ enum DebianPackage {
 
     /// Dated by the build's own convention, so that the package is reproducible.
     private static var changelog: String {
-        var seconds =
+        let seconds =
             Environment.all["SOURCE_DATE_EPOCH"].flatMap { Int($0) } ?? Int(SystemClock.wallMilliseconds / 1000)
-        var (parts, date) = (tm(), [UInt8](repeating: 0, count: 64))
-        gmtime_r(&seconds, &parts)
-        let length = strftime(&date, date.count, "%a, %d %b %Y %T +0000", &parts)
         return """
             a2 (\(Version.number)) unstable; urgency=medium
 
               * Package of a2 \(Version.number).
 
-             -- \(maintainer)  \(String(decoding: date[..<length], as: UTF8.self))
+             -- \(maintainer)  \(SystemClock.mailDate(unixSeconds: seconds))
 
             """
     }

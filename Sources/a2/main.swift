@@ -1,5 +1,5 @@
-import A2Admin
 /// Dispatch: the arguments are read by Options, the work is done elsewhere.
+import A2Admin
 import A2Bench
 import A2Console
 import A2Manual
@@ -8,22 +8,8 @@ import A2Options
 import A2RESPClient
 import A2Server
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
-openStreams()
-exit(run(Array(ProcessFacts.arguments.dropFirst())))
-
-/// The process that starts a daemon may have closed its standard streams. The next files to be opened would take their
-/// numbers, and lines of the log would be written into them.
-private func openStreams() {
-    while true {
-        let descriptor = open("/dev/null", O_RDWR)
-        if descriptor > 2 { close(descriptor) }
-        if !(0...2 ~= descriptor) { return }
-    }
-}
+StandardStreams.openMissing()
+ProcessEnd.normally(run(Array(ProcessFacts.arguments.dropFirst())))
 
 private func run(_ words: [String]) -> Int32 {
     do throws(UsageError) {
@@ -79,17 +65,11 @@ private func print(_ arguments: Arguments, oneOf names: [String], _ render: (Str
     return ExitStatus.success
 }
 
-/// The file to which standard output is redirected, if any.
-private func outputPath() -> String {
-    var path = [CChar](repeating: 0, count: Int(PATH_MAX))
-    let count = readlink("/proc/self/fd/1", &path, path.count)
-    return String(decoding: path.prefix(max(count, 0)).map(UInt8.init(bitPattern:)), as: UTF8.self)
-}
-
 private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
     if arguments.has("generate-config") {
         let named = arguments.has("json") ? "json" : try arguments.choice("format")
-        let format = named.flatMap(ConfigurationFormat.init(rawValue:)) ?? ConfigurationFormat(path: outputPath())
+        let format =
+            named.flatMap(ConfigurationFormat.init(rawValue:)) ?? ConfigurationFormat(path: StandardStreams.outputPath)
         Terminal.print(Settings.generatedConfiguration(format))
         return ExitStatus.success
     }

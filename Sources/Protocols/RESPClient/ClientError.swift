@@ -2,10 +2,6 @@
 import A2OS
 import A2Options
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
     /// An invalid address or argument.
     case usage(String)
@@ -47,7 +43,9 @@ extension SystemError {
     public var exitStatus: Int32 { Self.exitStatus(ofErrno: errno) }
 
     public static func exitStatus(ofErrno errno: Int32) -> Int32 {
-        [ENOENT, ENOTDIR, EISDIR, EACCES, ENAMETOOLONG, ELOOP].contains(errno)
-            ? ExitStatus.usage : ExitStatus.negative
+        switch PathProblem(errno: errno) {
+        case .missing, .notDirectory, .isDirectory, .accessDenied, .nameTooLong, .linkLoop: ExitStatus.usage
+        default: ExitStatus.negative
+        }
     }
 }

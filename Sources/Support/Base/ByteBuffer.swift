@@ -17,10 +17,10 @@ public struct ByteBuffer: ~Copyable {
 
     public init(capacity: Int = 256) {
         self.capacity = max(capacity, 16)
-        base = bytes(at: malloc(self.capacity))
+        base = bytes(at: a2_memory_allocate(self.capacity))
     }
 
-    deinit { free(base) }
+    deinit { a2_memory_free(base) }
 
     @inlinable
     public var count: Int { tail - head }
@@ -52,11 +52,11 @@ public struct ByteBuffer: ~Copyable {
             }
             if head == 0, readable >= 1 << 20 {
                 // The allocator remaps a large block. Copying a gigabyte would stall the thread for seconds.
-                base = bytes(at: realloc(base, wanted))
+                base = bytes(at: a2_memory_resize(base, wanted))
             } else {
-                let larger = bytes(at: malloc(wanted))
+                let larger = bytes(at: a2_memory_allocate(wanted))
                 a2_memory_copy(larger, base + head, readable)
-                free(base)
+                a2_memory_free(base)
                 base = larger
             }
             capacity = wanted
@@ -114,9 +114,9 @@ public struct ByteBuffer: ~Copyable {
     /// Releases capacity above `limit` if the buffer is empty.
     public mutating func shrink(to limit: Int) {
         guard isEmpty, capacity > limit else { return }
-        free(base)
+        a2_memory_free(base)
         capacity = max(limit, 16)
-        base = bytes(at: malloc(capacity))
+        base = bytes(at: a2_memory_allocate(capacity))
         head = 0
         tail = 0
     }

@@ -4,6 +4,7 @@
 /// errors that name the file.
 import A2Base
 import A2CLinux
+import Glibc
 
 public enum RawFile {
     public enum Opening: Int32, Sendable {
@@ -115,5 +116,22 @@ extension Files {
         guard file >= 0 else { throw SystemError(operation: "create \(path)", errno: -file) }
         defer { RawFile.close(file) }
         try write(contents, to: file, named: path)
+    }
+
+    /// Runs `body` with a locked descriptor that appends to a file which only its owner can read. Does nothing on failure.
+    /// Another process may rename a new file to the path between opening and locking, and then that file is locked.
+    public static func withAppendLock(_ path: String, _ body: (Int32) -> Void) {
+        for _ in 0..<10 {
+            let file = Glibc.open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
+            guard file >= 0 else { return }
+            defer { close(file) }
+            guard flock(file, LOCK_EX) == 0 else { return }
+            var opened = stat()
+            var named = stat()
+            guard fstat(file, &opened) == 0, stat(path, &named) == 0 else { return }
+            guard opened.st_ino == named.st_ino, opened.st_dev == named.st_dev else { continue }
+            if opened.st_mode & 0o077 != 0 { fchmod(file, 0o600) }
+            return body(file)
+        }
     }
 }

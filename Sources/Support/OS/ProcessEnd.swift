@@ -1,6 +1,10 @@
-/// Exits immediately, without running destructors, flushing buffers or waiting for other threads.
+/// The ways in which this process ends itself.
 import Glibc
 
 public enum ProcessEnd {
+    /// Exits immediately, without running destructors, flushing buffers or waiting for other threads.
     public static func now(_ status: Int32) -> Never { _exit(status) }
+
+    /// Runs the exit handlers and flushes C's streams first.
+    public static func normally(_ status: Int32) -> Never { exit(status) }
 }

@@ -71,6 +71,15 @@ public enum ProcessFacts {
         }
     }
 
+    public static var isRoot: Bool { geteuid() == 0 }
+
+    /// Nil if the directory has been removed.
+    public static var workingDirectory: String? {
+        guard let path = getcwd(nil, 0) else { return nil }
+        defer { free(path) }
+        return String(cString: path)
+    }
+
     /// The command line, starting with the program name. The Swift runtime looks for it just before the environment,
     /// and fails if an LD_PRELOAD library has moved that.
     public static var arguments: [String] {
@@ -100,4 +109,7 @@ public enum Environment {
         }
         return variables
     }
+
+    /// No other thread may read the environment meanwhile.
+    public static func set(_ name: String, to value: String) { setenv(name, value, 1) }
 }

@@ -2,6 +2,7 @@
 ///
 /// Create it in `main` before starting any thread, because threads inherit the signal mask.
 import A2CLinux
+import Glibc
 
 public struct Signals: ~Copyable {
     public enum Signal: Int32, Sendable {
@@ -29,4 +30,7 @@ public struct Signals: ~Copyable {
 
     /// Transfers the descriptor to a caller that keeps it until exit.
     public consuming func takeDescriptor() -> Int32 { source.release() }
+
+    /// Sends a signal to this process.
+    public static func raise(_ number: Int32) { kill(getpid(), number) }
 }

@@ -90,10 +90,19 @@ public enum Socket {
         a2_send(socket, bytes.start, bytes.count)
     }
 
+    /// A pointer and a length, for a vectored send.
+    public typealias Part = iovec
+
     /// A vectored send.
     @inline(__always)
-    public static func send(_ socket: Int32, parts: UnsafePointer<iovec>, count: Int) -> Int {
+    public static func send(_ socket: Int32, parts: UnsafePointer<Part>, count: Int) -> Int {
         a2_send_vector(socket, parts, Int32(truncatingIfNeeded: count))
+    }
+
+    /// Copies pending input without consuming it.
+    public static func peek(_ socket: Int32, into bytes: inout [UInt8]) -> Int {
+        let count = recv(socket, &bytes, bytes.count, Int32(MSG_PEEK))
+        return count < 0 ? -Int(errno) : count
     }
 
     @inline(__always)

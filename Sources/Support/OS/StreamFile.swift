@@ -7,6 +7,14 @@ public enum StreamFile {
         Descriptor(owning: try check(a2_open(path, Int32(A2_OPEN_READ), 0), "read \(path)"))
     }
 
+    /// The caller closes both ends.
+    public static func pipe() throws(SystemError) -> (readEnd: Int32, writeEnd: Int32) {
+        var readEnd: Int32 = -1
+        var writeEnd: Int32 = -1
+        try check(a2_pipe(&readEnd, &writeEnd), "create a pipe")
+        return (readEnd, writeEnd)
+    }
+
     /// Bytes read, 0 at the end.
     public static func read(
         _ descriptor: Int32, into bytes: UnsafeMutablePointer<UInt8>, count: Int, named name: String

@@ -34,7 +34,11 @@ public final class Subprocess {
     public func wait() -> Int32 { reap(waits: true) ?? -1 }
 
     /// Does nothing once the exit has been seen, because the id may belong to another process by then.
-    public func signal(_ number: Int32) { if status == nil { _ = Glibc.kill(id, number) } }
+    private func signal(_ number: Int32) { if status == nil { _ = Glibc.kill(id, number) } }
+
+    public func pause() { signal(SIGSTOP) }
+
+    public func resume() { signal(SIGCONT) }
 
     /// Sends SIGKILL and waits for the end.
     public func kill() {
@@ -61,8 +65,7 @@ public final class ScratchDirectory {
     public init(prefix: String) throws(SystemError) {
         let parent = Environment.all["TMPDIR"].flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "/tmp"
         path = "\(parent)/\(prefix)-\(String(Entropy.seed, radix: 36))"
-        var (readEnd, writeEnd): (Int32, Int32) = (-1, -1)
-        try check(a2_pipe(&readEnd, &writeEnd), "create a pipe")
+        let (readEnd, writeEnd) = try StreamFile.pipe()
         defer { _ = a2_close(readEnd) }
         lease = writeEnd
         // A service manager or a closing terminal may send a signal to every process at once.

@@ -2,6 +2,7 @@
 ///
 /// The CLinux wrappers return the negated errno, so that it cannot be overwritten before it is read.
 import A2CLinux
+import Glibc
 
 public struct SystemError: Error, Equatable {
     /// The operation, worded to follow "cannot": "listen on 127.0.0.1:6379".
@@ -28,6 +29,26 @@ extension SystemError: CustomStringConvertible {
     }
 }
 
+/// The errors that are caused by a path, not by a failing system.
+public enum PathProblem: Sendable {
+    case missing, exists, notDirectory, isDirectory, accessDenied, notPermitted, readOnly, nameTooLong, linkLoop
+
+    public init?(errno: Int32) {
+        switch errno {
+        case ENOENT: self = .missing
+        case EEXIST: self = .exists
+        case ENOTDIR: self = .notDirectory
+        case EISDIR: self = .isDirectory
+        case EACCES: self = .accessDenied
+        case EPERM: self = .notPermitted
+        case EROFS: self = .readOnly
+        case ENAMETOOLONG: self = .nameTooLong
+        case ELOOP: self = .linkLoop
+        default: return nil
+        }
+    }
+}
+
 /// Returns the result of a CLinux call, or throws its error.
 @discardableResult
 func check(_ result: Int32, _ operation: @autoclosure () -> String) throws(SystemError) -> Int32 {
@@ -39,6 +60,9 @@ func check(_ result: Int32, _ operation: @autoclosure () -> String) throws(Syste
 public enum Errno {
     /// Nothing to read, no room to write: EAGAIN.
     public static let wouldBlock = -11
+    /// A signal arrived first: EINTR.
+    public static let interrupted = -4
+    public static let protocolError = -71
     public static let connectionReset = -104
     public static let brokenPipe = -32
     /// The peer gave up before it was accepted: ECONNABORTED.

@@ -1,5 +1,6 @@
 /// The system clocks. Lower layers never read a clock; they receive the time as an argument.
 import A2CLinux
+import Glibc
 
 public enum SystemClock {
     /// Unix time.
@@ -8,6 +9,16 @@ public enum SystemClock {
 
     @inline(__always)
     public static var wallMicroseconds: Int64 { a2_wall_nanoseconds() / 1_000 }
+
+    /// The date of RFC 5322, in UTC: "Thu, 01 Jan 1970 00:00:00 +0000".
+    public static func mailDate(unixSeconds: Int) -> String {
+        var seconds = unixSeconds
+        var parts = tm()
+        gmtime_r(&seconds, &parts)
+        var text = [UInt8](repeating: 0, count: 64)
+        let length = strftime(&text, text.count, "%a, %d %b %Y %T +0000", &parts)
+        return String(decoding: text[..<length], as: UTF8.self)
+    }
 
     /// Never goes back, counts from an arbitrary point.
     @inline(__always)

@@ -5,7 +5,6 @@
 import A2Base
 import A2COpenSSL
 import A2OS
-import Glibc
 
 public final class TLSStream {
     public enum Role {
@@ -46,8 +45,8 @@ public final class TLSStream {
     /// Whether the pending input starts a TLS handshake; nil until enough has arrived.
     public static func beginsHandshake(_ socket: Int32) -> Bool? {
         var start: [UInt8] = [0, 0]
-        let count = recv(socket, &start, start.count, Int32(MSG_PEEK))
-        if count < 0 && errno == EAGAIN || count == 1 && start[0] == 0x16 { return nil }
+        let count = Socket.peek(socket, into: &start)
+        if count == Errno.wouldBlock || count == 1 && start[0] == 0x16 { return nil }
         return start.withView(beginsHandshake)
     }
 
@@ -68,7 +67,7 @@ public final class TLSStream {
 
     /// Bytes read, 0 at the end of the stream, or a negated errno.
     public func receive(into bytes: UnsafeMutableRawPointer, count: Int) -> Int {
-        if failure != nil { return -Int(EPROTO) }
+        if failure != nil { return Errno.protocolError }
         let transport = transport
         transport.pointee.beginCall()
         var total = 0
@@ -96,7 +95,7 @@ public final class TLSStream {
 
     /// Bytes taken, or a negated errno. After `Errno.wouldBlock` the next call has to begin with the same bytes.
     public func send(_ bytes: ByteView) -> Int {
-        if failure != nil { return -Int(EPROTO) }
+        if failure != nil { return Errno.protocolError }
         transport.pointee.beginCall()
         let sent = SSL_write(session, bytes.start, Int32(clamping: bytes.count))
         // OpenSSL reports the other end's close_notify in place of what stopped the write.
@@ -147,7 +146,7 @@ public final class TLSStream {
             let isAboutCertificate = verdict != X509_V_OK && SSL_get_verify_mode(session) != SSL_VERIFY_NONE
             failure =
                 reason + (isAboutCertificate ? ": " + String(cString: X509_verify_cert_error_string(verdict)) : "")
-            return -Int(EPROTO)
+            return Errno.protocolError
         }
     }
 }

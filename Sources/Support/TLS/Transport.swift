@@ -1,7 +1,6 @@
 /// A custom OpenSSL BIO over the socket.
 import A2COpenSSL
 import A2OS
-import Glibc
 
 struct Transport {
     let socket: Int32
@@ -30,7 +29,7 @@ struct Transport {
 
     private mutating func read(_ wire: OpaquePointer?, _ bytes: UnsafeMutableRawPointer, _ count: Int) -> Int32 {
         guard readsSocket else { return report(Errno.wouldBlock, wire, BIO_FLAGS_READ) }
-        let got = allowanceBytes > 0 ? Socket.receive(socket, into: bytes, count: count) : -Int(EPROTO)
+        let got = allowanceBytes > 0 ? Socket.receive(socket, into: bytes, count: count) : Errno.protocolError
         allowanceBytes -= max(got, 0)
         (isDrained, hasEnded) = (got < count, got == 0)
         return report(got, wire, BIO_FLAGS_READ)

@@ -2,7 +2,6 @@
 /// thread.
 import A2LoadGenerator
 import A2OS
-import Glibc
 
 final class NodeProcesses {
     /// For the nodes' data directories and logs.
@@ -55,9 +54,9 @@ final class NodeProcesses {
 
     func kill(_ id: Int) { processes.removeValue(forKey: id)?.kill() }
 
-    func pause(_ id: Int) { processes[id]?.signal(SIGSTOP) }
+    func pause(_ id: Int) { processes[id]?.pause() }
 
-    func resume(_ id: Int) { processes[id]?.signal(SIGCONT) }
+    func resume(_ id: Int) { processes[id]?.resume() }
 
     /// Fails if a node has ended by itself.
     func checkRunning() throws(BenchFailure) {

@@ -1,9 +1,9 @@
+import A2Base
 /// The schedule of an open-loop load, which is independent of the server's replies.
 ///
 /// A generator that waits for each reply samples a slow server less often than a fast one (coordinated omission). Here
 /// start times are fixed in advance, and time spent waiting for a free connection counts as latency.
-import A2Base
-import Glibc
+import A2OS
 
 /// The rate over time: constant, or a series of steps.
 public struct RatePlan: Sendable, Equatable {
@@ -67,7 +67,7 @@ struct ArrivalSchedule {
         if arrival == .poisson { next = exponential() }
     }
 
-    private mutating func exponential() -> Double { -log(1 - random.unit()) * interval }
+    private mutating func exponential() -> Double { -Math.log(1 - random.unit()) * interval }
 
     /// Advances `next`, which becomes infinite when the plan ends.
     mutating func advance() {

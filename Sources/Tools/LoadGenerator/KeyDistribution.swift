@@ -1,6 +1,6 @@
-/// Which of the keys a request touches.
 import A2Base
-import Glibc
+/// Which of the keys a request touches.
+import A2OS
 
 public enum KeyDistribution: Sendable, Equatable {
     case uniform
@@ -126,18 +126,18 @@ struct ZipfSampler {
         }
     }
 
-    private static func density(_ x: Double, _ exponent: Double) -> Double { exp(-exponent * log(x)) }
+    private static func density(_ x: Double, _ exponent: Double) -> Double { Math.exp(-exponent * Math.log(x)) }
 
     private static func integral(_ x: Double, _ exponent: Double) -> Double {
-        let logarithm = log(x)
+        let logarithm = Math.log(x)
         let scaled = (1 - exponent) * logarithm
-        let ratio = abs(scaled) > 1e-8 ? expm1(scaled) / scaled : 1 + scaled / 2
+        let ratio = abs(scaled) > 1e-8 ? Math.expMinusOne(scaled) / scaled : 1 + scaled / 2
         return ratio * logarithm
     }
 
     private static func inverse(_ x: Double, _ exponent: Double) -> Double {
         let scaled = max(x * (1 - exponent), -1)
-        let ratio = abs(scaled) > 1e-8 ? log1p(scaled) / scaled : 1 - scaled / 2
-        return exp(ratio * x)
+        let ratio = abs(scaled) > 1e-8 ? Math.log(onePlus: scaled) / scaled : 1 - scaled / 2
+        return Math.exp(ratio * x)
     }
 }

@@ -9,10 +9,6 @@ import A2RESP
 import A2TLS
 import Synchronization
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 struct Connection: ~Copyable {
     /// `noSocket` for a `CallRunner` and a `HostedClient`.
     let descriptor: Int32
@@ -201,7 +197,7 @@ struct Connection: ~Copyable {
                 return send(ByteView(start: bytes.assumingMemoryBound(to: UInt8.self), count: start.pointee.count))
             }
             // An output piece has the layout of an iovec.
-            return start.withMemoryRebound(to: iovec.self, capacity: count) {
+            return start.withMemoryRebound(to: Socket.Part.self, capacity: count) {
                 Socket.send(descriptor, parts: UnsafePointer($0), count: count)
             }
         }

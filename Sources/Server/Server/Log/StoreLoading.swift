@@ -8,7 +8,6 @@ import A2NodeState
 import A2OS
 import A2Options
 import A2Storage
-import Glibc
 import Synchronization
 
 /// The result of a load.
@@ -152,8 +151,9 @@ enum StoreFailure: Error, CustomStringConvertible {
         // Only another binary helps, so a service manager must not start this one again.
         if case .unknownVersion = error.kind { return ExitStatus.configuration }
         // A missing or inaccessible directory is a configuration error.
-        guard case .system(let errno) = error.kind, [ENOTDIR, EACCES, EPERM, EROFS, ENOENT, EEXIST].contains(errno)
-        else { return ExitStatus.negative }
-        return ExitStatus.configuration
+        return switch error.errno.flatMap(PathProblem.init) {
+        case .notDirectory, .accessDenied, .notPermitted, .readOnly, .missing, .exists: ExitStatus.configuration
+        default: ExitStatus.negative
+        }
     }
 }

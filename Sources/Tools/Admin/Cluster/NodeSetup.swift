@@ -5,7 +5,6 @@ import A2RESPClient
 import A2TLS
 /// The files of a new node: its configuration, the cluster's secrets and its own certificate.
 import A2ToolSupport
-import Glibc
 
 struct NodeSetup {
     let configurationPath: String
@@ -76,15 +75,14 @@ struct NodeSetup {
         let (paths, isNamed) = ConfigurationFile.candidates(flag: arguments.configurationPath, environment: environment)
         if isNamed { return (absolute(paths[0]), Files.directory(of: absolute(paths[0]))) }
         let hasOwn = !(environment["XDG_CONFIG_HOME"] ?? "").isEmpty || Files.permissions(paths[0]) != nil
-        if paths.count == 1 || geteuid() == 0 && !hasOwn { return (paths[paths.count - 1], "/var/lib/a2") }
+        if paths.count == 1 || ProcessFacts.isRoot && !hasOwn { return (paths[paths.count - 1], "/var/lib/a2") }
         let data = environment["XDG_DATA_HOME"].flatMap { $0.isEmpty ? nil : $0 }
         return (absolute(paths[0]), absolute(data ?? (environment["HOME"] ?? ".") + "/.local/share") + "/a2")
     }
 
     private static func absolute(_ path: String) -> String {
-        guard !path.hasPrefix("/"), let current = getcwd(nil, 0) else { return path }
-        defer { free(current) }
-        return String(cString: current) + "/" + path
+        guard !path.hasPrefix("/"), let current = ProcessFacts.workingDirectory else { return path }
+        return current + "/" + path
     }
 
     func path(_ name: String) -> String { directory + "/" + name }

@@ -3,7 +3,6 @@ import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient
-import Glibc
 
 /// Ctrl-C and SIGTERM, once for the whole process; before any thread starts.
 final class Interruption: Sendable {
@@ -21,7 +20,7 @@ final class Interruption: Sendable {
     /// Exits if a signal arrived. For phases with no results to lose.
     func endIfAsked() {
         let signal = next()
-        if signal != 0 { exit(128 + signal) }
+        if signal != 0 { ProcessEnd.normally(128 + signal) }
     }
 
     func addTo(_ poller: borrowing Poller) throws(SystemError) { try poller.addLevelTriggered(descriptor, token: 0) }
@@ -160,7 +159,7 @@ enum LoadRun {
             _ = poller.wait(timeoutMilliseconds: board.startNanoseconds == 0 ? 1 : 5)
             if let came = interruption?.next(), came != 0 {
                 // A second signal ends the process without waiting for open replies.
-                if signal != 0 { exit(128 + came) }
+                if signal != 0 { ProcessEnd.normally(128 + came) }
                 signal = came
                 board.stopNow()
             }

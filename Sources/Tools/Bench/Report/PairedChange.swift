@@ -1,9 +1,9 @@
+import A2Base
 /// The change of a metric from A to B, from rounds that measured both.
 ///
 /// Each round gives one ratio, so background load that lasts a round cancels out. The mean is geometric, so it is
 /// symmetric in A and B.
-import A2Base
-import Glibc
+import A2OS
 
 struct PairedChange {
     /// B over A.
@@ -13,12 +13,12 @@ struct PairedChange {
 
     /// Nil with fewer than two rounds that measured something.
     init?(_ pairs: [(Double, Double)]) {
-        let logarithms = pairs.filter { $0.0 > 0 && $0.1 > 0 }.map { log($0.1 / $0.0) }
+        let logarithms = pairs.filter { $0.0 > 0 && $0.1 > 0 }.map { Math.log($0.1 / $0.0) }
         guard logarithms.count > 1 else { return nil }
         let count = Double(logarithms.count)
         let mean = logarithms.reduce(0, +) / count
         let variance = logarithms.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / (count - 1)
-        ratio = exp(mean)
+        ratio = Math.exp(mean)
         spread = Self.student(degrees: logarithms.count - 1) * (variance / count).squareRoot()
     }
 
@@ -28,9 +28,9 @@ struct PairedChange {
     }
 
     /// In the units of `ratio`.
-    var noise: Double { ratio * sinh(min(spread, 10)) }
+    var noise: Double { ratio * Math.sinh(min(spread, 10)) }
 
-    func counts(threshold: Double) -> Bool { abs(log(ratio)) > spread && abs(ratio - 1) > threshold }
+    func counts(threshold: Double) -> Bool { abs(Math.log(ratio)) > spread && abs(ratio - 1) > threshold }
 
     /// "9% faster (±4%)"; nil if the difference is not significant.
     func phrase(more: String, less: String, threshold: Double) -> String? {

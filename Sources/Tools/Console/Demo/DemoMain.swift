@@ -3,7 +3,6 @@ import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
-import Glibc
 import Synchronization
 
 public enum DemoMain {
@@ -20,8 +19,8 @@ public enum DemoMain {
             let cluster = try DemoCluster(isSpread: arguments.has("spread"))
             defer { cluster.end() }
             let demo = try Demo(cluster, hasLoad: !arguments.has("no-load"))
-            setenv("A2_CONSOLE_HISTORY", cluster.scratch.path + "/history", 1)
-            setenv("A2_CONSOLE_RC", "", 1)
+            Environment.set("A2_CONSOLE_HISTORY", to: cluster.scratch.path + "/history")
+            Environment.set("A2_CONSOLE_RC", to: "")
             plan.givenNodes = cluster.nodes.map(cluster.endpoint)
             plan.endpoint = plan.givenNodes[0]
             if plan.way == .lines, plan.isOnTerminal, !plan.settings.isQuiet { Terminal.print(demo.welcome) }

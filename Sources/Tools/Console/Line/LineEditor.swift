@@ -8,10 +8,6 @@ import A2OS
 import A2RESP
 import A2RESPClient
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 /// Extensions in other files handle pasted lines and hints.
 final class LineEditor {
     /// Progress through Ctrl-X Ctrl-E.
@@ -24,8 +20,8 @@ final class LineEditor {
     private(set) var editor: OpaquePointer?
     var input = TerminalInput()
     var pasted = PastedLines()
-    private var promptText = strdup("")
-    private var rightText = strdup("")
+    private var promptText = CString("")
+    private var rightText = CString("")
     /// The current right prompt.
     private var shownRight = ""
     var decorated = Decorated.not
@@ -71,10 +67,6 @@ final class LineEditor {
     func close() {
         if let editor { a2_editor_close(editor) }
         editor = nil
-        free(promptText)
-        free(rightText)
-        promptText = nil
-        rightText = nil
     }
 
     func remember(_ line: String) {
@@ -286,14 +278,13 @@ final class LineEditor {
     // MARK: Text
 
     private func prompt() -> UnsafeMutablePointer<CChar>? {
-        free(promptText)
         var text = shownPrompt
         if session.settings.usesColor, !isDumb, let colour = session.colour {
             // libedit drops an escape that no character follows, so the blank comes last.
             text = "\u{1}\(colour.escape)\u{1}\(text.dropLast())\u{1}\u{1B}[0m\u{1} "
         }
-        promptText = strdup(text)
-        return promptText
+        promptText = CString(text)
+        return promptText.pointer
     }
 
     private var line: String { lineAtCursor.before + lineAtCursor.behind }
@@ -306,12 +297,11 @@ final class LineEditor {
     }
 
     private func rightPrompt() -> UnsafeMutablePointer<CChar>? {
-        free(rightText)
         shownRight = rightText(line)
         var text = shownRight
         if !text.isEmpty, session.settings.usesColor { text = "\u{1}\u{1B}[2m\u{1}\(text)\u{1}\u{1B}[0m\u{1} " }
-        rightText = strdup(text)
-        return rightText
+        rightText = CString(text)
+        return rightText.pointer
     }
 
     /// The state of the cluster, while nothing is typed and as far as there is room.

@@ -2,21 +2,17 @@
 import A2Base
 import A2OS
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 enum StandardInput {
     static func byte() -> UInt8? {
         var byte: UInt8 = 0
-        return read(0, &byte, 1) == 1 ? byte : nil
+        return StandardStreams.read(into: &byte, count: 1) == 1 ? byte : nil
     }
 
     /// Up to `count` bytes; empty at the end, nil when a signal came.
     static func piece(_ count: Int = 64 * 1024) -> [UInt8]? {
         var space = [UInt8](repeating: 0, count: count)
-        let got = read(0, &space, count)
-        if got < 0 { return errno == EINTR || errno == EAGAIN ? nil : [] }
+        let got = StandardStreams.read(into: &space, count: count)
+        if got < 0 { return got == Errno.interrupted || got == Errno.wouldBlock ? nil : [] }
         return Array(space.prefix(got))
     }
 

@@ -2,10 +2,6 @@
 import A2Base
 import A2OS
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 /// Finds bracketed-paste markers in terminal input, even across reads.
 struct PasteScanner {
     enum Piece: Equatable {

@@ -1,10 +1,7 @@
 /// Buffered standard output that Ctrl-C can interrupt. On a terminal it escapes control characters.
+import A2Base
 import A2CEdit
 import A2OS
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 final class Output {
     private var bytes: [UInt8] = []
@@ -63,17 +60,16 @@ final class Output {
                 isStopped = true
                 break
             }
-            let written = bytes.withUnsafeBytes { buffer -> Int in
-                guard let start = buffer.baseAddress else { return 0 }
-                return write(1, start + done, min(buffer.count - done, Self.pieceBytes))
+            let written = bytes.withView {
+                StandardStreams.write($0.slice(done, min($0.count - done, Self.pieceBytes)))
             }
             if written > 0 {
                 done += written
-            } else if errno == EAGAIN {
+            } else if written == Errno.wouldBlock {
                 _ = Readiness.wait(1, reading: false, writing: true, timeoutMilliseconds: 100)
-            } else if errno != EINTR {
+            } else if written != Errno.interrupted {
                 // The disk is full or the pipe is closed, so drop the rest.
-                failure = SystemError(operation: "write to standard output", errno: errno)
+                failure = SystemError(operation: "write to standard output", errno: Int32(-written))
                 isStopped = true
             }
         }

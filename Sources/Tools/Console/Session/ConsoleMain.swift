@@ -6,10 +6,6 @@ import A2Options
 import A2RESP
 import A2RESPClient
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 public enum ConsoleMain {
     public static func run(_ arguments: Arguments) -> Int32 {
         do {
@@ -37,7 +33,7 @@ public enum ConsoleMain {
         if plan.isOnTerminal { a2_terminal_guard() }
         let status = try run(plan, session)
         // A reader that closes the pipe early, as `head` does, is no failure.
-        guard let failure = session.output.failure, failure.errno != EPIPE else { return status }
+        guard let failure = session.output.failure, failure.errno != -Errno.brokenPipe else { return status }
         Terminal.printError("a2: \(failure)\n")
         return status == ExitStatus.success ? failure.exitStatus : status
     }

@@ -6,10 +6,6 @@ import A2Options
 import A2RESP
 import A2RESPClient
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 extension Session {
     /// Runs a line as typed. Returns the status it would end a script with.
     func run(line: String) -> Int32 {

@@ -5,7 +5,6 @@
 import A2Base
 import A2OS
 import A2RESPClient
-import Glibc
 
 final class HistorySurvey: Survey {
     private let key: NamedKey
@@ -115,12 +114,10 @@ private final class ToolProcess {
     private let output = Output()
 
     init?(_ arguments: [String]) {
-        var ends: [Int32] = [0, 0]
-        guard pipe(&ends) == 0 else { return nil }
-        let (source, sink) = (ends[0], ends[1])
-        defer { close(sink) }
+        guard let (source, sink) = try? StreamFile.pipe() else { return nil }
+        defer { RawFile.close(sink) }
         do { process = try Subprocess(ProcessFacts.executablePath, arguments, output: sink) } catch {
-            close(source)
+            RawFile.close(source)
             return nil
         }
         do { _ = try Thread.start(name: "a2-history") { [output] in Self.collect(source, into: output) } } catch {
@@ -136,11 +133,11 @@ private final class ToolProcess {
 
     private static func collect(_ source: Int32, into output: Output) {
         var (kept, chunk, isCut) = ([UInt8](), [UInt8](repeating: 0, count: keptBytes), false)
-        while case let count = read(source, &chunk, chunk.count), count > 0 || count < 0 && errno == EINTR {
-            kept += chunk.prefix(max(count, 0))
+        while let count = try? StreamFile.read(source, into: &chunk, count: keptBytes, named: "a pipe"), count > 0 {
+            kept += chunk.prefix(count)
             if kept.count > 2 * keptBytes { (kept, isCut) = (Array(kept.suffix(keptBytes)), true) }
         }
-        close(source)
+        RawFile.close(source)
         let lines = kept.split(separator: 0x0A).dropFirst(isCut ? 1 : 0).map {
             ViewText.plain(String(decoding: $0, as: UTF8.self))
         }

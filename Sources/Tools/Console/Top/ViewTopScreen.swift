@@ -2,7 +2,6 @@
 import A2CEdit
 import A2OS
 import A2Options
-import Glibc
 
 enum ViewTopScreen {
     /// Ctrl-Z.
@@ -16,7 +15,7 @@ enum ViewTopScreen {
         var status: Int32 { view?.status ?? ExitStatus.negative }
         defer {
             screen.restore()
-            if raised > 0 { kill(getpid(), raised) }
+            if raised > 0 { Signals.raise(raised) }
         }
         func draw() {
             (style.width, height) = ViewScreen.size

@@ -6,7 +6,6 @@ import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
-import Glibc
 
 /// The console state that a view needs.
 struct ViewContext {

@@ -3,29 +3,15 @@ import A2Base
 import A2CEdit
 import A2OS
 import A2Options
-import Glibc
 
 final class ViewScreen {
-    /// Blocked, so that the loop can restore the screen before the process ends.
-    private static let endings: [Int32] = [SIGTERM, SIGHUP, SIGQUIT, SIGINT]
-
-    private let former: termios
-    private var formerMask = sigset_t()
-    private var blocked = sigset_t()
+    private let terminal: RawTerminal
     private var isOpen = true
 
     /// Nil without a terminal.
     init?() {
-        var current = termios()
-        guard isatty(0) == 1, isatty(1) == 1, tcgetattr(0, &current) == 0 else { return nil }
-        former = current
-        sigemptyset(&blocked)
-        for signal in Self.endings { sigaddset(&blocked, signal) }
-        pthread_sigmask(SIG_BLOCK, &blocked, &formerMask)
-        // Unbuffered input without echo; control characters are ordinary keys.
-        current.c_lflag &= ~tcflag_t(ICANON | ECHO | ISIG | IEXTEN)
-        current.c_iflag &= ~tcflag_t(IXON | ICRNL)
-        tcsetattr(0, TCSADRAIN, &current)
+        guard let terminal = RawTerminal() else { return nil }
+        self.terminal = terminal
         a2_terminal_screen(1)
         Terminal.draw("\u{1B}[?1049h\u{1B}[?25l\u{1B}[H\u{1B}[2J")
     }
@@ -37,22 +23,17 @@ final class ViewScreen {
         isOpen = false
         Terminal.draw("\u{1B}[0m\u{1B}[?25h\u{1B}[?1049l")
         a2_terminal_screen(0)
-        var former = former
-        tcsetattr(0, TCSADRAIN, &former)
-        pthread_sigmask(SIG_SETMASK, &formerMask, nil)
+        terminal.restore()
     }
 
     /// A signal that came meanwhile; the caller restores the screen, then raises it anew.
-    func pendingSignal() -> Int32? {
-        var none = timespec()
-        let signal = sigtimedwait(&blocked, nil, &none)
-        return signal > 0 ? signal : nil
-    }
+    func pendingSignal() -> Int32? { terminal.takeSignal() }
 
     static var size: (width: Int, height: Int) {
-        var size = winsize()
-        guard ioctl(1, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0, size.ws_row > 0 else { return (80, 24) }
-        return (Int(size.ws_col), Int(size.ws_row))
+        var rows: Int32 = 0
+        var columns: Int32 = 0
+        a2_terminal_size(&rows, &columns)
+        return (Int(columns), Int(rows))
     }
 
     func draw(_ lines: [ViewLine], _ style: ViewStyle) {
@@ -67,9 +48,7 @@ final class ViewScreen {
     /// The keys pressed; nil at end of input.
     func keys() -> [ViewTopSession.Key]? {
         guard Readiness.wait(0, timeoutMilliseconds: 0) == .ready else { return [] }
-        var bytes = [UInt8](repeating: 0, count: 256)
-        let count = read(0, &bytes, bytes.count)
-        if count < 0 { return errno == EINTR || errno == EAGAIN ? [] : nil }
-        return count == 0 ? nil : ViewTopSession.keys(Array(bytes.prefix(count)))
+        guard let bytes = StandardInput.piece(256) else { return [] }
+        return bytes.isEmpty ? nil : ViewTopSession.keys(bytes)
     }
 }
