@@ -1,4 +1,4 @@
-/// README and Architecture.md point at the code; what they point at must be there.
+/// README and the pages of Sources point at the code; what they point at must be there.
 import Foundation
 import Testing
 
@@ -16,17 +16,29 @@ import Testing
         }
     }
 
-    @Test("Every link of README leads to a file or folder")
+    @Test("Every link of README and of the pages in Sources leads to a file or folder")
     func links() {
-        var count = 0
-        for (index, line) in readme.lines.enumerated() {
-            for path in Self.links(in: line) {
-                count += 1
-                let exists = FileManager.default.fileExists(atPath: "\(SourceTree.root)/\(path)")
-                #expect(exists, "README.md:\(index + 1): there is no \(path)")
+        for page in [readme] + SourceTree.pages {
+            let folder = URL(fileURLWithPath: "\(SourceTree.root)/\(page.path)").deletingLastPathComponent().path
+            for (index, line) in page.lines.enumerated() {
+                for path in Self.links(in: line) {
+                    let exists = FileManager.default.fileExists(atPath: "\(folder)/\(path)")
+                    #expect(exists, "\(page.path):\(index + 1): there is no \(path)")
+                }
             }
         }
-        #expect(count > 10)
+        #expect(readme.lines.flatMap(Self.links).count > 10)
+    }
+
+    @Test("The README of each group links to all its modules")
+    func groups() throws {
+        for module in SourceTree.layout.modules {
+            let folders = module.path.split(separator: "/").map(String.init)
+            guard folders.count > 2, folders[0] == "Sources" else { continue }
+            let path = "Sources/\(folders[1])/README.md"
+            let page = try #require(SourceTree.pages.first { $0.path == path }, "there is no \(path)")
+            #expect(page.lines.flatMap(Self.links).contains(folders[2]), "\(path) lacks \(folders[2])")
+        }
     }
 
     @Test("README writes the configuration to a file that a2 reads")

@@ -75,6 +75,9 @@ enum SourceTree {
 
     static let swift: [SourceFile] = code.filter(\.isSwift)
 
+    /// The pages that explain the code: Architecture.md, Contributing.md and the README of each group.
+    static let pages: [SourceFile] = all.filter { $0.path.hasPrefix("Sources/") && $0.path.hasSuffix(".md") }
+
     /// Every text file that belongs to the project.
     static let all: [SourceFile] = {
         var paths = ["Package.swift", "README.md", "LICENSE", ".gitignore"]

@@ -26,9 +26,9 @@ import Testing
         report(exemptions.apply(to: SourceTree.swift.flatMap(StructureRules.exportsWithoutRows)))
     }
 
-    @Test("Names in backticks resolve, in comments and in Architecture.md") func names() {
+    @Test("Names in backticks resolve, in comments and in the pages of Sources") func names() {
         let known = KnownNames(SourceTree.all)
-        let files = SourceTree.swift + SourceTree.all.filter { $0.path == "Sources/Architecture.md" }
+        let files = SourceTree.swift + SourceTree.pages
         report(files.flatMap(known.unresolved).map(\.description))
     }
 
