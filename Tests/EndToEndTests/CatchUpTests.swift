@@ -9,7 +9,7 @@ extension EndToEnd {
     @Suite struct CatchUp {
         @Test("A peer that was cut off for more than the backlog gets all of it from the log, and nothing as state")
         func cutOff() throws {
-            let mesh = try DurableMesh(2)
+            let mesh = try Mesh.durable(2)
             try mesh.waitUntilEqual()
             let repaired = try mesh.info(1, "a2_keys_repaired")
             try mesh.link(0, 1, "DOWN")
@@ -32,7 +32,7 @@ extension EndToEnd {
 
         @Test("Of three the one that was away is served by both who wrote, each with what it wrote itself")
         func three() throws {
-            let mesh = try DurableMesh(3)
+            let mesh = try Mesh.durable(3)
             try mesh.waitUntilEqual()
             let repaired = try mesh.info(2, "a2_keys_repaired")
             for other in 0..<2 {
@@ -55,7 +55,7 @@ extension EndToEnd {
 
         @Test("A peer that stands still falls behind and is served from the log when it goes on")
         func stopped() throws {
-            let mesh = try DurableMesh(2)
+            let mesh = try Mesh.durable(2)
             try mesh.waitUntilEqual()
             // A joiner gets the first keys by state transfer.
             let repaired = try mesh.info(1, "a2_keys_repaired")
@@ -71,7 +71,7 @@ extension EndToEnd {
             "A peer that was down for more than the backlog goes on where it stood, whatever ended it",
             arguments: [SIGTERM, SIGKILL])
         func down(signal: Int32) throws {
-            let mesh = try DurableMesh(2)
+            let mesh = try Mesh.durable(2)
             try mesh.write(0, rounds: 400)
             try mesh.waitUntilEqual()
             // The peer records a position only after its log has been synced that far.
@@ -92,7 +92,7 @@ extension EndToEnd {
 
         @Test("A peer that was down is served by a node that has been restarted itself since")
         func bothRestart() throws {
-            let mesh = try DurableMesh(2)
+            let mesh = try Mesh.durable(2)
             try mesh.write(0, rounds: 400)
             try mesh.waitUntilEqual()
             mesh.end(1, SIGTERM)
@@ -112,7 +112,7 @@ extension EndToEnd {
 
         @Test("Where the log has been dropped, states bring the rest")
         func droppedLog() throws {
-            let mesh = try DurableMesh(2)
+            let mesh = try Mesh.durable(2)
             try mesh.waitUntilEqual()
             try mesh.link(0, 1, "DOWN")
             try mesh.link(1, 0, "DOWN")

@@ -25,8 +25,8 @@ import Testing
     func peerAhead() throws {
         let (directory, other) = (try TemporaryDirectory(), try TemporaryDirectory())
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
-        let ahead = try DurableServer(in: other, linked(1, ports), environment: try shimmed(other, seconds: 20))
-        let server = try DurableServer(in: directory, linked(0, ports))
+        let ahead = try ServerProcess.durable(in: other, linked(1, ports), environment: try shimmed(other, seconds: 20))
+        let server = try ServerProcess.durable(in: directory, linked(0, ports))
         let (far, near) = (try ahead.connect(), try server.connect())
         #expect(try poll(forSeconds: 30) { try far.call("SET", "key", "1") == .ok })
         #expect(try poll(forSeconds: 30) { try near.call("GET", "key").string == "1" })
@@ -42,8 +42,8 @@ import Testing
     func jumpAhead() throws {
         let directories = [try TemporaryDirectory(), try TemporaryDirectory()]
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
-        let peer = try DurableServer(in: directories[1], linked(1, ports))
-        var server = try DurableServer(
+        let peer = try ServerProcess.durable(in: directories[1], linked(1, ports))
+        var server = try ServerProcess.durable(
             in: directories[0], linked(0, ports), environment: try shimmed(directories[0], seconds: 0))
         let client = try server.connect()
         try #require(try poll(forSeconds: 30) { try client.call("SET", "key", "1") == .ok && hasRoundTrip(client) })
@@ -51,7 +51,7 @@ import Testing
         #expect(try client.errorCode("SET key 2") == "MISCONF")
         server.end(SIGKILL)
         #expect(try directories[0].leaseMilliseconds() < nowMilliseconds() + 60_000)
-        server = try DurableServer(in: directories[0], linked(0, ports))
+        server = try ServerProcess.durable(in: directories[0], linked(0, ports))
         #expect(try poll(forSeconds: 30) { try server.connect().call("SET", "key", "3") == .ok })
         for each in [server, peer] { each.end(SIGTERM) }
     }
@@ -59,7 +59,7 @@ import Testing
     @Test("The lease of a single node falls again once its clock is corrected")
     func leaseFalls() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, environment: try shimmed(directory, seconds: 0))
+        let server = try ServerProcess.durable(in: directory, environment: try shimmed(directory, seconds: 0))
         _ = try directory.write("86400", to: "offset")
         try #require(try poll(forSeconds: 30) { try directory.leaseMilliseconds() > nowMilliseconds() + 60_000 })
         _ = try directory.write("0", to: "offset")
@@ -70,7 +70,7 @@ import Testing
     @Test("A clock that is set back stops nothing: timeouts, expiry, rates and the log go on")
     func clockSetBack() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, environment: try shimmed(directory, seconds: 0))
+        let server = try ServerProcess.durable(in: directory, environment: try shimmed(directory, seconds: 0))
         let (client, other) = (try server.connect(), try server.connect())
         #expect(try client.call("SET", "before", "1") == .ok)
         _ = try directory.write("-3600", to: "offset")
@@ -94,7 +94,7 @@ import Testing
         let directories = [try TemporaryDirectory(), try TemporaryDirectory()]
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
         let servers = try (0..<2).map { number in
-            try DurableServer(
+            try ServerProcess.durable(
                 in: directories[number], linked(number, ports),
                 environment: try shimmed(directories[number], seconds: 3600))
         }
@@ -122,7 +122,7 @@ import Testing
     }
 
     /// All members have all that was written up to then, and the disk has heard of it: it does with the next heartbeat.
-    private func waitUntilStable(_ server: DurableServer, _ milliseconds: Int64) throws {
+    private func waitUntilStable(_ server: ServerProcess, _ milliseconds: Int64) throws {
         let client = try server.connect()
         func stable() throws -> Int64 {
             let lines = (try client.call("INFO", "crdt").string ?? "").split(whereSeparator: \.isNewline)
@@ -140,12 +140,12 @@ import Testing
         let directories = [try TemporaryDirectory(), try TemporaryDirectory()]
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
         let decades = 1_000_000_000
-        func start(_ number: Int, ahead seconds: Int) throws -> DurableServer {
-            try DurableServer(
+        func start(_ number: Int, ahead seconds: Int) throws -> ServerProcess {
+            try ServerProcess.durable(
                 in: directories[number], linked(number, ports),
                 environment: try shimmed(directories[number], seconds: seconds))
         }
-        func waitForCount(_ servers: [DurableServer], _ count: String) throws {
+        func waitForCount(_ servers: [ServerProcess], _ count: String) throws {
             for server in servers {
                 let client = try server.connect()
                 #expect(

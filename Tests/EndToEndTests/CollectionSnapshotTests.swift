@@ -16,7 +16,7 @@ extension EndToEnd {
             try mesh.waitUntilAllWritable()
             let (first, second) = (try mesh.connect(0), try mesh.connect(1))
             let directory = try TemporaryDirectory()
-            let node = "127.0.0.1:\(mesh.nodes[0]?.port ?? 0)"
+            let node = mesh.address(0)
             _ = try first.call("HSET", "h", "a", "1", "b", "2")
             _ = try first.call("EXPIRE", "h", "9000")
             _ = try first.call("RPUSH", "l", "a", "b", "c")

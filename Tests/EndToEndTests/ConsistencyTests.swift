@@ -44,7 +44,7 @@ extension EndToEnd {
             let client = try mesh.connect(0)
             #expect(try client.run("A2.CONSISTENCY QUORUM") == .ok)
             try #require(try poll(forSeconds: 60) { try client.run("SET k 1") == .ok })
-            try mesh.kill(1)
+            mesh.kill(1)
             #expect(try client.run("CONFIG SET strong-timeout 200") == .ok)
             #expect(try client.errorCode("SET k 2") == "NOQUORUM")
             // Of two copies, either has every acknowledged write.

@@ -5,40 +5,6 @@ import Foundation
 import Glibc
 import Testing
 
-/// An a2 with a data directory that outlives it.
-final class DurableServer {
-    let directory: TemporaryDirectory
-    let port: Int
-    let process: ChildProcess
-
-    init(in directory: TemporaryDirectory, _ extra: [String] = [], environment: [String: String] = [:]) throws {
-        self.directory = directory
-        port = try ServerProcess.freePort()
-        process = try ChildProcess(
-            try TestEnvironment.a2Binary(),
-            ["serve", "--data-dir", directory.file("data"), "--port", "\(port)", "--peer-port", "0"] + extra,
-            outputPath: directory.file("log-\(port)"),
-            environment: environment.merging(["XDG_CONFIG_HOME": directory.path]) { $1 })
-        let isUp = poll(forSeconds: 40) { self.process.output.contains("serving") || !self.process.isRunning }
-        guard isUp, process.isRunning else { throw TestSupportError("no start:\n\(process.output)") }
-    }
-
-    deinit { process.signal(SIGKILL) }
-
-    func connect() throws -> RESPClient { try RESPClient(port: port) }
-
-    func end(_ signal: Int32) {
-        process.signal(signal)
-        process.waitForExit(seconds: 20)
-    }
-
-    func info(_ field: String) throws -> String {
-        let text = try connect().call("INFO", "persistence").string ?? ""
-        let line = text.split(whereSeparator: \.isNewline).first { $0.hasPrefix(field + ":") }
-        return line.map { String($0.dropFirst(field.count + 1)) } ?? ""
-    }
-}
-
 @Suite(.blocking) struct DurabilityTests {
     private func fill(_ client: RESPClient) throws {
         for number in 0..<500 { _ = try client.call("SET", "key:\(number)", "value \(number)") }
@@ -55,7 +21,7 @@ final class DurableServer {
         _ = try client.call("RENAME", "key:8", "renamed")
     }
 
-    private func digest(_ server: DurableServer) throws -> String {
+    private func digest(_ server: ServerProcess) throws -> String {
         try server.connect().call("A2.DIGEST").string ?? "none"
     }
 
@@ -64,7 +30,7 @@ final class DurableServer {
         let directory = try TemporaryDirectory()
         var before = ""
         for signal in [SIGTERM, SIGKILL, SIGTERM] {
-            let server = try DurableServer(in: directory, ["--fsync", fsync])
+            let server = try ServerProcess.durable(in: directory, ["--fsync", fsync])
             let client = try server.connect()
             if before.isEmpty {
                 try fill(client)
@@ -86,7 +52,8 @@ final class DurableServer {
     @Test("A snapshot shortens the log, and both together make the node again")
     func snapshots() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, ["--log-segment-bytes", "1mb", "--snapshot-keep-hours", "0"])
+        let server = try ServerProcess.durable(
+            in: directory, ["--log-segment-bytes", "1mb", "--snapshot-keep-hours", "0"])
         let client = try server.connect()
         try fill(client)
         #expect(try client.call("SAVE") == .ok)
@@ -96,7 +63,7 @@ final class DurableServer {
         _ = try client.call("SET", "later", "1")
         let before = try digest(server)
         server.end(SIGTERM)
-        let again = try DurableServer(in: directory, ["--snapshot-keep-hours", "0"])
+        let again = try ServerProcess.durable(in: directory, ["--snapshot-keep-hours", "0"])
         #expect(try digest(again) == before)
         #expect(try again.info("rdb_last_load_keys_loaded") != "0")
         // Snapshots until the first are gone, and with them the log before them.
@@ -113,24 +80,24 @@ final class DurableServer {
         #expect(isDropped)
         let last = try digest(again)
         again.end(SIGKILL)
-        let third = try DurableServer(in: directory)
+        let third = try ServerProcess.durable(in: directory)
         #expect(try digest(third) == last)
     }
 
     @Test("A node with fewer databases to choose from has kept the others")
     func databases() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory)
+        let server = try ServerProcess.durable(in: directory)
         let client = try server.connect()
         #expect(try client.call("SELECT", "10") == .ok)
         #expect(try client.call("SET", "k", "v") == .ok)
         let before = try digest(server)
         server.end(SIGTERM)
-        let fewer = try DurableServer(in: directory, ["--databases", "4"])
+        let fewer = try ServerProcess.durable(in: directory, ["--databases", "4"])
         #expect(try fewer.connect().call("SELECT", "10").string == "ERR DB index is out of range")
         #expect(try digest(fewer) == before)
         fewer.end(SIGTERM)
-        let all = try DurableServer(in: directory)
+        let all = try ServerProcess.durable(in: directory)
         let again = try all.connect()
         #expect(try again.call("SELECT", "10") == .ok)
         #expect(try again.call("GET", "k").string == "v")
@@ -140,7 +107,7 @@ final class DurableServer {
     @Test("Another node's directory, and one that is in use, are refused with the reason")
     func refusals() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, ["--node-id", "3"])
+        let server = try ServerProcess.durable(in: directory, ["--node-id", "3"])
         func refused(_ extra: [String]) throws -> (exit: ChildProcess.Exit, text: String) {
             let result = try ChildProcess.run(
                 try TestEnvironment.a2Binary(),
@@ -157,7 +124,7 @@ final class DurableServer {
     @Test("BGSAVE, LASTSAVE and BGREWRITEAOF answer as Redis does; without a disk they say so")
     func commands() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory)
+        let server = try ServerProcess.durable(in: directory)
         let client = try server.connect()
         #expect(try client.call("BGSAVE") == .simple(Array("Background saving started".utf8)))
         let isSaved = poll(forSeconds: 40) { (try? server.info("rdb_saves")) == "1" }
@@ -177,8 +144,8 @@ final class DurableServer {
     func killedAlone() throws {
         let (directory, other) = (try TemporaryDirectory(), try TemporaryDirectory())
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
-        func start(_ own: Int) throws -> DurableServer {
-            try DurableServer(
+        func start(_ own: Int) throws -> ServerProcess {
+            try ServerProcess.durable(
                 in: [directory, other][own],
                 [
                     "--node-id", "\(own + 1)", "--peer-port", "\(ports[own])", "--peer", "127.0.0.1:\(ports[1 - own])",
@@ -207,18 +174,18 @@ final class DurableServer {
         let directories = [try TemporaryDirectory(), try TemporaryDirectory(), try TemporaryDirectory()]
         let port = try ServerProcess.freePort()
         let seed = ["--peer", "127.0.0.1:\(port)"]
-        let first = try DurableServer(in: directories[0], ["--node-id", "1", "--peer-port", "\(port)"])
-        let second = try DurableServer(in: directories[1], ["--node-id", "2"] + seed)
+        let first = try ServerProcess.durable(in: directories[0], ["--node-id", "1", "--peer-port", "\(port)"])
+        let second = try ServerProcess.durable(in: directories[1], ["--node-id", "2"] + seed)
         for server in [first, second] {
             #expect(try poll(forSeconds: 30) { try server.connect().call("INCRBY", "count", "3").integerValue != nil })
         }
         let members = [first, second]
         #expect(
             try poll(forSeconds: 30) { try members.allSatisfy { try $0.connect().call("GET", "count").string == "6" } })
-        var alone = try DurableServer(in: directories[2], ["--node-id", "3"])
+        var alone = try ServerProcess.durable(in: directories[2], ["--node-id", "3"])
         #expect(try alone.connect().call("INCRBY", "count", "5") == .integer(5))
         alone.end(SIGTERM)
-        alone = try DurableServer(in: directories[2], ["--node-id", "3"] + seed)
+        alone = try ServerProcess.durable(in: directories[2], ["--node-id", "3"] + seed)
         for (server, count) in [(first, "6"), (alone, "5")] {
             #expect(poll(forSeconds: 30) { server.process.output.contains("a2 snapshot restore --into") })
             #expect(try server.connect().call("GET", "count").string == count)
@@ -231,7 +198,7 @@ final class DurableServer {
         let options = ["--fsync", "no", "--window-bytes", "1mb"]
         let keys = (0..<40).map { "part:\($0)" }
         do {
-            let server = try DurableServer(in: directory, options)
+            let server = try ServerProcess.durable(in: directory, options)
             let client = try server.connect()
             _ = try client.call("SET", "before", "1")
             _ = try client.call("MULTI")
@@ -251,7 +218,7 @@ final class DurableServer {
             var torn = whole
             torn.resetBytes(in: end - lost..<whole.count)
             try torn.write(to: URL(fileURLWithPath: segment))
-            let server = try DurableServer(in: directory, options)
+            let server = try ServerProcess.durable(in: directory, options)
             let reply = try server.connect().call(bytes: (["EXISTS"] + keys).map { bytes($0) })
             #expect(reply == .integer(lost == 0 ? 40 : 0), "\(lost) bytes lost")
             server.end(SIGKILL)

@@ -13,7 +13,7 @@ import Testing
         let directory = try TemporaryDirectory()
         let full = directory.file("full")
         let arguments = ["--fsync", fsync, "--log-segment-bytes", "4mb"]
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, arguments,
             environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
         let client = try server.connect()
@@ -47,7 +47,7 @@ import Testing
         // Nothing of it is lost, and nothing that was refused is there.
         _ = try other.call("WAITAOF", "1", "0", "5000")
         server.end(SIGKILL)
-        let restarted = try DurableServer(in: directory, arguments)
+        let restarted = try ServerProcess.durable(in: directory, arguments)
         let again = try restarted.connect()
         #expect(try again.call("DBSIZE") == .integer(Int64(taken + 2)))
         #expect(try again.call("GET", "after").string == "1")
@@ -58,7 +58,7 @@ import Testing
     func voter() throws {
         let directory = try TemporaryDirectory()
         let full = directory.file("full")
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--strong-timeout", "120000"],
             environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
         let (writer, reader) = (try server.connect(), try server.connect())
@@ -86,7 +86,7 @@ import Testing
     func beyondReserve(valueBytes: Int, count: Int) throws {
         let directory = try TemporaryDirectory()
         let arguments = ["--fsync", "everysec", "--log-segment-bytes", "1mb", "--threads", "1"]
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, arguments,
             environment: [
                 "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),
@@ -105,7 +105,7 @@ import Testing
         while let reply = try? writer.receive() {
             if case .integer(let length) = reply { acknowledged = length }
         }
-        let restarted = try DurableServer(in: directory, arguments)
+        let restarted = try ServerProcess.durable(in: directory, arguments)
         #expect(try restarted.connect().call("LINDEX", "list", "\(acknowledged - 1)").string != nil)
         restarted.end(SIGKILL)
     }
@@ -114,9 +114,9 @@ import Testing
     func endWhileFull() throws {
         let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
         let peerPort = try ServerProcess.freePort()
-        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
+        let peer = try ServerProcess.durable(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
         let arguments = ["--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb"]
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, arguments,
             environment: [
                 "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),
@@ -136,7 +136,7 @@ import Testing
         #expect(ContinuousClock.now - start < .seconds(15))
         #expect(server.process.output.contains("without saving the latest replicated writes"))
 
-        let restarted = try DurableServer(in: directory, arguments)
+        let restarted = try ServerProcess.durable(in: directory, arguments)
         let again = try restarted.connect()
         #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(51) })
         restarted.end(SIGKILL)
@@ -147,8 +147,8 @@ import Testing
     func logBehind() throws {
         let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
         let (full, peerPort) = (directory.file("full"), try ServerProcess.freePort())
-        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
-        let server = try DurableServer(
+        let peer = try ServerProcess.durable(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
+        let server = try ServerProcess.durable(
             in: directory,
             [
                 "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "1mb", "--window-bytes",
@@ -173,9 +173,9 @@ import Testing
         let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
         let full = directory.file("full")
         let peerPort = try ServerProcess.freePort()
-        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
+        let peer = try ServerProcess.durable(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
         let arguments = ["--node-id", "2", "--peer", "127.0.0.1:\(peerPort)", "--log-segment-bytes", "4mb"]
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, arguments,
             environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
         let client = try server.connect()
@@ -202,7 +202,7 @@ import Testing
         #expect(try poll(forSeconds: 40) { try client.call("SET", "after", "1") == .ok })
         _ = try client.call("WAITAOF", "1", "0", "10000")
         server.end(SIGKILL)
-        let restarted = try DurableServer(in: directory, arguments)
+        let restarted = try ServerProcess.durable(in: directory, arguments)
         let again = try restarted.connect()
         // The full disk could not note that the node had heard all of its peer: it asks once more.
         #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(135) })

@@ -71,7 +71,7 @@ import Testing
     func logBehind() throws {
         let directory = try TemporaryDirectory()
         let still = directory.file("still")
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--window-bytes", "1mb", "--threads", "2"],
             environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "STILL_SYNC_WHILE": still])
         _ = try directory.write("", to: "still")

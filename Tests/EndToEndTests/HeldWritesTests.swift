@@ -9,7 +9,7 @@ import Testing
         let directory = try TemporaryDirectory()
         let still = directory.file("still")
         // Under another policy, the time since the last sync would hold the writes first.
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--threads", "2", "--fsync", "no"],
             environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "STILL_DISK_WHILE": still])
         var clients = try (0..<4).map { _ in try server.connect() }
@@ -53,7 +53,7 @@ import Testing
     @Test("A node whose disk needs longer to renew the lease than a usual lease lasts reports that, and still writes")
     func slowDisk() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--threads", "1"],
             environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "SLOW_SYNC_WHILE": directory.file("slow")])
         let client = try server.connect()
@@ -68,7 +68,7 @@ import Testing
     @Test("With `everysec` the writes that are acknowledged during a slow sync count towards the two seconds")
     func slowSyncs() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--threads", "1"],
             environment: ["LD_PRELOAD": try Shim.still.build(in: directory), "SLOW_LOG_WHILE": directory.file("slow")])
         let (writer, observer) = (try server.connect(), try server.connect())
@@ -95,7 +95,7 @@ import Testing
 
     @Test("With `no` no write waits for a sync") func lazySyncs() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, ["--fsync", "no"])
+        let server = try ServerProcess.durable(in: directory, ["--fsync", "no"])
         let client = try server.connect()
         // Every write must be answered sooner than the next sync comes, which is ten seconds after the last.
         client.timeoutSeconds = 5
@@ -106,7 +106,7 @@ import Testing
 
     @Test("With `always` a client that never stops asking is answered all the same") func neverStops() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, ["--fsync", "always", "--threads", "1"])
+        let server = try ServerProcess.durable(in: directory, ["--fsync", "always", "--threads", "1"])
         let client = try server.connect()
         let request = Array("*2\r\n$4\r\nINCR\r\n$7\r\ncounter\r\n".utf8)
         // Ten thousand a second whatever comes back, so that the server never finds nothing to read.
@@ -130,7 +130,7 @@ import Testing
         let directory = try TemporaryDirectory()
         let manager = try NotifySocket(in: directory)
         let still = directory.file("still")
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--fsync", "always", "--threads", "2"],
             environment: [
                 "LD_PRELOAD": try Shim.still.build(in: directory), "STILL_SYNC_WHILE": still,
@@ -158,7 +158,7 @@ import Testing
         // The disk was slow a moment ago, and is quick again.
         for number in 9..<40 { #expect(try clients[number % 4].call("INCR", "counter") == .integer(Int64(number))) }
         server.end(SIGKILL)
-        let restarted = try DurableServer(in: directory)
+        let restarted = try ServerProcess.durable(in: directory)
         #expect(try restarted.connect().call("GET", "counter").string == "39")
         restarted.end(SIGTERM)
     }
@@ -167,9 +167,9 @@ import Testing
     func peersFrames() throws {
         let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
         let peerPort = try ServerProcess.freePort()
-        let peer = try DurableServer(
+        let peer = try ServerProcess.durable(
             in: peerDirectory, ["--fsync", "always", "--peer-port", "\(peerPort)", "--node-id", "1"])
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--fsync", "always", "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)"])
         let client = try server.connect()
         #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
@@ -187,7 +187,7 @@ import Testing
     @Test("What one turn writes may be more than the backlog holds: the log's reader is fetched", arguments: [1, 2])
     func turnLargerThanBacklog(threads: Int) throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(
+        let server = try ServerProcess.durable(
             in: directory, ["--fsync", "always", "--window-bytes", "1mb", "--threads", "\(threads)"])
         let value = String(repeating: "x", count: 20_000)
         let clients = try (0..<4).map { _ in try server.connect() }
@@ -209,7 +209,7 @@ import Testing
     @Test("Who sets `always` is owed that from the next write on, and who takes it back is not")
     func changedWhileRunning() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, ["--fsync", "no"])
+        let server = try ServerProcess.durable(in: directory, ["--fsync", "no"])
         let client = try server.connect()
         // In one round of some hundreds the log thread is still writing the identity for the policy before.
         for round in 0..<1000 {

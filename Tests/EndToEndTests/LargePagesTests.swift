@@ -13,7 +13,7 @@ extension EndToEnd {
         func purge(pageBytes: Int) throws {
             let directory = try TemporaryDirectory()
             let environment = ["LD_PRELOAD": try Shim.largePages.build(in: directory), "PAGE_BYTES": "\(pageBytes)"]
-            let server = try DurableServer(in: directory, [], environment: environment)
+            let server = try ServerProcess.durable(in: directory, [], environment: environment)
             let client = try server.connect()
             let kept = (0..<6000).map { bytes("kept:\($0)") }
             let deleted = kept.indices.map { bytes("deleted:\($0)") }

@@ -6,7 +6,7 @@ import Testing
 extension EndToEnd {
     @Suite struct LargeStores {
         @Test("A RENAME beside a writer loses no member, at the peer and after a crash of both") func rename() throws {
-            let mesh = try DurableMesh(2, extra: ["--fsync", "always"])
+            let mesh = try Mesh.durable(2, extra: ["--fsync", "always"])
             for number in 0..<2 { try mesh.waitUntilWritable(number) }
             let (caller, writer) = (try mesh.connect(0), try mesh.connect(0))
             let padding = String(repeating: "m", count: 60)

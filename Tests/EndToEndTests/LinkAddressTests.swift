@@ -13,13 +13,13 @@ extension EndToEnd {
             secret = ["--peer-secret-file", try directory.write("0123456789abcdef0123456789abcdef\n", to: "secret")]
         }
 
-        private func peerPort(_ server: OperatedServer) throws -> Int {
+        private func peerPort(_ server: ServerProcess) throws -> Int {
             let text = try server.connect().call("INFO", "a2").string ?? ""
             let line = text.split(whereSeparator: \.isNewline).first { $0.hasPrefix("a2_peer_port:") }
             return try #require(line.flatMap { Int($0.dropFirst("a2_peer_port:".count)) })
         }
 
-        private func expectArrival(of value: String, from writer: OperatedServer, at reader: OperatedServer) throws {
+        private func expectArrival(of value: String, from writer: ServerProcess, at reader: ServerProcess) throws {
             let (writing, reading) = (try writer.connect(), try reader.connect())
             #expect(try poll(forSeconds: 40) { try writing.call("SET", value, value) == .ok }, "\(writer.log)")
             #expect(try poll(forSeconds: 40) { try reading.call("GET", value).string == value }, "\(reader.log)")
@@ -30,9 +30,9 @@ extension EndToEnd {
             let port = try ServerProcess.freePort()
             let outside = try PortForwarder(to: port)
             let address = "127.0.0.1:\(outside.port)"
-            let inner = try OperatedServer.serving(
+            let inner = try ServerProcess.serving(
                 ["--node-id", "1", "--peer-port", "\(port)", "--advertise", address] + secret)
-            let outer = try OperatedServer.serving(["--node-id", "2", "--peer", address] + secret)
+            let outer = try ServerProcess.serving(["--node-id", "2", "--peer", address] + secret)
             try expectArrival(of: "out", from: inner, at: outer)
             try expectArrival(of: "in", from: outer, at: inner)
             #expect(outside.connectionCount > 0)
@@ -40,9 +40,9 @@ extension EndToEnd {
 
         @Test("A stranger at a member's former address who passes its links on to another member gets none")
         func relay() throws {
-            let member = try OperatedServer.serving(["--node-id", "3"] + secret)
+            let member = try ServerProcess.serving(["--node-id", "3"] + secret)
             let stranger = try PortForwarder(to: try peerPort(member))
-            let dialler = try OperatedServer.serving(
+            let dialler = try ServerProcess.serving(
                 ["--node-id", "1", "--peer", "127.0.0.1:\(stranger.port)"] + secret)
             try dialler.waitForLog("127.0.0.1:\(stranger.port) was dialled")
             #expect(member.lines("linked").isEmpty && dialler.lines("linked").isEmpty)
@@ -50,7 +50,7 @@ extension EndToEnd {
 
         @Test("Nodes restart one after the other, each at another address: links come back, and no write is lost")
         func moves() throws {
-            let mesh = try DurableMesh(3, extra: secret)
+            let mesh = try Mesh.durable(3, extra: secret)
             for number in 0..<3 {
                 mesh.end(number, SIGTERM)
                 #expect(try mesh.connect((number + 1) % 3).call("SET", "while:\(number)", "away") == .ok)

@@ -6,17 +6,17 @@ import Testing
 extension EndToEnd {
     @Suite struct LinkedNodes {
         private struct Pair {
-            let first: OperatedServer
-            let second: OperatedServer
+            let first: ServerProcess
+            let second: ServerProcess
 
             init(_ extra: [String] = []) throws {
-                first = try OperatedServer.serving(["--node-id", "1"] + extra)
+                first = try ServerProcess.serving(["--node-id", "1"] + extra)
                 let port = try #require(try Pair.peerPort(first))
-                second = try OperatedServer.serving(["--node-id", "2", "--peer", "127.0.0.1:\(port)"] + extra)
+                second = try ServerProcess.serving(["--node-id", "2", "--peer", "127.0.0.1:\(port)"] + extra)
                 try second.waitUntilReady()
             }
 
-            private static func peerPort(_ server: OperatedServer) throws -> Int? {
+            private static func peerPort(_ server: ServerProcess) throws -> Int? {
                 let text = try server.connect().call("INFO", "everything").string ?? ""
                 let line = text.split(whereSeparator: \.isNewline).first { $0.hasPrefix("a2_peer_port:") }
                 return line.flatMap { Int($0.dropFirst("a2_peer_port:".count)) }

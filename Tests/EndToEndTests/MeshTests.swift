@@ -47,10 +47,10 @@ extension EndToEnd {
             for index in 0..<500 { second.enqueue([bytes("INCR"), bytes("mine:\(index % 50)")]) }
             for _ in 0..<500 { _ = try second.receive() }
             try mesh.waitUntilEqual()
-            try mesh.kill(1)
+            mesh.kill(1)
             let first = try mesh.connect(0)
             for index in 0..<500 { #expect(try first.call("INCR", "mine:\(index % 50)").isError == false) }
-            try mesh.restart(1)
+            try mesh.start(1)
             try mesh.waitUntilWritable(1)
             let again = try mesh.connect(1)
             #expect(try again.call("GET", "mine:7").string == "20")

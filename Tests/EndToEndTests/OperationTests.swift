@@ -23,7 +23,7 @@ extension EndToEnd {
             let missing = ["serve", "--password-file", directory.file("none")]
             #expect(try ChildProcess.run(a2, missing).exit == .exited(6))
             #expect(try ChildProcess.run(a2, missing + ["--check-config"]).exit == .exited(6))
-            let holder = try OperatedServer.serving()
+            let holder = try ServerProcess.serving()
             let second = try ChildProcess.run(a2, ["serve", "--ephemeral", "--port", "\(holder.port)"])
             #expect(second.exit == .exited(3) && second.output.contains("Address already in use"), "\(second)")
         }
@@ -71,7 +71,7 @@ extension EndToEnd {
         @Test("A backlog of any size that is allowed serves")
         func windowSizes() throws {
             for size in ["1mb", "3000000", "100mb"] {
-                let server = try OperatedServer.serving(["--window-bytes", size])
+                let server = try ServerProcess.serving(["--window-bytes", size])
                 #expect(try server.connect().call("SET", "key", "value") == .ok, "\(size)")
             }
         }
@@ -81,7 +81,7 @@ extension EndToEnd {
             let directory = try TemporaryDirectory()
             let path = directory.file("a2.log")
             func text(_ path: String) -> String { (try? String(contentsOfFile: path, encoding: .utf8)) ?? "" }
-            let server = try OperatedServer(["--log-file", path], in: directory)
+            let server = try ServerProcess.serving(["--log-file", path], in: directory, readiness: .spawned)
             #expect(poll(forSeconds: 40) { text(path).contains("serving") })
             try FileManager.default.moveItem(atPath: path, toPath: path + ".1")
             server.process.signal(SIGUSR1)
@@ -94,7 +94,7 @@ extension EndToEnd {
         func notify() throws {
             let directory = try TemporaryDirectory()
             let manager = try NotifySocket(in: directory)
-            let server = try OperatedServer.serving(
+            let server = try ServerProcess.serving(
                 configuration: "hz = 10\n",
                 environment: ["NOTIFY_SOCKET": manager.path, "WATCHDOG_USEC": "200000"], in: directory)
             #expect(manager.hears("READY=1"))
@@ -113,19 +113,19 @@ extension EndToEnd {
 
         @Test("Bound to more than the loopback, a start without a password warns; with one it does not")
         func exposure() throws {
-            let open = try OperatedServer.serving(["--bind", "0.0.0.0"])
+            let open = try ServerProcess.serving(["--bind", "0.0.0.0"])
             #expect(open.lines("protected mode refuses").first?.contains("password-file") == true, "\(open.log)")
-            let unprotected = try OperatedServer.serving(["--bind", "0.0.0.0", "--protected-mode", "no"])
+            let unprotected = try ServerProcess.serving(["--bind", "0.0.0.0", "--protected-mode", "no"])
             #expect(unprotected.lines("protected mode is off").count == 1, "\(unprotected.log)")
-            let guarded = try OperatedServer.serving(["--bind", "0.0.0.0", "--requirepass", "x"])
-            let local = try OperatedServer.serving()
+            let guarded = try ServerProcess.serving(["--bind", "0.0.0.0", "--requirepass", "x"])
+            let local = try ServerProcess.serving()
             // Warnings come before the line that it serves.
             for quiet in [guarded, local] { #expect(quiet.lines("protected mode").isEmpty, "\(quiet.log)") }
         }
 
         @Test("JSON log lines: start, refused connections in few lines, a full memory, the end")
         func log() throws {
-            let server = try OperatedServer.serving(
+            let server = try ServerProcess.serving(
                 ["--log-format", "json", "--maxclients", "5", "--maxmemory", "1", "--log-level", "info"])
             let clients = try (0..<5).map { _ in try server.connect() }
             for client in clients { _ = try client.call("PING") }
@@ -158,7 +158,7 @@ extension EndToEnd {
 
         @Test("INFO's readings of the process are read: sends, buffers, the accepting thread, the port, avg_ttl")
         func readings() throws {
-            let server = try OperatedServer.serving(["--threads", "1"])
+            let server = try ServerProcess.serving(["--threads", "1"])
             let client = try server.connect()
             for number in 0..<200 { _ = try client.call("SET", "k\(number)", "v", "PX", "1000000") }
             _ = try client.call("SELECT", "1")

@@ -46,7 +46,7 @@ extension EndToEnd {
 
         @Test("A peer port that is taken is an error that names --peer-port")
         func taken() throws {
-            let first = try OperatedServer.serving(["--peer-port", "0"])
+            let first = try ServerProcess.serving(["--peer-port", "0"])
             let port = try #require(try info(first, "a2_peer_port"))
             #expect(Int(port) ?? 0 > 0)
             let result = try run(["--peer-port", port])
@@ -57,7 +57,7 @@ extension EndToEnd {
             #expect(result.output.contains(expected), "\(result.output)")
         }
 
-        private func info(_ server: OperatedServer, _ field: String) throws -> String? {
+        private func info(_ server: ServerProcess, _ field: String) throws -> String? {
             let text = try server.connect().call("INFO", "everything").string ?? ""
             let line = text.split(whereSeparator: \.isNewline).first { $0.hasPrefix(field + ":") }
             return line.map { String($0.dropFirst(field.count + 1)) }
@@ -65,13 +65,13 @@ extension EndToEnd {
 
         @Test("A password closes the peer port of a node without a secret, at the start and while it runs")
         func password() throws {
-            let guarded = try OperatedServer.serving(["--requirepass", "x"])
+            let guarded = try ServerProcess.serving(["--requirepass", "x"])
             #expect(guarded.lines("serving").first?.contains("so peers need --peer-secret-file") == true)
             let owner = try guarded.connect()
             #expect(try owner.call("AUTH", "x") == .ok)
             #expect(try owner.call("INFO", "a2").string?.contains("a2_peer_port:0\r\n") == true)
 
-            let open = try OperatedServer.serving()
+            let open = try ServerProcess.serving()
             let port = try #require(try info(open, "a2_peer_port").flatMap { Int($0) })
             #expect(try open.connect().call("CONFIG", "SET", "requirepass", "x") == .ok)
             #expect(try RESPClient(port: port).receiveToEnd().isEmpty)
@@ -80,9 +80,9 @@ extension EndToEnd {
 
         @Test("Nodes that are linked without a secret take no password: it would guard nothing")
         func passwordOfLinked() throws {
-            let first = try OperatedServer.serving(["--node-id", "1"])
+            let first = try ServerProcess.serving(["--node-id", "1"])
             let port = try #require(try info(first, "a2_peer_port"))
-            let second = try OperatedServer.serving(["--node-id", "2", "--peer", "127.0.0.1:\(port)"])
+            let second = try ServerProcess.serving(["--node-id", "2", "--peer", "127.0.0.1:\(port)"])
             try second.waitUntilReady()
             #expect(poll(forSeconds: 40) { (try? info(first, "a2_peers")) == "1" })
             for server in [first, second] {
@@ -94,7 +94,7 @@ extension EndToEnd {
 
         @Test("SIGTERM ends a node soon, also while strangers hold its peer port")
         func termination() throws {
-            let server = try OperatedServer.serving()
+            let server = try ServerProcess.serving()
             let port = try #require(try info(server, "a2_peer_port").flatMap { Int($0) })
             let stranger = try RESPClient(port: port)
             // Neither a client nor a peer: whatever it says does no harm.

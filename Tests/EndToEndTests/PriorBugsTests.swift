@@ -60,7 +60,7 @@ import Testing
     func smallDatabases() throws {
         for saves in [false, true] {
             let directory = try TemporaryDirectory()
-            var server = try DurableServer(in: directory)
+            var server = try ServerProcess.durable(in: directory)
             var client = try server.connect()
             for number in 1...20 {
                 #expect(try client.call("DECRBY", "down:\(number)", "\(number)") == .integer(Int64(-number)))
@@ -68,7 +68,7 @@ import Testing
             for _ in 0..<2 {
                 if saves { #expect(try client.call("SAVE") == .ok) }
                 server.end(SIGTERM)
-                server = try DurableServer(in: directory)
+                server = try ServerProcess.durable(in: directory)
                 client = try server.connect()
                 #expect(try client.call("DBSIZE") == .integer(20))
                 for number in 1...20 { #expect(try client.call("GET", "down:\(number)").string == "\(-number)") }
@@ -81,7 +81,7 @@ import Testing
         let directory = try TemporaryDirectory()
         var expected: Int64 = 0
         for life in 0..<5 {
-            let server = try DurableServer(in: directory, ["--fsync", "always"])
+            let server = try ServerProcess.durable(in: directory, ["--fsync", "always"])
             let client = try server.connect()
             if life > 0 { #expect(try client.call("GET", "count").string == "\(expected)") }
             for _ in 0..<(life + 1) * 7 {
@@ -96,7 +96,7 @@ import Testing
     @Test("Values that are empty, no text, or larger than any buffer are the same after a restart")
     func values() throws {
         let directory = try TemporaryDirectory()
-        var server = try DurableServer(in: directory)
+        var server = try ServerProcess.durable(in: directory)
         var client = try server.connect()
         let values: [(key: String, value: [UInt8])] = [
             ("empty", []), ("bytes", (0...255).map { UInt8($0) }), ("lines", Array("a\r\nb\n\u{0}".utf8)),
@@ -107,7 +107,7 @@ import Testing
         for saves in [false, true] {
             if saves { #expect(try client.call("SAVE") == .ok) }
             server.end(SIGTERM)
-            server = try DurableServer(in: directory)
+            server = try ServerProcess.durable(in: directory)
             client = try server.connect()
             for (key, value) in values { #expect(try client.call("GET", key) == .bulk(value), "\(key)") }
         }

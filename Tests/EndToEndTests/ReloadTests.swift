@@ -11,7 +11,7 @@ extension EndToEnd {
 
         @Test("SIGHUP takes over what changed, tells what must wait, and leaves what CONFIG SET said")
         func reload() throws {
-            let server = try OperatedServer.serving(configuration: "maxclients = 50\nhz = 10\ndatabases = 16\n")
+            let server = try ServerProcess.serving(configuration: "maxclients = 50\nhz = 10\ndatabases = 16\n")
             let client = try server.connect()
             #expect(try client.call("CONFIG", "SET", "timeout", "77") == .ok)
             try server.reload("maxclients = 3\nhz = 20\ndatabases = 4\nlog-level = \"debug\"\n")
@@ -37,7 +37,7 @@ extension EndToEnd {
 
         @Test("SIGHUP with a broken file keeps everything as it was, and says where it is broken")
         func broken() throws {
-            let server = try OperatedServer.serving(configuration: "maxclients = 50\n")
+            let server = try ServerProcess.serving(configuration: "maxclients = 50\n")
             let client = try server.connect()
             for (text, place) in [
                 ("maxclients = 60\nnonsense = 1\n", "a2.toml:2:1"), ("maxclients = \n", "a2.toml:1"),
@@ -55,7 +55,7 @@ extension EndToEnd {
         func passwordFile() throws {
             let directory = try TemporaryDirectory()
             let file = try directory.write("first\n", to: "password")
-            let server = try OperatedServer.serving(
+            let server = try ServerProcess.serving(
                 configuration: "password-file = \"\(file)\"\n", in: directory)
             let old = try server.connect()
             #expect(try old.call("PING").string?.hasPrefix("NOAUTH") == true)
@@ -82,7 +82,7 @@ extension EndToEnd {
             let secret = try directory.write("s3cret\n", to: "password")
             let text =
                 "# Mine.\nmaxclients = 50 # enough\nrequirepass = \"\"\n[security]\npassword-file = \"\(secret)\"\n"
-            let server = try OperatedServer.serving(configuration: text, in: directory)
+            let server = try ServerProcess.serving(configuration: text, in: directory)
             let client = try server.connect()
             #expect(try client.call("AUTH", "s3cret") == .ok)
             #expect(try client.call("CONFIG", "SET", "maxclients", "60", "timeout", "90") == .ok)
@@ -97,7 +97,7 @@ extension EndToEnd {
             #expect(try client.call("EXEC") == .array([.ok, .ok, .text("v")]))
             #expect(server.end() == .exited(0))
 
-            let again = try OperatedServer.serving(configuration: server.configuration, in: directory)
+            let again = try ServerProcess.serving(configuration: server.configuration, in: directory)
             let reader = try again.connect()
             #expect(try reader.call("AUTH", "s3cret") == .ok)
             #expect(try value("maxclients", reader) == "60")
@@ -106,11 +106,11 @@ extension EndToEnd {
 
         @Test("CONFIG REWRITE without a file says what Redis says; a file that cannot be written is told")
         func rewriteRefused() throws {
-            let (server, redis) = (try OperatedServer.serving(), try ServerProcess.start(.redis))
+            let (server, redis) = (try ServerProcess.serving(), try ServerProcess.start(.redis))
             let (plain, oracle) = (try server.connect(), try redis.connect())
             let expected = try oracle.call("CONFIG", "REWRITE")
             #expect(try plain.call("CONFIG", "REWRITE") == expected)
-            let filed = try OperatedServer.serving(configuration: "maxclients = 50\n")
+            let filed = try ServerProcess.serving(configuration: "maxclients = 50\n")
             try FileManager.default.removeItem(atPath: filed.directory.file("a2.toml"))
             let reply = try filed.connect().call("CONFIG", "REWRITE")
             #expect(reply.string?.hasPrefix("ERR Rewriting config file: ") == true, "\(reply)")
@@ -118,7 +118,7 @@ extension EndToEnd {
 
         @Test("More clients than the system has descriptors for: refused by CONFIG SET, as Redis refuses it")
         func descriptors() throws {
-            let server = try OperatedServer.serving()
+            let server = try ServerProcess.serving()
             let client = try server.connect()
             let reply = try client.call("CONFIG", "SET", "maxclients", "4000000000")
             #expect(

@@ -29,9 +29,9 @@ import Testing
     func onlySnapshot() throws {
         let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
         let peerPort = try ServerProcess.freePort()
-        let peer = try DurableServer(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
+        let peer = try ServerProcess.durable(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
         let arguments = ["--node-id", "2", "--peer", "127.0.0.1:\(peerPort)"] + shortHistory
-        let server = try DurableServer(in: directory, arguments)
+        let server = try ServerProcess.durable(in: directory, arguments)
         let client = try server.connect()
         #expect(try poll(forSeconds: 40) { try client.call("SET", "count", "1") == .ok })
         try moveFirstSegmentIntoSnapshot(client, directory)
@@ -42,7 +42,7 @@ import Testing
         try corruptSnapshots(in: directory)
 
         for (count, option) in [(2, ["--repair-from-peers", "yes"]), (3, [])] {
-            let restarted = try DurableServer(in: directory, arguments + option)
+            let restarted = try ServerProcess.durable(in: directory, arguments + option)
             let again = try restarted.connect()
             #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(31) })
             #expect(try poll(forSeconds: 40) { try again.call("GET", "count").string == "\(count)" })
@@ -60,7 +60,7 @@ import Testing
     @Test("A node without peers refuses a repair that would leave it empty, and keeps its files")
     func withoutPeers() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, shortHistory)
+        let server = try ServerProcess.durable(in: directory, shortHistory)
         try moveFirstSegmentIntoSnapshot(try server.connect(), directory)
         server.end(SIGTERM)
         try corruptSnapshots(in: directory)
@@ -71,7 +71,7 @@ import Testing
         }
         let before = try names()
         let error = #expect(throws: TestSupportError.self) {
-            try DurableServer(in: directory, shortHistory + ["--repair-from-peers", "yes"])
+            try ServerProcess.durable(in: directory, shortHistory + ["--repair-from-peers", "yes"])
         }
         #expect(String(describing: error).contains("this node has no peers"))
         #expect(try names() == before)

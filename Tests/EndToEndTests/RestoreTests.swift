@@ -5,39 +5,6 @@ import Testing
 
 extension EndToEnd {
     @Suite struct Restored {
-        private struct Node {
-            let number: Int
-            let peerPort: Int
-            let seed: Int
-            let directory: TemporaryDirectory
-
-            func start() throws -> ChildProcess {
-                try ChildProcess(
-                    try TestEnvironment.a2Binary(),
-                    [
-                        "serve", "--data-dir", directory.file("data"), "--node-id", "\(number)", "--port", "\(port)",
-                        "--peer-port", "\(peerPort)", "--peer", "127.0.0.1:\(seed)", "--threads", "1",
-                    ], outputPath: directory.file("log"))
-            }
-
-            let port: Int
-
-            func connect() throws -> RESPClient {
-                var client: RESPClient?
-                let isUp = poll(forSeconds: 40) {
-                    client = try? RESPClient(port: port)
-                    return (try? client?.call("PING")) == .simple(Array("PONG".utf8))
-                }
-                guard isUp, let client else { throw TestSupportError("node \(number) does not answer") }
-                return client
-            }
-
-            func waitUntilWritable(_ client: RESPClient) throws {
-                let isWritable = try poll(forSeconds: 40) { try client.call("SET", "writable\(number)", "y") == .ok }
-                guard isWritable else { throw TestSupportError("node \(number) takes no writes") }
-            }
-        }
-
         private func equal(_ left: RESPClient, _ right: RESPClient) throws {
             let isEqual = try poll(forSeconds: 30) { try left.call("A2.DIGEST") == right.call("A2.DIGEST") }
             #expect(isEqual)
@@ -48,18 +15,9 @@ extension EndToEnd {
             arguments: [false, true])
         func oldSnapshot(isSettled: Bool) throws {
             let directory = try TemporaryDirectory()
-            let peerPorts = try (0..<2).map { _ in try ServerProcess.freePort() }
-            let nodes = try (0..<2).map { index in
-                Node(
-                    number: index + 1, peerPort: peerPorts[index], seed: peerPorts[1 - index],
-                    directory: try TemporaryDirectory(), port: try ServerProcess.freePort())
-            }
-            var processes = try nodes.map { try $0.start() }
-            defer { for process in processes { process.signal(9) } }
-            var first = try nodes[0].connect()
-            let second = try nodes[1].connect()
-            try nodes[0].waitUntilWritable(first)
-            try nodes[1].waitUntilWritable(second)
+            let mesh = try Mesh.restartable(2)
+            var first = try mesh.connect(0)
+            let second = try mesh.connect(1)
             for _ in 0..<3 { #expect(try !first.call("INCR", "count").isError) }
             #expect(try first.call("MSET", "text", "old", "gone", "old", "kept", "old") == .ok)
             func waitUntilSettled() throws {
@@ -74,24 +32,23 @@ extension EndToEnd {
             let snapshot = directory.file("old.a2s")
             let saved = try ChildProcess.run(
                 try TestEnvironment.a2Binary(),
-                ["snapshot", "save", "--node", "127.0.0.1:\(nodes[0].port)", "-o", snapshot, "-q"])
+                ["snapshot", "save", "--node", mesh.address(0), "-o", snapshot, "-q"])
             #expect(saved.exit == .exited(0), "\(saved.output)")
             #expect(try first.call("INCR", "count") == .integer(4))
             #expect(try first.call("SET", "text", "new") == .ok)
             #expect(try first.call("DEL", "gone") == .integer(1))
             try equal(first, second)
             try waitUntilSettled()
-            processes[0].signal(15)
-            processes[0].waitForExit(seconds: 10)
+            mesh.end(0, SIGTERM)
             #expect(try second.call("INCR", "count") == .integer(5))
-            try FileManager.default.removeItem(atPath: nodes[0].directory.file("data"))
+            try FileManager.default.removeItem(atPath: mesh.path(0))
             let restored = try ChildProcess.run(
                 try TestEnvironment.a2Binary(),
-                ["snapshot", "restore", snapshot, "--data-dir", nodes[0].directory.file("data")])
+                ["snapshot", "restore", snapshot, "--data-dir", mesh.path(0)])
             #expect(restored.exit == .exited(0), "\(restored.output)")
-            processes[0] = try nodes[0].start()
-            first = try nodes[0].connect()
-            try nodes[0].waitUntilWritable(first)
+            try mesh.start(0)
+            try mesh.waitUntilWritable(0)
+            first = try mesh.connect(0)
             #expect(try first.call("INCR", "count") == .integer(6))
             try equal(first, second)
             for client in [first, second] {

@@ -60,8 +60,8 @@ extension EndToEnd {
             #expect(try mesh.connect(0).call("FUNCTION", "LOAD", text).leaves == ["l"])
             for restarts in [false, true] {
                 if restarts {
-                    try mesh.kill(1)
-                    try mesh.restart(1)
+                    mesh.kill(1)
+                    try mesh.start(1)
                     try mesh.waitUntilAllWritable()
                 }
                 let client = try mesh.connect(1)

@@ -26,7 +26,7 @@ extension EndToEnd {
             try tool("snapshot save --node \(node) --partial -o \(part)")
             #expect(try tool("snapshot status \(part)").contains("of 256 partitions"))
             #expect(try tool("snapshot export-rdb \(part) -o \(part).rdb", succeeds: false).contains("--partial"))
-            try mesh.kill(1)
+            mesh.kill(1)
             #expect(
                 try tool("snapshot save --node \(node) --cluster -o \(all)", succeeds: false).contains("incomplete"))
         }

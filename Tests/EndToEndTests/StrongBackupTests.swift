@@ -51,7 +51,7 @@ extension EndToEnd {
 
         @Test("A voter that was only cut off from a recovery keeps its copy, and its writes can be restored")
         func supersededFolder() throws {
-            let mesh = try DurableMesh(3, extra: ["--strong-timeout", "35000"])
+            let mesh = try Mesh.durable(3, extra: ["--strong-timeout", "35000"])
             let majority = try mesh.connect(0)
             let isolated = try mesh.connect(2)
             try #require(try majority.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok)

@@ -63,14 +63,14 @@ extension EndToEnd {
         @Test("A restarted voter shows no commit index before it has read its log")
         func infoWhileLoading() throws {
             let directory = try TemporaryDirectory()
-            let server = try DurableServer(in: directory, ["--strong-timeout", "40000"])
+            let server = try ServerProcess.durable(in: directory, ["--strong-timeout", "40000"])
             let client = try server.connect()
             try #require(try poll(forSeconds: 40) { try client.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok })
             let value = String(repeating: "x", count: 1 << 20)
             for key in 0..<16 { try #require(try client.call("SET", "s:\(key)", value) == .ok) }
             server.end(SIGTERM)
 
-            let restarted = try DurableServer(in: directory)
+            let restarted = try ServerProcess.durable(in: directory)
             let again = try restarted.connect()
             var commit: Int64?
             let deadline = ContinuousClock.now + .seconds(40)
@@ -160,12 +160,12 @@ extension EndToEnd {
             try other.send(raw: bytes("BLPOP s:aq 0\r\nBLPOP s:aq 0\r\n"))
             try #require(try poll(forSeconds: 40) { try client.run("CLIENT UNBLOCK \(id) ERROR") == .integer(1) })
             #expect(try other.receive().string?.hasPrefix("UNBLOCKED") == true)
-            try mesh.kill(0)
+            mesh.kill(0)
             for number in [1, 2] { try mesh.connect(number).run("CONFIG SET strong-election-timeout 1000") }
             #expect(try client.run("RPUSH s:aq job") == .integer(1))
             #expect(try other.receive() == .array([.text("s:aq"), .text("job")]))
 
-            try mesh.kill(2)
+            mesh.kill(2)
             try client.run("CONFIG SET strong-timeout 200")
             #expect(try client.errorCode("GET s:a") == "NOQUORUM")
             #expect(try client.run("SET crdt v") == .ok)
@@ -270,7 +270,7 @@ extension EndToEnd {
 
         @Test("Acknowledged increments survive the kill of all nodes, and none is doubled while the owner changes")
         func durability() throws {
-            let mesh = try DurableMesh(3, extra: ["--strong", "0:s:", "--strong-timeout", "40000"])
+            let mesh = try Mesh.durable(3, extra: ["--strong", "0:s:", "--strong-timeout", "40000"])
             var client = try mesh.connect(2)
             try #require(try poll(forSeconds: 40) { try client.run("A2.READY") == .ok })
             let increments = Array(repeating: [bytes("INCR"), bytes("s:n")], count: 1500)

@@ -9,9 +9,8 @@ private final class CountingCluster {
     private let directory: TemporaryDirectory
     private let extra: [String]
     private var ports: [Int: (client: Int, peer: Int)] = [:]
-    private var processes: [Int: ChildProcess] = [:]
+    private var processes: [Int: ServerProcess] = [:]
     private var clients: [Int: RESPClient] = [:]
-    private var startCount = 0
     private var highest: Int64 = 0
     private var acknowledged: Int64 = 0
     private var uncertain: Int64 = 0
@@ -25,40 +24,39 @@ private final class CountingCluster {
         try wait("the keyspace") { try call(1, "A2.KEYSPACE", "CREATE", "k", "PREFIX", "k:").isError == false }
     }
 
-    deinit { for process in processes.values { process.signal(SIGKILL) } }
-
     func path(_ node: Int) -> String { directory.file("data-\(node)") }
 
     /// Nodes 1, 4 and 7 are in the first region, and so on.
     func start(_ node: Int) throws {
         let own = try ports[node] ?? (ServerProcess.freePort(), ServerProcess.freePort())
         ports[node] = own
-        startCount += 1
         let peers = processes.keys.compactMap { ports[$0] }.flatMap { ["--peer", "127.0.0.1:\($0.peer)"] }
-        processes[node] = try ChildProcess(
-            try TestEnvironment.a2Binary(),
-            [
-                "serve", "--data-dir", path(node), "--port", "\(own.client)", "--peer-port", "\(own.peer)", "--node-id",
-                "\(node)", "--region", "r\(node % 3)", "--threads", "1", "--window-bytes", "1mb", "--log-segment-bytes",
-                "1mb",
-                "--strong-timeout", "30000", "--enable-debug-command", "local",
-            ] + peers + extra, outputPath: directory.file("log-\(node)-\(startCount)"),
-            environment: ["XDG_CONFIG_HOME": directory.path])
+        var options = ServerProcess.Options.operated(peers + extra, in: directory)
+        options.port = own.client
+        options.threads = 1
+        options.readiness = .spawned
+        options.settings = [
+            ("data-dir", path(node)), ("peer-port", "\(own.peer)"), ("node-id", "\(node)"), ("region", "r\(node % 3)"),
+            ("window-bytes", "1mb"), ("log-segment-bytes", "1mb"), ("strong-timeout", "30000"),
+            ("enable-debug-command", "local"),
+        ]
+        processes[node] = try ServerProcess.start(.a2, options)
         try wait("node \(node)") { (try? RESPClient(port: own.client).call("SET", "ready", "1")) == .ok }
         clients[node] = try RESPClient(port: own.client, timeoutSeconds: 60)
     }
 
     func stop(_ node: Int, _ signal: Int32) {
         clients[node] = nil
-        processes[node]?.signal(signal)
-        processes.removeValue(forKey: node)?.waitForExit(seconds: 30)
+        processes[node]?.process.signal(signal)
+        processes[node]?.process.waitForExit(seconds: 30)
+        processes[node] = nil
     }
 
     func forgetClient(_ node: Int) { clients[node] = nil }
 
     func call(_ node: Int, _ words: String...) throws -> Reply { try #require(clients[node]).call(words) }
 
-    func log(_ node: Int) -> String { processes[node]?.output ?? "" }
+    func log(_ node: Int) -> String { processes[node]?.log ?? "" }
 
     func field(_ name: String, at node: Int) throws -> Reply? {
         Self.field(name, of: try call(node, "A2.KEYSPACE", "INFO", "k"))

@@ -63,7 +63,7 @@ extension EndToEnd {
     @Suite struct Undo {
         @Test("A FLUSHALL among writes on three nodes is taken back, and no newer write is touched")
         func flushOnThreeNodes() throws {
-            let mesh = try DurableMesh(3, extra: keepsPast)
+            let mesh = try Mesh.durable(3, extra: keepsPast)
             let clients = try (0..<3).map(mesh.connect)
             let numbers = 0..<600
             try clients[1].run(all: everyType + numbers.map { "SET key:\($0) old" } + ["SET again old"])
@@ -115,13 +115,13 @@ extension EndToEnd {
         func moments() throws {
             let (directory, other) = (try TemporaryDirectory(), try TemporaryDirectory())
             let data = directory.file("data")
-            let crashing = try DurableServer(in: directory, keepsPast)
+            let crashing = try ServerProcess.durable(in: directory, keepsPast)
             var client = try crashing.connect()
             try client.run(all: everyType)
             let first = (shown: try client.run(all: readings), time: try client.mark())
             try client.run(all: ["SAVE", "APPEND text er", "SAVE", "LPOP list", "SAVE"])
             crashing.end(SIGKILL)
-            let server = try DurableServer(in: directory, keepsPast)
+            let server = try ServerProcess.durable(in: directory, keepsPast)
             client = try server.connect()
             // After a crash stamps lead the clock.
             try client.run(all: ["INCR count", "HDEL hash b"])
@@ -147,14 +147,14 @@ extension EndToEnd {
             #expect(
                 try empty.connect().call("INFO", "persistence").string?.contains("a2_undo_reach_seconds:-1") == true)
             try tool("snapshot restore \(data) --until \(second.time) --data-dir \(other.file("data"))")
-            let restored = try DurableServer(in: other, keepsPast)
+            let restored = try ServerProcess.durable(in: other, keepsPast)
             #expect(try restored.connect().run(all: readings) == second.shown)
             restored.end(SIGKILL)
         }
 
         @Test("A node that got a flush by repair names the node that knows what it removed")
         func flushByRepair() throws {
-            let mesh = try DurableMesh(3, extra: keepsPast)
+            let mesh = try Mesh.durable(3, extra: keepsPast)
             let client = try mesh.connect(0)
             try client.run(all: ["SET {b}lost 1", "FLUSHALL", "SET {b}kept 1"])
             try mesh.waitUntilEqual()
@@ -170,7 +170,7 @@ extension EndToEnd {
         @Test("What cannot be undone is said, and nothing changes")
         func refusals() throws {
             let directory = try TemporaryDirectory()
-            let server = try DurableServer(
+            let server = try ServerProcess.durable(
                 in: directory, keepsPast + ["--snapshot-keep", "1"],
                 environment: [
                     "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),

@@ -8,16 +8,37 @@ public final class ServerProcess {
         case a2
     }
 
+    /// What `start` waits for.
+    public enum Readiness: Sendable {
+        case answersPing
+        /// Opens no connection, so the server's statistics show only the test's own clients.
+        case logsServing
+        case spawned
+    }
+
     public struct Options: Sendable {
         /// Settings both servers know, as `--name value`.
         public var settings: [(name: String, value: String)]
         public var password: String?
-        public var threads: Int
+        /// Nil leaves the number to a2.
+        public var threads: Int?
         /// Bound besides 127.0.0.1, for what only a remote client sees.
         public var bindAddress: String?
+        /// These come last on the command line, so they override all other options.
+        public var arguments: [String] = []
+        public var environment: [String: String] = [:]
+        /// Another program than the usual one of the server's kind.
+        public var program: String?
+        /// By default the server gets a free port.
+        public var port: Int?
+        /// Holds the log and the configuration. By default the server gets a new directory.
+        public var directory: TemporaryDirectory?
+        public var readiness = Readiness.answersPing
+        /// Ends a server that still runs when the test releases it.
+        public var finalSignal = SIGTERM
 
         public init(
-            settings: [(name: String, value: String)] = [], password: String? = nil, threads: Int = 2,
+            settings: [(name: String, value: String)] = [], password: String? = nil, threads: Int? = 2,
             bindAddress: String? = nil
         ) {
             self.settings = settings
@@ -31,43 +52,51 @@ public final class ServerProcess {
     public let port: Int
     public let options: Options
     public let process: ChildProcess
-    private let directory: TemporaryDirectory
+    public let directory: TemporaryDirectory
 
-    /// Starts a server and returns when it answers.
+    /// Starts a server and returns when it is ready.
     public static func start(_ kind: Kind, _ options: Options = Options()) throws -> ServerProcess {
         let server = try ServerProcess(kind, options)
-        try server.waitUntilAnswering()
+        switch options.readiness {
+        case .answersPing: try server.waitUntilAnswering()
+        case .logsServing:
+            try server.waitForLog("serving")
+            guard server.process.isRunning else { throw TestSupportError("the server has ended:\n\(server.log)") }
+        case .spawned: break
+        }
         return server
     }
 
     private init(_ kind: Kind, _ options: Options) throws {
         self.kind = kind
         self.options = options
-        directory = try TemporaryDirectory()
-        port = try ServerProcess.freePort()
+        directory = try options.directory ?? TemporaryDirectory()
+        port = try options.port ?? ServerProcess.freePort()
         var arguments: [String]
         let program: String
         switch kind {
         case .redis:
-            program = try TestEnvironment.program("redis-server")
+            program = try options.program ?? TestEnvironment.program("redis-server")
             arguments = ["--port", "\(port)", "--save", "", "--appendonly", "no", "--dir", directory.path]
             arguments += ["--bind", "127.0.0.1"] + (options.bindAddress.map { [$0] } ?? [])
             if let password = options.password { arguments += ["--requirepass", password] }
         case .a2:
-            program = try TestEnvironment.a2Binary()
+            program = try options.program ?? TestEnvironment.a2Binary()
             arguments = ["serve", "--port", "\(port)", "--peer-port", "0"]
             if !options.settings.contains(where: { $0.name == "data-dir" }) { arguments.append("--ephemeral") }
-            arguments += ["--threads", "\(options.threads)"]
+            if let threads = options.threads { arguments += ["--threads", "\(threads)"] }
             if let address = options.bindAddress { arguments += ["--bind", "127.0.0.1 \(address)"] }
             if let password = options.password {
                 arguments += ["--password-file", try directory.write(password + "\n", to: "password")]
             }
         }
         for setting in options.settings { arguments += ["--\(setting.name)", setting.value] }
-        process = try ChildProcess(program, arguments, outputPath: directory.file("log"))
+        process = try ChildProcess(
+            program, arguments + options.arguments, outputPath: directory.file("log-\(UUID().uuidString)"),
+            environment: options.environment.merging(["XDG_CONFIG_HOME": directory.path]) { $1 })
     }
 
-    deinit { stop() }
+    deinit { if end(options.finalSignal) == nil { end(SIGKILL) } }
 
     private func waitUntilAnswering() throws {
         let isAnswering = poll(forSeconds: 40) {
@@ -101,10 +130,13 @@ public final class ServerProcess {
     }
 
     /// SIGTERM, and SIGKILL for one that does not go.
-    public func stop() {
-        process.signal(SIGTERM)
-        if process.waitForExit(seconds: 10) == nil { process.signal(SIGKILL) }
-        process.waitForExit(seconds: 10)
+    public func stop() { if end(SIGTERM) == nil { end(SIGKILL) } }
+
+    /// Returns nil if the server outlives the signal.
+    @discardableResult
+    public func end(_ signal: Int32 = SIGTERM) -> ChildProcess.Exit? {
+        process.signal(signal)
+        return process.waitForExit(seconds: options.settings.contains { $0.name == "data-dir" } ? 20 : 10)
     }
 
     public static func freePort() throws -> Int { try PortReservations.current.reserve() }

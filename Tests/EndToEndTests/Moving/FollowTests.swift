@@ -28,7 +28,7 @@ extension EndToEnd {
             let shards =
                 shardCount == 1
                 ? [try RedisServer(program, "--appendonly yes --appendfsync no")] : try RedisServer.cluster(program)
-            let mesh = try DurableMesh(2)
+            let mesh = try Mesh.durable(2)
             var writes = try RandomWrites(seed: followSeed, asking: try shards[0].connect())
             // Every shard gets every command, and refuses those of the others.
             func write(mayFlush: Bool = true) throws {
@@ -76,7 +76,7 @@ extension EndToEnd {
         }
 
         /// The tag b is in slot 3300, which the first shard has.
-        private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: DurableMesh) throws {
+        private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: Mesh) throws {
             let (from, to) = (try shards[0].connect(), try shards[1].connect())
             try to.texts("CLUSTER SETSLOT 3300 IMPORTING \(try from.texts("CLUSTER MYID")[0])")
             try eventually("the key moves") {
@@ -90,7 +90,7 @@ extension EndToEnd {
         @Test("Keys that the source has renewed survive their old deadline, also across a restart", arguments: [1, 2])
         func expiry(nodeCount: Int) throws {
             let source = try RedisServer(RedisServer.programs[0], "--requirepass secret")
-            let (mesh, redis) = (try DurableMesh(nodeCount), try source.connect())
+            let (mesh, redis) = (try Mesh.durable(nodeCount), try source.connect())
             try redis.texts("AUTH secret")
             func link(_ password: String) throws { try mesh.connect(0).texts("CONFIG SET masterauth \(password)") }
             try link("secret")

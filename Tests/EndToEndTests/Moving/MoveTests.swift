@@ -20,7 +20,7 @@ extension EndToEnd {
         @Test("import-rdb --follow copies on several threads, and resumes with its password after a crash")
         func login() throws {
             let source = try RedisServer(RedisServer.programs[0], "--requirepass opensesame")
-            let (mesh, redis) = (try DurableMesh(1, extra: ["--threads", "3"]), try source.connect())
+            let (mesh, redis) = (try Mesh.durable(1, extra: ["--threads", "3"]), try source.connect())
             let (uri, login) = ("redis://:opensesame@" + source.address, mesh.path(0) + "/source-login")
             try redis.texts("AUTH opensesame")
             #expect(try redis.call("EVAL", Self.filling, "0").isNull)
@@ -48,7 +48,7 @@ extension EndToEnd {
         @Test("There is no switch while writes could be lost, or a member would serve stale keys") func refusals()
             throws
         {
-            let (primary, replica, mesh) = (try RedisServer(), try RedisServer(), try DurableMesh(2))
+            let (primary, replica, mesh) = (try RedisServer(), try RedisServer(), try Mesh.durable(2))
             func migrate(_ source: RedisServer, _ flags: String = "") throws -> String {
                 try runTool("migrate \(source.address) --into \(mesh.address(0)) --yes \(flags)").output
             }
@@ -72,7 +72,7 @@ extension EndToEnd {
 
         @Test("A spread cluster follows through one node, which drops its extra partitions after the switch")
         func spread() throws {
-            let (source, mesh) = (try RedisServer(), try DurableMesh(3, extra: ["--copies", "1"]))
+            let (source, mesh) = (try RedisServer(), try Mesh.durable(3, extra: ["--copies", "1"]))
             let (redis, node) = (try source.connect(), try mesh.connect(0))
             func phases() throws -> [Character] {
                 let lines = try node.texts("INFO everything")[0].split(whereSeparator: \.isNewline)
@@ -114,7 +114,7 @@ extension EndToEnd {
             "A follower of a spread cluster that restarts does not take an earlier transfer for the cluster's own keys")
         func spreadRestart() throws {
             let source = try RedisServer(RedisServer.programs[0], "--appendonly yes --appendfsync always")
-            let mesh = try DurableMesh(2, extra: ["--copies", "1"])
+            let mesh = try Mesh.durable(2, extra: ["--copies", "1"])
             try eventually("the data is spread") {
                 try mesh.connect(0).texts("INFO everything")[0].split(whereSeparator: \.isNewline).contains {
                     $0.hasPrefix("a2_partition_phases:") && $0.suffix(256).contains("-")

@@ -7,7 +7,7 @@ extension EndToEnd {
     @Suite struct RedisReplicas {
         @Test("A Redis replica follows the random writes of two regions", arguments: RedisServer.programs)
         func randomWrites(program: String) throws {
-            let (mesh, replica) = (try DurableMesh(2), try RedisServer(program))
+            let (mesh, replica) = (try Mesh.durable(2), try RedisServer(program))
             let hasFieldTTLs = try replica.connect().call("COMMAND", "INFO", "HPEXPIREAT").elements?[0].isNull == false
             let fieldTTLs: Set = ["HPEXPIRE", "HEXPIRE", "HPEXPIREAT", "HEXPIREAT", "HSETEX", "HGETEX"]
             var writes = try (0..<2).map {
@@ -56,7 +56,7 @@ extension EndToEnd {
         }
 
         @Test("A replica of any node gets strong keys, also after a hand-over and a flush") func strongKeys() throws {
-            let (mesh, replica) = (try DurableMesh(2), try RedisServer())
+            let (mesh, replica) = (try Mesh.durable(2), try RedisServer())
             for node in 0..<2 { try mesh.waitUntilWritable(node) }
             let (writer, redis) = (try mesh.connect(0), try replica.connect())
             func run(_ lines: String...) throws {

@@ -14,33 +14,32 @@ final class RedisServer {
     let directory: TemporaryDirectory
     private let program: String
     private let arguments: [String]
-    private var process: ChildProcess?
+    /// One for each start.
+    private var processes: [ServerProcess] = []
 
     var address: String { "127.0.0.1:\(port)" }
-    var log: String { process?.output ?? "" }
+    var log: String { processes.map(\.log).joined() }
 
     init(_ program: String = programs[0], _ options: String = "") throws {
         (port, directory) = (try ServerProcess.freePort(), try TemporaryDirectory())
         self.program = program.contains("/") ? program : try TestEnvironment.program(program)
         arguments =
-            ["--port", "\(port)", "--bind", "127.0.0.1", "--dir", directory.path, "--save", ""]
-            + "--repl-diskless-sync-delay 0 --repl-backlog-size 32mb \(options)".split(separator: " ").map(String.init)
+            "--repl-diskless-sync-delay 0 --repl-backlog-size 32mb \(options)".split(separator: " ").map(String.init)
         try start()
     }
 
-    deinit { kill() }
-
     func start() throws {
-        process = try ChildProcess(program, arguments, outputPath: directory.file("log"))
+        var options = ServerProcess.Options.operated(arguments, in: directory)
+        options.program = program
+        options.port = port
+        options.readiness = .spawned
+        processes.append(try ServerProcess.start(.redis, options))
         try eventually("\(program) answers", { log }) {
             (try? connect().call("PING").string?.hasPrefix("LOADING")) == false
         }
     }
 
-    func kill() {
-        process?.signal(SIGKILL)
-        process?.waitForExit(seconds: 20)
-    }
+    func kill() { processes.last?.end(SIGKILL) }
 
     func connect() throws -> RESPClient { try RESPClient(port: port) }
 

@@ -20,21 +20,9 @@ import Testing
 
     @Test("Two nodes, parted for a while, end with every increment, and all is measured")
     func realNodes() throws {
-        let ports = try (0..<2).map { _ in try ServerProcess.freePort() }
-        let nodes = try (0..<2).map { number in
-            try ServerProcess.start(
-                .a2,
-                .init(
-                    settings: [
-                        ("node-id", "\(number + 1)"), ("peer-port", "\(ports[number])"),
-                        ("peer", "127.0.0.1:\(ports[1 - number])"), ("enable-debug-command", "local"),
-                    ], threads: 1))
-        }
-        for node in nodes {
-            let client = try node.connect()
-            let isWritable = try poll(forSeconds: 40) { try client.call("SET", "writable", "yes") == .ok }
-            try #require(isWritable, "\(node.log)")
-        }
+        let mesh = try Mesh(options: [.init(threads: 1), .init(threads: 1)], directories: [nil, nil], peers: .one)
+        try mesh.waitUntilAllWritable()
+        let nodes = mesh.nodes
         let targets = nodes.map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
         let run = try converge([
             "--targets", targets, "--duration", "2s", "-c", "4", "-P", "32", "--rate", "2000", "--partition",

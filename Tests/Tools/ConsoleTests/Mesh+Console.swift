@@ -8,31 +8,18 @@ import Testing
 
 @testable import A2Console
 
-/// Three nodes on the loopback that know each other.
-final class ClusterTrio {
-    private(set) var nodes: [ServerProcess] = []
-    /// They apply from the next start of a node. A node without a directory is ephemeral.
-    var peerPorts: [Int]
-    var directories: [String?]
-
-    init(directories: [String?] = [nil, nil, nil]) throws {
-        self.directories = directories
-        peerPorts = try (0..<3).map { _ in try ServerProcess.freePort() }
-        for index in 0..<3 { try start(index) }
-        try waitUntilLinked()
-    }
-
-    /// Starts a node, or starts it again. Its client port is a new one each time.
-    func start(_ index: Int) throws {
-        var settings = [
-            (name: "node-id", value: "\(index + 1)"), (name: "peer-port", value: "\(peerPorts[index])"),
-            (name: "region", value: ["eu", "us", "ap"][index]), (name: "enable-debug-command", value: "local"),
-            (name: "repair-interval", value: "3600"),
-            (name: "peer", value: "127.0.0.1:\(peerPorts[index == 0 ? 1 : 0])"),
-        ]
-        if let path = directories[index] { settings += [("data-dir", path), ("log-segment-bytes", "1mb")] }
-        let node = try ServerProcess.start(.a2, .init(settings: settings, threads: 1))
-        if index < nodes.count { nodes[index] = node } else { nodes.append(node) }
+extension Mesh {
+    /// Three linked nodes in three regions. A node gets a new client port at each start.
+    static func trio(directories: [String?] = [nil, nil, nil]) throws -> Mesh {
+        let options = zip(["eu", "us", "ap"], directories).map { region, directory in
+            var options = ServerProcess.Options(
+                settings: [("region", region), ("repair-interval", "3600")], threads: 1)
+            if directory != nil { options.settings.append(("log-segment-bytes", "1mb")) }
+            return options
+        }
+        let trio = try Mesh(options: options, directories: directories, peers: .one)
+        try trio.waitUntilLinked()
+        return trio
     }
 
     func waitUntilLinked() throws {

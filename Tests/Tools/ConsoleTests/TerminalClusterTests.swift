@@ -5,14 +5,14 @@ import Testing
 @testable import A2Console
 
 @Suite(.blocking) struct TerminalClusterTests {
-    private func stage(_ trio: ClusterTrio, columns: Int = 100) throws -> TerminalStage {
+    private func stage(_ trio: Mesh, columns: Int = 100) throws -> TerminalStage {
         try TerminalStage(port: trio.nodes[0].port, label: "node-1.eu", columns: columns)
     }
 
     @Test(
         ":top follows a link that is cut and healed, a key that goes bad, another size; the prompt is back afterwards")
     func top() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         for index in 0..<20 { _ = try trio.call(0, "SET", "key:\(index)", "x") }
         let stage = try stage(trio)
         let terminal = stage.terminal
@@ -56,7 +56,7 @@ import Testing
 
     @Test("Names of the views are completed, and the prompt shows the one that was taken")
     func names() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         let stage = try stage(trio)
         try stage.terminal.type(":node node-")
         try stage.terminal.press("\t", until: "node-1  node-2  node-3")
@@ -68,7 +68,7 @@ import Testing
 
     @Test("When the node that the console is connected to goes, the others are still known")
     func lostNode() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         let stage = try stage(trio)
         try stage.terminal.wait(for: "3 nodes")
         trio.nodes[0].stop()
@@ -83,7 +83,7 @@ import Testing
 
     @Test("The state of the cluster stands at the right of the prompt and follows it")
     func status() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         let stage = try stage(trio)
         try stage.terminal.wait(for: "3 nodes")
         _ = try trio.call(0, "SET", "cart:17", "x")

@@ -145,11 +145,10 @@ import Testing
         stage.server?.stop()
         try stage.terminal.wait(for: "connection lost; MULTI and 2 queued commands are gone")
         try stage.terminal.wait(for: "not connected> ")
-        let again = try ChildProcess(
-            try TestEnvironment.program("redis-server"),
-            ["--port", "\(stage.port)", "--save", "", "--bind", "127.0.0.1", "--dir", stage.home.path],
-            outputPath: stage.home.file("log"))
-        defer { again.signal(15) }
+        var options = ServerProcess.Options()
+        options.port = stage.port
+        let again = try ServerProcess.start(.redis, options)
+        defer { again.stop() }
         try stage.terminal.wait(for: stage.prompt("[3]"))
         try stage.run("PING", shows: "PONG\r\n")
     }

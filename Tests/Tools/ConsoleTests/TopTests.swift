@@ -105,7 +105,7 @@ import Testing
     @Test("a2 top leads from a prefix to its keys, a value, that value on each node and its history, and back")
     func drillDown() throws {
         let root = try TemporaryDirectory()
-        let trio = try ClusterTrio(directories: [root.file("1"), nil, nil])
+        let trio = try Mesh.trio(directories: [root.file("1"), nil, nil])
         try trio.addSampleKeys()
         _ = try trio.call(1, "HSET", "cart:4", "note", String(repeating: "ripe ", count: 400))
         #expect(

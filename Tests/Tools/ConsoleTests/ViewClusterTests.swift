@@ -14,7 +14,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
 @Suite(.blocking) struct ViewClusterTests {
     @Test("Someone with only the console finds which node lags, by how much, and which key has diverged")
     func detective() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         for index in 0..<300 { _ = try trio.call(index % 3, "SET", "key:\(index)", "value:\(index)") }
         #expect(try poll(forSeconds: 40) { try trio.document("digest").members["state"] as? String == "equal" })
 
@@ -80,7 +80,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         try checkWithoutSecond(trio)
     }
 
-    private func checkWithoutSecond(_ trio: ClusterTrio) throws {
+    private func checkWithoutSecond(_ trio: Mesh) throws {
         trio.nodes[1].stop()
         let (status, members) = try trio.document("nodes")
         let second = list(members["nodes"]).first { $0["name"] as? String == "node-2" }
@@ -92,7 +92,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
 
     @Test("a2 console ends with 0, 1 or 2 for scripts, and prints a document")
     func program() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         _ = try trio.call(0, "SET", "cart:17", "three apples")
         #expect(try poll(forSeconds: 40) { try trio.program("digest").exit == .exited(0) })
         #expect(try trio.program("nodes").text.contains("node-3"))
@@ -104,7 +104,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
 
     @Test("A node is reached by every name that a view shows, and @all is every node that the views show")
     func names() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         for index in 0..<3 { _ = try trio.call(index, "CONFIG", "SET", "maxmemory", "\((index + 1) << 30)") }
         func run(_ lines: String..., flags: [String] = []) throws -> String {
             let arguments = ["console", "-p", "\(trio.nodes[0].port)"] + flags + lines.flatMap { ["-c", $0] }

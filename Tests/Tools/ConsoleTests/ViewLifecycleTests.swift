@@ -14,7 +14,7 @@ import Testing
     }
 
     /// Waits until the cluster has converged. From then on every view must be green at its first attempt.
-    private func expectHealthy(_ trio: ClusterTrio, _ open: ClusterGatherer, after event: String) throws {
+    private func expectHealthy(_ trio: Mesh, _ open: ClusterGatherer, after event: String) throws {
         try trio.waitUntilLinked()
         let isEqual = try poll(forSeconds: 60) {
             try trio.console("nodes --timeout 60s").status == 0
@@ -23,7 +23,7 @@ import Testing
         guard isEqual else {
             throw TestSupportError("after \(event): \(try trio.console("nodes", isJSON: false).text)")
         }
-        for line in ClusterTrio.views {
+        for line in Mesh.views {
             let (status, members) = try trio.document(line)
             let states = (members["nodes"] as? [[String: Any]] ?? []).map { $0["state"] as? String }
             #expect(status == 0 && states.allSatisfy { $0 == "up" }, "after \(event), \(line): \(members)")
@@ -34,7 +34,7 @@ import Testing
         #expect(reading.nodes.map(\.address) == trio.nodes.map { "127.0.0.1:\($0.port)" }, "after \(event)")
     }
 
-    private func gatherer(_ trio: ClusterTrio) -> ClusterGatherer {
+    private func gatherer(_ trio: Mesh) -> ClusterGatherer {
         ClusterGatherer(
             [Endpoint(host: "127.0.0.1", port: UInt16(trio.nodes[0].port))],
             limits: ClusterLimits(connectMilliseconds: 60_000, silenceMilliseconds: 60_000))
@@ -43,7 +43,7 @@ import Testing
     @Test("Every view is green after a crash recovery, a change of address, a replacement and a restore")
     func recoveries() throws {
         let root = try TemporaryDirectory()
-        let trio = try ClusterTrio(directories: ["1", "2", "3"].map(root.file))
+        let trio = try Mesh.trio(directories: ["1", "2", "3"].map(root.file))
         try trio.addSampleKeys()
         let open = gatherer(trio)
         try expectHealthy(trio, open, after: "the start")
@@ -84,10 +84,10 @@ import Testing
 
     @Test("Every view ends when it is interrupted, at any of its first steps or while it waits for a stalled node")
     func interruptions() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         try trio.addSampleKeys()
         _ = try trio.call(1, "A2.DEBUG", "CORRUPT", "ready:1")
-        for line in ClusterTrio.views {
+        for line in Mesh.views {
             for last in [0, 1, 2, 4, 7, 12] {
                 var checks = 0
                 let text = try trio.console(line, isJSON: false) {
@@ -100,7 +100,7 @@ import Testing
         let stage = try TerminalStage(port: trio.nodes[0].port, label: "node-1.eu")
         trio.nodes[2].process.signal(SIGSTOP)
         defer { trio.nodes[2].process.signal(SIGCONT) }
-        for (number, line) in (ClusterTrio.views + ["lag --watch 1s"]).enumerated() where !line.hasPrefix("memory") {
+        for (number, line) in (Mesh.views + ["lag --watch 1s"]).enumerated() where !line.hasPrefix("memory") {
             try stage.terminal.type(":" + line.replacing("60s", with: "1h") + "\r")
             try stage.terminal.wait(for: "\r\n")
             try stage.terminal.press("\u{3}", until: stage.prompt())

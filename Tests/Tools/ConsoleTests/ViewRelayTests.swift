@@ -13,7 +13,7 @@ import Testing
 
     @Test("Figures, digests and values come over the peer links, until the client ports answer again")
     func throughOneNode() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         try trio.addSampleKeys()
         // These connections take the only place of their nodes.
         let holders = try trio.nodes[1...].map { try $0.connect() }
@@ -22,7 +22,7 @@ import Testing
             try poll(forSeconds: 60) {
                 try trio.document("digest --timeout 60s").members["state"] as? String == "equal"
             })
-        for line in ClusterTrio.views where !line.hasPrefix("clients") && !line.hasPrefix("memory") {
+        for line in Mesh.views where !line.hasPrefix("clients") && !line.hasPrefix("memory") {
             let (status, members) = try trio.document(line)
             #expect(status == 0 && nodes(members, "asked_through") == [nil, "node-1", "node-1"], "\(line): \(members)")
         }
@@ -50,7 +50,7 @@ import Testing
 
     @Test("A2.RELAY is for administrators, passes on only what they may read, and never writes")
     func permissions() throws {
-        let trio = try ClusterTrio()
+        let trio = try Mesh.trio()
         let client = try trio.nodes[0].connect(timeoutSeconds: 120)
         func call(_ line: String) throws -> Reply {
             try client.call(bytes: line.split(separator: " ").map { Array($0.utf8) })
