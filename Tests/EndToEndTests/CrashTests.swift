@@ -1,25 +1,22 @@
 import A2TestSupport
-/// Crashes on a disk that loses, tears and keeps as it likes what was not synced: A2_CRASH_SEEDS for more of them, from
-/// A2_CRASH_SEED on. Ten or more crashes of each policy take a seed or two; crashes.py says how many there were.
+/// Crashes on a disk that loses, tears and keeps as it likes what was not synced: A2_RUNS for more of them, from
+/// A2_SEED on. Ten or more crashes of each policy take a seed or two; crashes.py says how many there were.
 import Foundation
 import Testing
 
 @Suite(.blocking) struct CrashTests {
-    private func crash(_ seeds: Range<Int>, _ ways: String...) throws -> (exit: ChildProcess.Exit, output: String) {
+    private func crash(_ seeds: Range<UInt64>, _ ways: String...) throws -> (exit: ChildProcess.Exit, output: String) {
         let directory = try TemporaryDirectory()
         let library = try Shim.lossy.build(in: directory)
         return try ChildProcess.run(
             TestEnvironment.pythonWithRedis(),
             [
-                helper("Scripts/crashes.py"), try TestEnvironment.a2Binary(), library, "\(seeds.lowerBound)",
+                "-B", helper("Scripts/crashes.py"), try TestEnvironment.a2Binary(), library, "\(seeds.lowerBound)",
                 "\(seeds.upperBound)",
             ] + ways, seconds: 7200)
     }
 
-    private var seeds: Range<Int> {
-        let first = TestEnvironment.integer("A2_CRASH_SEED") ?? 1
-        return first..<first + (TestEnvironment.integer("A2_CRASH_SEEDS") ?? 2)
-    }
+    private let seeds = Search.seeds(count: 2, from: 1)
 
     @Test("After a crash that loses what was not synced there is a beginning of what was written, as long as promised")
     func crashes() throws {

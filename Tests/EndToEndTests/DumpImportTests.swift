@@ -1,6 +1,6 @@
 /// Dumps that the program itself imports, so that .ci/nightly checks the optimized reader too.
 ///
-/// `A2_FUZZ_SECONDS` extends the search for damage, and `A2_FUZZ_SEED` sets where it begins.
+/// `A2_SECONDS` extends the search for damage, and `A2_SEED` sets where it begins.
 import A2Base
 import A2TestSupport
 import Foundation
@@ -43,8 +43,8 @@ extension EndToEnd {
         }
 
         @Test("A damaged dump does not crash the import") func damage() throws {
-            let deadline = Deadline(seconds: Double(TestEnvironment.integer("A2_FUZZ_SECONDS") ?? 0))
-            let firstSeed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 1)
+            let deadline = Deadline(seconds: Search.seconds ?? 0)
+            let firstSeed = Search.fuzzerSeed()
             var seed = firstSeed
             while seed < firstSeed + 5 || !deadline.hasPassed {
                 var random = SeededRandom(seed: seed)

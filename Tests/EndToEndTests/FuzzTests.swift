@@ -1,6 +1,6 @@
 /// Broken streams against a living server: it may refuse anything, but it must live, answer others and not swell.
 ///
-/// `A2_FUZZ_SECONDS` sets how long (default 5), `A2_FUZZ_SEED` where to begin.
+/// `A2_SECONDS` sets how long (default 5), `A2_SEED` where to begin.
 import A2Base
 import A2TestSupport
 import Testing
@@ -10,8 +10,8 @@ extension EndToEnd {
         @Test("Mutated request streams neither end nor block nor bloat the server")
         func mutatedStreams() throws {
             let server = try startSubject()
-            let seconds = TestEnvironment.variable("A2_FUZZ_SECONDS").flatMap { Double($0) } ?? 5
-            let firstSeed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 1)
+            let seconds = Search.seconds ?? 5
+            let firstSeed = Search.fuzzerSeed()
             let deadline = Deadline(seconds: seconds)
             _ = try server.connect().call("FLUSHALL")
             let baseline = server.process.idleResidentBytes

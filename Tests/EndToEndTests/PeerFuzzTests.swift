@@ -1,6 +1,6 @@
 /// Strangers and a member gone mad at the peer port: two other nodes keep their link, their data and their size.
 ///
-/// `A2_FUZZ_SECONDS` sets how long, `A2_FUZZ_SEED` where to begin.
+/// `A2_SECONDS` sets how long, `A2_SEED` where to begin.
 import A2Base
 import A2PeerWire
 import A2Simulator
@@ -14,8 +14,8 @@ extension EndToEnd {
         private let mesh: Mesh
         private let key: [UInt8]
         private let listener: LoopbackSocket
-        private let seconds = TestEnvironment.variable("A2_FUZZ_SECONDS").flatMap { Double($0) } ?? 0.4
-        private let firstSeed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 1)
+        private let seconds = Search.seconds ?? 0.4
+        private let firstSeed = Search.fuzzerSeed()
 
         init() throws {
             directory = try TemporaryDirectory()

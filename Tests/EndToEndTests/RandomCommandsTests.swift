@@ -1,7 +1,7 @@
 /// Seeded random commands against a redis-server: every reply is compared.
 ///
-/// The bounded run is part of every test run. `A2_DIFF_SEED=n` plays one seed, `A2_DIFF_COMMANDS=n` sets how
-/// many commands, `A2_DIFF_MINUTES=n` goes on with new seeds for that long, `A2_DIFF_ONLY=SET,GET` leaves the
+/// The bounded run is part of every test run. `A2_SEED=n` plays one seed, `A2_DIFF_COMMANDS=n` sets how
+/// many commands, `A2_SECONDS=n` goes on with new seeds for that long, `A2_DIFF_ONLY=SET,GET` leaves the
 /// other commands out.
 import A2Base
 import A2TestSupport
@@ -23,7 +23,7 @@ extension EndToEnd {
             }
             var summary = DifferenceSummary()
             let seconds = try secondsTaken {
-                let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
+                let deadline = plan.seconds.map { Deadline(seconds: $0) }
                 var seed = plan.firstSeed
                 while deadline.map({ !$0.hasPassed }) ?? (seed < plan.firstSeed + UInt64(plan.seedCount)) {
                     if summary.findings.count >= DifferenceRun.enoughFindings { break }
@@ -39,7 +39,7 @@ extension EndToEnd {
                 "\(summary.commands) random commands compared in \(Int(seconds)) s, \(summary.findings.count) findings")
             for finding in summary.findings { Issue.record("\(finding)") }
             // A run of full length must have compared enough of everything.
-            if plan.minutes == nil, plan.only == nil, plan.seedCount * plan.commandsPerSeed >= 200_000,
+            if plan.seconds == nil, plan.only == nil, plan.seedCount * plan.commandsPerSeed >= 200_000,
                 summary.findings.isEmpty
             {
                 #expect(summary.commands >= 200_000)
@@ -70,7 +70,7 @@ extension EndToEnd {
             let operating = try mesh.connect(1)
             try #require(try poll(forSeconds: 40) { try operating.run("A2.KEYSPACE OWNER all 2") == .ok })
             let oracle = try ServerProcess.start(.redis)
-            let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
+            let deadline = plan.seconds.map { Deadline(seconds: $0) }
             var (summary, seed, batches, handOvers) = (DifferenceSummary(), plan.firstSeed, 0, 0)
             repeat {
                 let version = DifferencePlan.protocolVersion(seed: seed)
@@ -124,7 +124,7 @@ extension EndToEnd {
             let mesh = try Mesh(5, settings: [("copies", "1"), ("hash-max-listpack-value", "1000000")])
             try mesh.waitUntilPlaced()
             let oracle = try ServerProcess.start(.redis)
-            let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
+            let deadline = plan.seconds.map { Deadline(seconds: $0) }
             var (summary, seed) = (DifferenceSummary(), plan.firstSeed)
             repeat {
                 let version = DifferencePlan.protocolVersion(seed: seed)

@@ -126,8 +126,8 @@ extension EndToEnd {
                 end
                 return all
                 """
-            var seed = TestEnvironment.integer("A2_FUZZ_SEED") ?? 1
-            let end = Deadline(seconds: Double(TestEnvironment.integer("A2_FUZZ_SECONDS") ?? 1))
+            var seed = Search.fuzzerSeed()
+            let end = Deadline(seconds: Search.seconds ?? 1)
             repeat {
                 try #require(
                     (try? client.call("EVAL", script, "0", "\(seed)"))?.elements?.count == 200,

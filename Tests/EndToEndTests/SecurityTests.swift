@@ -49,6 +49,7 @@ extension EndToEnd {
 func runSteps(_ name: String, of file: String) throws {
     let script = helper("Scripts/\(file)")
     let result = try ChildProcess.run(
-        TestEnvironment.pythonWithRedis(), ["-B", script, TestEnvironment.a2Binary(), name], seconds: 1500)
+        TestEnvironment.pythonWithRedis(), ["-B", script, TestEnvironment.a2Binary(), name], seconds: 1500,
+        environment: Search.environment)
     #expect(result.exit == .exited(0), "\(result.output)")
 }

@@ -31,10 +31,10 @@ func spawn(
     // POSIX_SPAWN_SETSID, whose name the importer does not take.
     let newSession: Int32 = isSessionLeader ? 0x80 : 0
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | newSession))
-    var merged = ProcessInfo.processInfo.environment.merging(environment) { _, new in new }
+    var merged = ProcessInfo.processInfo.environment
     // The server would warn of an unknown variable.
-    merged["A2_TEST_TIMES"] = nil
-    merged["A2_BINARY"] = nil
+    for name in ["A2_TEST_TIMES", "A2_BINARY"] + Search.variables { merged[name] = nil }
+    merged.merge(environment) { _, new in new }
     let environmentStrings = merged.map { "\($0.key)=\($0.value)" }.sorted()
     var argumentPointers: [UnsafeMutablePointer<CChar>?] = ([program] + arguments).map { strdup($0) } + [nil]
     var environmentPointers: [UnsafeMutablePointer<CChar>?] = environmentStrings.map { strdup($0) } + [nil]

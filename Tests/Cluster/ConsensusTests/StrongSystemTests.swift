@@ -4,9 +4,7 @@ import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct StrongSystemTests {
-    private static let firstSeed = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
-    private static let runCount = UInt64(
-        TestEnvironment.integer("A2_SIM_RUNS") ?? (TestEnvironment.variable("A2_SIM_SEED") == nil ? 3 : 1))
+    private static let seeds = Search.seeds(count: 3)
 
     private func run(_ system: StrongSystem) -> [String] {
         system.world.traceLevel = TestEnvironment.integer("A2_SIM_TRACE") ?? 0
@@ -16,10 +14,10 @@ import Testing
 
     @Test("Replies and voters agree with one Redis that runs the log", arguments: VotingPlan.Layout.allCases)
     func clean(layout: VotingPlan.Layout) {
-        for seed in Self.firstSeed..<Self.firstSeed + Self.runCount {
+        for seed in Self.seeds {
             let system = StrongSystem(VotingPlan(layout, seed: seed), seed: seed)
             let failure = run(system).first ?? system.world.stall
-            #expect(failure == nil, "\(layout), A2_SIM_SEED=\(seed)")
+            #expect(failure == nil, "\(layout), A2_SEED=\(seed)")
         }
     }
 

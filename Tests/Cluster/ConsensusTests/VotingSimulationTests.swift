@@ -5,9 +5,7 @@ import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct VotingSimulationTests {
-    private static let firstSeed = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
-    private static let runCount = UInt64(
-        TestEnvironment.integer("A2_SIM_RUNS") ?? (TestEnvironment.variable("A2_SIM_SEED") == nil ? 8 : 1))
+    private static let seeds = Search.seeds(count: 8)
 
     private func run(_ plan: VotingPlan, seed: UInt64) -> ToyApplication {
         let application = ToyApplication(plan, seed: seed)
@@ -20,14 +18,14 @@ import Testing
         "Logs agree, replies are linearizable, and all finish after the faults", arguments: VotingPlan.Layout.allCases)
     func clean(layout: VotingPlan.Layout) {
         var counts = VotingJudge.Counts()
-        for seed in Self.firstSeed..<Self.firstSeed + Self.runCount {
+        for seed in Self.seeds {
             let world = run(VotingPlan(layout, seed: seed), seed: seed).world
             #expect(
                 world.failures == [] && world.stall == nil,
-                "A2_SIM_SEED=\(seed): \(world.failures) \(world.stall ?? "")")
+                "A2_SEED=\(seed): \(world.failures) \(world.stall ?? "")")
             counts += world.judge.counts
         }
-        if Self.runCount >= 8 { #expect(counts.takeovers > Self.runCount && counts.snapshots > 0, "\(counts)") }
+        if Self.seeds.count >= 8 { #expect(counts.takeovers > Self.seeds.count && counts.snapshots > 0, "\(counts)") }
     }
 
     @Test("A seed replays exactly") func determinism() {

@@ -1,4 +1,4 @@
-/// Whole clusters under random schedules. A failing seed is replayed with A2_SIM_SEED, A2_SIM_RUNS sets how many
+/// Whole clusters under random schedules. A failing seed is replayed with A2_SEED, A2_RUNS sets how many
 /// seeds each profile takes, A2_SIM_PROFILE picks one profile, A2_SIM_TRACE prints what
 /// happens, and with A2_SIM_KEY what each node remembers of a key. A fault that a seed has found gets a scenario in
 /// `RegressionTests`.
@@ -9,13 +9,8 @@ import Testing
 
 @testable import A2Simulator
 
-private func environment(_ name: String) -> UInt64? {
-    guard let value = getenv(name) else { return nil }
-    return UInt64(String(cString: value))
-}
-
 @Suite(.longRunning) struct ClusterTests {
-    static let seeds = environment("A2_SIM_RUNS") ?? 9
+    static let seeds = Search.seeds(count: 9)
 
     static func plan(_ profile: ClusterPlan.Profile, seed: UInt64) -> ClusterPlan {
         var random = SeededRandom(seed: seed ^ 0x5EED)
@@ -27,14 +22,13 @@ private func environment(_ name: String) -> UInt64? {
     @Test("Clusters agree in spite of everything", arguments: ClusterPlan.Profile.allCases)
     func agreement(profile: ClusterPlan.Profile) {
         if let wanted = getenv("A2_SIM_PROFILE"), String(cString: wanted) != "\(profile)" { return }
-        if let seed = environment("A2_SIM_SEED") { return _ = run(profile, seed: seed) }
         var counts = Cluster.Counts()
         var runs = 0
-        let wanted = Int(Self.seeds)
+        let wanted = Self.seeds.count
         // About one seed in five takes a freed name, and each change of the protocol picks other seeds.
         let needsName = profile == .names && wanted > 5
         while runs < wanted || needsName && counts.namesTaken == 0, runs < 2 * wanted + 40 {
-            let cluster = run(profile, seed: UInt64(runs))
+            let cluster = run(profile, seed: Self.seeds.lowerBound + UInt64(runs))
             if !cluster.failures.isEmpty, getenv("A2_SIM_GOES_ON") == nil { return }
             counts += cluster.counts
             runs += 1
@@ -54,12 +48,11 @@ private func environment(_ name: String) -> UInt64? {
 
     @Test("So do clusters whose partitions are spread and move", arguments: ClusterPlan.Profile.allCases)
     func spread(profile: ClusterPlan.Profile) {
-        let isSearch = environment("A2_SIM_SEED") != nil || environment("A2_SIM_RUNS") != nil
+        let isSearch = Search.seed != nil || Search.runs != nil
         let wanted = TestEnvironment.variable("A2_SIM_PROFILE")?.split(separator: ",").contains("\(profile)")
         // The soak runs all profiles.
         guard wanted ?? (isSearch || profile == .diskEverything) else { return }
-        let first = environment("A2_SIM_SEED") ?? 0
-        for seed in first..<first + (environment("A2_SIM_RUNS") ?? 1) {
+        for seed in Search.seeds(count: 1) {
             let cluster = run(profile, seed: seed, isSpread: true)
             if getenv("A2_SIM_COUNTS") != nil { print(profile, seed, cluster.counts) }
             if !cluster.failures.isEmpty, getenv("A2_SIM_GOES_ON") == nil { return }
@@ -70,7 +63,7 @@ private func environment(_ name: String) -> UInt64? {
         let test = isSpread ? "spread" : "agreement"
         // A comment would describe the case with a leading dot.
         let name = String(describing: profile)
-        return "replay: A2_SIM_PROFILE=\(name) A2_SIM_SEED=\(seed) swift test --filter ClusterTests/\(test)"
+        return "replay: A2_SIM_PROFILE=\(name) A2_SEED=\(seed) swift test --filter ClusterTests/\(test)"
     }
 
     private func run(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool = false) -> Cluster {

@@ -226,11 +226,11 @@ import Testing
         return nil
     }
 
-    @Test("Three nodes agree on random commands of every collection; A2_SIM_RUNS sets how many seeds", .longRunning)
+    @Test("Three nodes agree on random commands of every collection; A2_RUNS sets how many seeds", .longRunning)
     func agreement() {
         // In these a counter stands beside PFADDs that a DEL has overtaken.
         let found = [569, 1319, 1624]
-        for seed in found + (0..<(getenv("A2_SIM_RUNS").flatMap { Int(String(cString: $0)) } ?? 25)) {
+        for seed in found + Search.seeds(count: 25).map({ Int($0) }) {
             if let trace = disagreement(seed: seed) { Issue.record("seed \(seed):\n\(trace)") }
         }
     }

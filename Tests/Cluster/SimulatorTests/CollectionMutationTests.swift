@@ -98,7 +98,7 @@
             "Clusters agree where every collection takes the paths of a large one", .longRunning,
             arguments: [ClusterPlan.Profile.slow, .partitions, .snapshots])
         func largePaths(profile: ClusterPlan.Profile) {
-            for seed in 0..<max(ClusterTests.seeds / 3, 1) {
+            for seed in Search.seeds(count: 3) {
                 var plan = ClusterTests.plan(profile, seed: seed)
                 plan.mergeFaults = .takesLargePaths
                 plan.stateMessageBytesMax = 256

@@ -113,20 +113,20 @@ extension Scenario {
         "Clusters agree while binaries and the level change under other faults",
         arguments: TestEnvironment.runsSlowTests ? [false, true] : [false])
     func mixedLevels(isSpread: Bool) {
-        let first = TestEnvironment.integer("A2_SIM_SEED") ?? 0
-        let wanted = TestEnvironment.integer("A2_SIM_RUNS") ?? 2
+        let first = Search.seed ?? 0
+        let wanted = Search.runs ?? 2
         var raisedCount = 0
         // A schedule need not reach the raise, so the search continues until one has.
-        for seed in first..<first + 10 * wanted where raisedCount < wanted {
-            var random = SeededRandom(seed: UInt64(seed))
+        for seed in first..<first + 10 * UInt64(wanted) where raisedCount < wanted {
+            var random = SeededRandom(seed: seed)
             let profile: ClusterPlan.Profile = seed % 2 == 0 ? .disks : .diskEverything
             var plan = isSpread ? ClusterPlan(spread: profile, random: &random) : ClusterPlan(profile, nodes: 3)
             plan.faults.append((.upgrade, 2 * plan.faults.reduce(0) { $0 + $1.1 }))
             plan.milliseconds = max(plan.milliseconds, 12_000)
-            let cluster = Cluster(seed: UInt64(seed), plan: plan)
+            let cluster = Cluster(seed: seed, plan: plan)
             cluster.run()
             #expect(
-                cluster.failures == [] && Set(cluster.formatLevels.map(\.rawValue)).count == 1, "A2_SIM_SEED=\(seed)")
+                cluster.failures == [] && Set(cluster.formatLevels.map(\.rawValue)).count == 1, "A2_SEED=\(seed)")
             if cluster.formatLevels.contains(.trial) { raisedCount += 1 }
             print("seed \(seed), spread \(isSpread): format levels \(cluster.formatLevels)")
         }

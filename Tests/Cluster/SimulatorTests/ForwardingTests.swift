@@ -1,4 +1,4 @@
-/// Forwarding while homes change. A2_SIM_SEED replays a seed, and A2_SIM_RUNS sets how many each test takes.
+/// Forwarding while homes change. A2_SEED replays a seed, and A2_RUNS sets how many each test takes.
 import A2Base
 import A2Execution
 import A2Remote
@@ -7,10 +7,7 @@ import A2TestSupport
 import Testing
 
 @Suite(.longRunning) struct ForwardingTests {
-    private var seeds: Range<UInt64> {
-        if let seed = TestEnvironment.integer("A2_SIM_SEED") { return UInt64(seed)..<UInt64(seed) + 1 }
-        return 0..<UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 1)
-    }
+    private let seeds = Search.seeds(count: 1)
 
     private func play(_ seed: UInt64, breaksLinks: Bool, faults: RoutingFaults = []) -> ForwardingWorld {
         let world = ForwardingWorld(seed: seed, breaksLinks: breaksLinks, faults: faults)

@@ -10,8 +10,6 @@ import Testing
 
 @testable import A2Simulator
 
-private func environment(_ name: String) -> UInt64? { getenv(name).flatMap { UInt64(String(cString: $0)) } }
-
 /// Steps between semicolons: "NODE COMMAND", in which commas separate the commands of a MULTI and times are in milliseconds;
 /// "NODE<ORIGIN" delivers one link; "sync" delivers all; "beat" sends heartbeats; "settle"; "wait MILLISECONDS".
 struct LifetimeStory: CustomTestStringConvertible, Sendable {
@@ -228,8 +226,8 @@ extension Regions {
         "Equal versions show the same, and a key has a TTL if every creator gave it one", .longRunning, arguments: 0..<8
     )
     func randomSchedules(batch: UInt64) {
-        let (first, count) = (environment("A2_SIM_SEED") ?? 0, environment("A2_SIM_RUNS") ?? 50)
-        for seed in first + batch * count..<first + (batch + 1) * count {
+        let seeds = Search.seeds(count: 50)
+        for seed in seeds.map({ $0 + batch * UInt64(seeds.count) }) {
             var schedule = LifetimeSchedule(seed: seed)
             let failures = schedule.run()
             guard failures.isEmpty else {

@@ -11,13 +11,11 @@ import Testing
 
 #if DEBUG
     @Suite(.longRunning) struct LimitTests {
-        static let runs = getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) }
-
         @Test("Nodes that exchange frames agree on values as long as they can be")
         func exchanges() async {
             await #expect(processExitsWith: .success) {
                 Limits.valueBytesMaxForTests.store(64, ordering: .relaxed)
-                for seed in 0..<(Self.runs ?? 50) {
+                for seed in Search.seeds(count: 50) {
                     var simulation = Simulation(seed: seed, plan: SimulationPlan(members: 1 + Int(seed % 4)))
                     simulation.run()
                     guard !simulation.failures.isEmpty else { continue }
@@ -32,7 +30,7 @@ import Testing
             await #expect(processExitsWith: .success) {
                 // Above the values that some profiles fill the backlog with.
                 Limits.valueBytesMaxForTests.store(24_000, ordering: .relaxed)
-                for seed in 0..<(Self.runs ?? 1) {
+                for seed in Search.seeds(count: 1) {
                     for profile in [ClusterPlan.Profile.partitions, .crashes, .snapshots, .diskEverything] {
                         let cluster = Cluster(seed: seed, plan: ClusterTests.plan(profile, seed: seed))
                         cluster.run()

@@ -99,10 +99,7 @@ import Testing
         expectEqualData(scenario)
     }
 
-    private static var seeds: [UInt64] {
-        let first = TestEnvironment.integer("A2_SIM_SEED") ?? 0
-        return (0..<(TestEnvironment.integer("A2_SIM_RUNS") ?? 3)).map { UInt64(first + $0) }
-    }
+    private static let seeds = Search.seeds(count: 3)
 
     @Test("The members agree after random cuts, delays, restarts and a join", arguments: seeds)
     func random(seed: UInt64) {

@@ -1,4 +1,4 @@
-/// No client, peer or export can tell how a node stores its cells. A2_SIM_SEED replays a seed, and A2_SIM_RUNS sets how many
+/// No client, peer or export can tell how a node stores its cells. A2_SEED replays a seed, and A2_RUNS sets how many
 /// there are.
 import A2Base
 import A2CRDT
@@ -128,12 +128,9 @@ private struct Trio {
 }
 
 @Suite(.longRunning) struct PackingTests {
-    private static func environment(_ name: String) -> UInt64? { getenv(name).flatMap { UInt64(String(cString: $0)) } }
-
     @Test("One seed gives the same replies and cells, stamps included, with and without packing")
     func sameCells() throws {
-        let first = Self.environment("A2_SIM_SEED") ?? 0
-        for seed in first..<first + (Self.environment("A2_SIM_RUNS") ?? 3) {
+        for seed in Search.seeds(count: 3) {
             var trios = Packing.allCases.map { Trio(seed: seed, $0) }
             for step in 1...300 {
                 for index in trios.indices { trios[index].step() }

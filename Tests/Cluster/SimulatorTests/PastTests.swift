@@ -1,5 +1,5 @@
-/// Undo in the simulator: the past at random moments, and restored values that meet concurrent writes. A2_SIM_RUNS sets how
-/// many seeds each test takes, A2_SIM_SEED the first.
+/// Undo in the simulator: the past at random moments, and restored values that meet concurrent writes. A2_RUNS sets how
+/// many seeds each test takes, A2_SEED the first.
 
 import A2CRDT
 import A2RESP
@@ -9,15 +9,10 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct PastTests {
-    private func seeds(_ count: Int) -> Range<UInt64> {
-        let first = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
-        return first..<first + UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? count)
-    }
-
     @Test("A disk gives what its node showed at a moment, with snapshots, repairs and crashes in between")
     func randomMoments() throws {
         var (undone, run) = (UndoCounts(), Cluster.Counts())
-        for seed in seeds(6) {
+        for seed in Search.seeds(count: 6) {
             var plan = ClusterPlan(seed % 4 == 3 ? .slowWalks : .snapshots, nodes: 3)
             plan.undoes = true
             plan.milliseconds = 8000
@@ -38,7 +33,7 @@ import Testing
 
     @Test("Nodes agree when former values come back among other writes", arguments: CollectionTypes.allCases)
     func agreement(types: CollectionTypes) {
-        for seed in seeds(15) {
+        for seed in Search.seeds(count: 15) {
             var plan = SimulationPlan(members: 3)
             plan.types = types
             plan.putsBack = true

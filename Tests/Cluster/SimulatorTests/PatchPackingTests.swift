@@ -133,7 +133,7 @@
             arguments: [ClusterPlan.Profile.partitions, .slowWalks, .diskEverything])
         func randomClusters(profile: ClusterPlan.Profile) {
             var packs = 0
-            for seed in 0..<max(ClusterTests.seeds / 3, 1) {
+            for seed in Search.seeds(count: 3) {
                 var plan = ClusterTests.plan(profile, seed: seed)
                 (plan.patchesMostly, plan.mergeFaults) = (true, .packsEagerly)
                 plan.clientMilliseconds = 10

@@ -72,7 +72,7 @@ import Testing
         return done
     }
 
-    private static let seeds = 1...UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 1)
+    private static let seeds = Search.seeds(count: 1, from: 1)
 
     @Test("With links up every job is done once", arguments: Kind.allCases) func once(kind: Kind) {
         for seed in Self.seeds { #expect(Set(work(kind, seed: seed)) == [1], "seed \(seed)") }

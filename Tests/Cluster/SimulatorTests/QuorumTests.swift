@@ -222,11 +222,10 @@
         /// The soak runs new seeds.
         @Test(
             "No read is stale while links fail, partitions move, and one node at a time is wiped",
-            .enabled(if: TestEnvironment.integer("A2_SIM_SEED") != nil), arguments: copyCounts)
+            .enabled(if: Search.seed != nil), arguments: copyCounts)
         func random(copies: UInt8?) {
-            let first = TestEnvironment.integer("A2_SIM_SEED") ?? 0
-            for seed in first..<first + (TestEnvironment.integer("A2_SIM_RUNS") ?? 1) {
-                let run = Self.playRandomly(copies: copies, seed: UInt64(seed))
+            for seed in Search.seeds(count: 1) {
+                let run = Self.playRandomly(copies: copies, seed: seed)
                 #expect(run.failures == [], "seed \(seed)")
                 #expect(run.readCount > 40 && run.writeCount > 30, "seed \(seed)")
             }

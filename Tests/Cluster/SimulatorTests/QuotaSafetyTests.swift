@@ -10,12 +10,10 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct QuotaSafetyTests {
-    private static let firstSeed = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
-
     /// A seed is 30 seconds, and about 1,700 windows of its keys.
     @Test(
         "Random faults and greedy clients never exceed a limit",
-        arguments: firstSeed..<firstSeed + UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 3))
+        arguments: Search.seeds(count: 3))
     func chaos(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let faults: [ClusterFault] = [

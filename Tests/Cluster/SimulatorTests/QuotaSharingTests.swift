@@ -135,10 +135,10 @@ import Testing
         #expect(isEmpty() && world.scenario.rest() == [])
     }
 
-    /// Each seed is a cluster with four settings; A2_SIM_RUNS=50 A2_SIM_COUNTS=1 prints 200. Seed 0 is kept small.
+    /// Each seed is a cluster with four settings; A2_RUNS=50 A2_SIM_COUNTS=1 prints 200. Seed 0 is kept small.
     @Test(
         "Nearly as much is admitted as by one limiter that sees everything",
-        arguments: 0..<UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 1))
+        arguments: Search.seeds(count: 1))
     func efficiency(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         func fraction() -> Double { Double(random.next() >> 11 + 1) * 0x1p-53 }

@@ -30,8 +30,7 @@ import Testing
 
     @Test("What a client has removed does not come back")
     func agreement() {
-        let asked = getenv("A2_SIM_SEED").flatMap { UInt64(String(cString: $0)) }
-        for seed in asked.map({ $0..<$0 + 1 }) ?? 0..<max(ClusterTests.seeds / 3, 1) {
+        for seed in Search.seeds(count: 3) {
             for failure in failures(seed).prefix(5) { Issue.record("seed \(seed): \(failure)") }
         }
     }

@@ -13,7 +13,7 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct ReplayTests {
-    private static let runs = getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) } ?? 40
+    private static let seeds = Search.seeds(count: 40)
 
     /// A node without peers, under random commands.
     private final class Lone {
@@ -89,7 +89,7 @@ import Testing
 
     @Test("A node without peers comes back out of its log as it was")
     func wholeLog() throws {
-        for seed in 0..<Self.runs {
+        for seed in Self.seeds {
             let lone = Lone(seed: seed)
             for _ in 0..<300 { lone.step() }
             settle(lone)
@@ -112,7 +112,7 @@ import Testing
 
     @Test("A snapshot taken while writes go on, and the log from where it began, make the same node")
     func snapshotAndLog() throws {
-        for seed in 0..<Self.runs {
+        for seed in Self.seeds {
             let lone = Lone(seed: seed)
             lone.workload.types = CollectionTypes.allCases[Int(seed) % CollectionTypes.allCases.count]
             for _ in 0..<lone.workload.random.below(200) { lone.step() }
@@ -158,7 +158,7 @@ import Testing
 
     @Test("Commands get the same replies during a snapshot, while expired keys are not freed")
     func repliesDuringSnapshot() {
-        for seed in 0..<Self.runs {
+        for seed in Self.seeds {
             let (walked, idle) = (Lone(seed: seed), Lone(seed: seed))
             for partition in Workload.partitions { walked.node.partition(partition).pointee.causal.beginWalk() }
             for lone in [walked, idle] {

@@ -1,4 +1,4 @@
-/// Whole nodes under random schedules. A failing seed is replayed with A2_SIM_SEED, A2_SIM_RUNS sets how many
+/// Whole nodes under random schedules. A failing seed is replayed with A2_SEED, A2_RUNS sets how many
 /// seeds each test takes.
 import A2Base
 import A2CRDT
@@ -8,17 +8,12 @@ import Testing
 
 @testable import A2Simulator
 
-private func environment(_ name: String) -> UInt64? {
-    guard let value = getenv(name) else { return nil }
-    return UInt64(String(cString: value))
-}
-
 @Suite(.longRunning) struct SimulationTests {
     static let batches: UInt64 = 4
-    static let seedsPerBatch = (environment("A2_SIM_RUNS") ?? 480) / batches
+    static let seedsPerBatch = UInt64(Search.runs ?? 480) / batches
 
     static func replay(_ seed: UInt64, _ members: Int) -> Comment {
-        "replay: A2_SIM_SEED=\(seed) swift test --filter 'SimulationTests/.*\(members)'"
+        "replay: A2_SEED=\(seed) swift test --filter 'SimulationTests/.*\(members)'"
     }
 
     @Test("Nodes agree, and each is one Redis to its clients", arguments: 0..<batches, [1, 2, 3, 4])
@@ -33,7 +28,7 @@ private func environment(_ name: String) -> UInt64? {
     private func run(_ batch: UInt64, _ members: Int, _ types: CollectionTypes) {
         let share: UInt64 = [0, 10, 30, 100, 20][members]
         var seeds = batch * 1_000_000..<batch * 1_000_000 + max(Self.seedsPerBatch * share / 160, 1)
-        if let seed = environment("A2_SIM_SEED") { seeds = batch == 0 ? seed..<seed + 1 : 0..<0 }
+        if Search.seed != nil { seeds = batch == 0 ? Search.seeds(count: 1) : 0..<0 }
         var counts = Simulation.Counts()
         for seed in seeds {
             var plan = SimulationPlan(members: members)

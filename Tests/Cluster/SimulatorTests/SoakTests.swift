@@ -1,5 +1,5 @@
 import A2TestSupport
-/// New seeds for as long as A2_SIM_MINUTES asks, from A2_SIM_SEED on: every profile of clusters with full copies and spread,
+/// New seeds for as long as A2_SECONDS asks, from A2_SEED on: every profile of clusters with full copies and spread,
 /// nodes that exchange frames by hand, every layout of voters, and forwarded and quorum commands. The nodes of a cluster
 /// differ in their packing, and most have tiny blocks. A failing seed is reported with its replay, and the run goes on.
 import Glibc
@@ -8,18 +8,13 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct SoakTests {
-    private static func environment(_ name: String) -> UInt64? {
-        guard let value = getenv(name) else { return nil }
-        return UInt64(String(cString: value))
-    }
-
     private static func seconds() -> Int {
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
         return now.tv_sec
     }
 
-    static let minutes = Int(environment("A2_SIM_MINUTES") ?? 0)
+    static let durationSeconds = Int(Search.seconds ?? 0)
 
     /// Every layout of voters, with the toy runner and with the whole system. A run is cheap, so each seed of the soak
     /// stands for several. Returns the number of failed runs.
@@ -29,7 +24,7 @@ import Testing
             world.run()
             guard let failure = world.failures.first ?? world.stall else { return }
             failed += 1
-            Issue.record("\(layout): \(failure); replay: A2_SIM_SEED=\(seed) swift test --filter \(suite)/clean")
+            Issue.record("\(layout): \(failure); replay: A2_SEED=\(seed) swift test --filter \(suite)/clean")
         }
         for layout in VotingPlan.Layout.allCases {
             for seed in (0..<4).map({ base &* 4 &+ $0 }) {
@@ -59,12 +54,12 @@ import Testing
         #endif
         runs.removeAll(where: \.failures.isEmpty)
         for (suite, failures) in runs {
-            Issue.record("\(failures.prefix(3)); replay: A2_SIM_SEED=\(seed) swift test --filter \(suite)")
+            Issue.record("\(failures.prefix(3)); replay: A2_SEED=\(seed) swift test --filter \(suite)")
         }
         return runs.count
     }
 
-    @Test("Nodes and clusters agree for as long as asked", .enabled(if: minutes > 0))
+    @Test("Nodes and clusters agree for as long as asked", .enabled(if: durationSeconds > 0))
     func soak() {
         let start = Self.seconds()
         var told = start
@@ -72,9 +67,9 @@ import Testing
         var clusters = 0
         var simulations = 0
         var failed = 0
-        var seed = Self.environment("A2_SIM_SEED") ?? 1000
+        var seed = Search.seed ?? 1000
         let first = seed
-        while Self.seconds() - start < Self.minutes * 60 {
+        while Self.seconds() - start < Self.durationSeconds {
             for (profile, isSpread) in ClusterPlan.Profile.allCases.flatMap({ [($0, false), ($0, true)] }) {
                 let plan =
                     isSpread ? ClusterTests.spreadPlan(profile, seed: seed) : ClusterTests.plan(profile, seed: seed)
@@ -94,7 +89,7 @@ import Testing
             if !replacing.failures.isEmpty {
                 failed += 1
                 Issue.record("replaced values, seed \(seed): \(replacing.failures.prefix(5).joined(separator: "\n"))")
-                Issue.record("replay: A2_SIM_SEED=\(seed) swift test --filter ReplacedValueTests")
+                Issue.record("replay: A2_SEED=\(seed) swift test --filter ReplacedValueTests")
             }
             for members in 1...4 {
                 var simulation = Simulation(seed: seed, plan: SimulationPlan(members: members))
@@ -108,7 +103,7 @@ import Testing
             }
             failed += Self.runStrongKeyspaces(seed: seed) + Self.runRequests(seed: seed)
             seed += 1
-            if Self.seconds() - told >= 60 || Self.seconds() - start >= Self.minutes * 60 {
+            if Self.seconds() - told >= 60 || Self.seconds() - start >= Self.durationSeconds {
                 told = Self.seconds()
                 print(
                     "seeds \(first)..<\(seed): \(clusters) clusters over \(counts.milliseconds / 360_000) tenths of an",

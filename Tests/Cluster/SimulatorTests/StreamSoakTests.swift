@@ -1,6 +1,6 @@
 /// Producers and consumers of one group in three regions, while links are cut, nodes crash and clocks step.
 ///
-/// A2_SIM_RUNS sets how many seeds run, of 20 simulated seconds each: 180 are an hour.
+/// A2_RUNS sets how many seeds run, of 20 simulated seconds each: 180 are an hour.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -13,7 +13,7 @@ import Testing
 @Suite(.longRunning) struct StreamSoakTests {
     @Test(
         "A consumer gets every entry that reached a disk",
-        arguments: 0..<UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 1))
+        arguments: Search.seeds(count: 1))
     func noneIsLost(seed: UInt64) {
         let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks, seed: seed) {
             $0.faults = [(.crash, 2), (.restart, 1), (.cut, 2), (.isolate, 2), (.step, 1), (.reset, 1)]

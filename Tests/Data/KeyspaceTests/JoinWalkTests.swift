@@ -12,7 +12,7 @@ import Testing
 
     @Test("Nodes that join in slices show what a node shows that only applies frames", .longRunning)
     func agreement() {
-        for seed in 0..<(getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) } ?? 100) {
+        for seed in Search.seeds(count: 100) {
             var fleet = Fleet(seed: seed, plan: FleetPlan(disturbances: 14, walks: true))
             fleet.run()
             #expect(fleet.failures == [], "seed \(seed)")

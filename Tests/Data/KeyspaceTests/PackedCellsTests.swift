@@ -1,6 +1,7 @@
-/// Fuzzes the block codecs against a plain array of cells. `A2_PACK_SEEDS` sets the number of seeds of each layout.
+/// Fuzzes the block codecs against a plain array of cells. `A2_RUNS` sets the number of seeds of each layout.
 import A2Base
 import A2CRDT
+import A2TestSupport
 import Foundation
 import Testing
 
@@ -267,8 +268,7 @@ private struct Fuzzer: ~Copyable {
         "Blocks give back the names, stamps and values that they got",
         arguments: [ValueType.set, .hash, .sortedSet, .list, .stream])
     func fuzz(type: ValueType) {
-        let seeds = ProcessInfo.processInfo.environment["A2_PACK_SEEDS"].flatMap { UInt64($0) } ?? 4
-        for seed in 0..<seeds {
+        for seed in Search.seeds(count: 4) {
             var fuzzer = Fuzzer(type, seed % 4 == 3 ? .standard : .tiny, seed: seed)
             do { try fuzzer.run(steps: seed % 4 == 3 ? 600 : 240) } catch { Issue.record("seed \(seed) of \(type)") }
         }

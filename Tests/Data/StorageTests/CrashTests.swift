@@ -42,8 +42,8 @@ struct CrashTests {
         "What was synced survives every crash, nothing else comes back out of order, and no crash is taken for damage",
         .longRunning)
     func crashes() {
-        for seed in 0..<seedCount(600) {
-            let failure = Self.failure(seed: UInt64(seed))
+        for seed in Search.seeds(count: 600) {
+            let failure = Self.failure(seed: seed)
             #expect(failure == nil)
             if failure != nil { return }
         }
@@ -53,7 +53,7 @@ struct CrashTests {
         "Rules left out are noticed",
         arguments: ["a stale tail is kept", "syncs do nothing"])
     func mutations(_ rule: String) {
-        let found = (0..<seedCount(2000)).contains {
+        let found = (0..<2000).contains {
             Self.failure(
                 seed: UInt64($0), faults: rule == "a stale tail is kept" ? .tailKept : [],
                 syncLies: rule == "syncs do nothing") != nil
@@ -61,6 +61,3 @@ struct CrashTests {
         #expect(found, "\(rule), and nothing noticed")
     }
 }
-
-/// Few where every build runs them, as many as A2_STORAGE_SEEDS asks for.
-func seedCount(_ usual: Int) -> Int { environmentNumber("A2_STORAGE_SEEDS") ?? usual }

@@ -1,5 +1,5 @@
 /// Readers on files that something has chewed on: no crash, no hang, no memory beyond the file's size, and never a
-/// value that was not written. A2_FUZZ_SECONDS makes it longer.
+/// value that was not written. A2_SECONDS makes it longer.
 import A2Base
 import A2OS
 import A2Simulator
@@ -40,8 +40,8 @@ struct FuzzTests {
     }
 
     @Test("Mutated files are read right or refused", .longRunning) func mutated() throws {
-        let seconds = environmentNumber("A2_FUZZ_SECONDS") ?? 3
-        let seed = environmentNumber("A2_FUZZ_SEED").map { UInt64($0) } ?? 1
+        let seconds = Int(Search.seconds ?? 3)
+        let seed = Search.fuzzerSeed()
         var random = SeededRandom(seed: seed)
         let small = try DamageTests.make()
         let header = SnapshotHeader(
@@ -71,7 +71,7 @@ struct FuzzTests {
             }
         }
         #expect(refusals > runs / 4)
-        if environmentNumber("A2_FUZZ_SECONDS") != nil { print("\(runs) mutated files, \(refusals) refused") }
+        if Search.seconds != nil { print("\(runs) mutated files, \(refusals) refused") }
     }
 
     /// Everything that reads, and what each may answer. Returns whether something was refused.

@@ -10,20 +10,20 @@ struct DifferencePlan {
     /// Only these commands, in upper case; nil is all of them.
     var only: Set<String>?
     /// Overrides the number of seeds: new ones until the time is up.
-    var minutes: Double?
+    var seconds: Double?
 
     static var current: DifferencePlan {
         let commands = TestEnvironment.integer("A2_DIFF_COMMANDS") ?? 432_000
-        let minutes = TestEnvironment.variable("A2_DIFF_MINUTES").flatMap { Double($0) }
-        let seed = TestEnvironment.integer("A2_DIFF_SEED")
+        let seconds = Search.seconds
+        let seeds = Search.seeds(count: 12, from: 1)
         let only = TestEnvironment.variable("A2_DIFF_ONLY").map { list in
             Set(list.uppercased().split(separator: ",").map { String($0) })
         }
-        let isOneSeed = seed != nil && minutes == nil
+        let isOneSeed = seeds.count == 1
         return DifferencePlan(
-            firstSeed: UInt64(seed ?? 1), seedCount: isOneSeed ? 1 : 12,
-            commandsPerSeed: minutes != nil ? 36_000 : isOneSeed ? min(commands, 36_000) : commands / 12,
-            only: only, minutes: minutes)
+            firstSeed: seeds.lowerBound, seedCount: seeds.count,
+            commandsPerSeed: seconds != nil ? 36_000 : isOneSeed ? min(commands, 36_000) : commands / 12,
+            only: only, seconds: seconds)
     }
 
     /// The steps of a batch that are asked for. What waits for another step comes with it or not at all.
@@ -73,7 +73,7 @@ struct Finding: CustomStringConvertible {
             lines.append("  it did not happen again when played from the start of its segment")
         }
         if repeats > 0 { lines.append("  seen \(repeats) more times") }
-        lines.append("  again: A2_DIFF_SEED=\(seed) swift test --filter RandomCommands")
+        lines.append("  again: A2_SEED=\(seed) swift test --filter RandomCommands")
         return lines.joined(separator: "\n")
     }
 }

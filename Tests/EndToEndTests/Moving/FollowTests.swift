@@ -1,10 +1,10 @@
 import A2TestSupport
-/// REPLICAOF and `a2 migrate`, against real Redis servers. A2_FOLLOW_SEED and A2_FOLLOW_ROUNDS vary the random runs.
+/// REPLICAOF and `a2 migrate`, against real Redis servers. A2_SEED and A2_RUNS vary the random runs.
 import Foundation
 import Testing
 
-let followSeed = UInt64(TestEnvironment.integer("A2_FOLLOW_SEED") ?? 1)
-let followRounds = TestEnvironment.integer("A2_FOLLOW_ROUNDS") ?? 5
+let followSeed = Search.seed ?? 1
+let followRounds = Search.runs ?? 5
 
 /// A replica may be a moment behind.
 func expectNoDifference(_ left: String, _ right: String, _ context: @autoclosure () -> String = "") throws {

@@ -1,7 +1,7 @@
 import A2Base
 /// Well-formed requests, frames and states with extreme contents: none may stop the process.
 ///
-/// `A2_FUZZ_SEED` sets the first seed and `A2_FUZZ_SECONDS` how long further seeds are tried. A trap ends the test process:
+/// `A2_SEED` sets the first seed and `A2_SECONDS` how long further seeds are tried. A trap ends the test process:
 /// run the last seed that was printed with `A2_FUZZ_TRACE=1` to see its steps.
 import A2Execution
 import A2Keyspace
@@ -122,8 +122,8 @@ import Testing
 
     @Test("Extreme arguments, payloads and peer data stop no node")
     func contents() throws {
-        let first = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 1)
-        let deadline = Deadline(seconds: TestEnvironment.variable("A2_FUZZ_SECONDS").flatMap { Double($0) } ?? 0)
+        let first = Search.fuzzerSeed()
+        let deadline = Deadline(seconds: Search.seconds ?? 0)
         var seed = first
         while seed < first + 4 || !deadline.hasPassed {
             let taken = try fuzz(seed: seed)

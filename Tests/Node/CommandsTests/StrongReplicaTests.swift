@@ -3,7 +3,7 @@ import A2Consensus
 /// At the same index all voters have the same values, deadlines and versions: the owner that ran the commands, a
 /// follower that replays between its own reads and sweeps, and one that has loaded a snapshot taken in slices.
 ///
-/// `A2_STRONG_SEED=n` sets the first seed, and `A2_STRONG_RUNS` their number.
+/// `A2_SEED=n` sets the first seed, and `A2_RUNS` their number.
 import A2Strong
 import A2TestSupport
 import Testing
@@ -46,10 +46,7 @@ import Testing
         }
     }
 
-    private static var seeds: [Int] {
-        let first = TestEnvironment.integer("A2_STRONG_SEED") ?? 1
-        return Array(first..<first + (TestEnvironment.integer("A2_STRONG_RUNS") ?? 6))
-    }
+    private static let seeds = Search.seeds(count: 6, from: 1).map { Int($0) }
 
     @Test("Voters agree", arguments: seeds) func agreement(seed: Int) throws {
         let world = try StrongHarness()

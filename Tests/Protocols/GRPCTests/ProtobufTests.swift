@@ -1,4 +1,4 @@
-/// The protobuf reader and writer, and a fuzzer that feeds every method. A2_FUZZ_SECONDS and A2_FUZZ_SEED extend it.
+/// The protobuf reader and writer, and a fuzzer that feeds every method. A2_SECONDS and A2_SEED extend it.
 import A2Base
 import A2RESP
 import A2TestSupport
@@ -52,8 +52,8 @@ import Testing
     }
 
     @Test("No request and no reply traps, and every response can be read") func fuzz() throws {
-        let seed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 1)
-        let deadline = Deadline(seconds: Double(TestEnvironment.integer("A2_FUZZ_SECONDS") ?? 0))
+        let seed = Search.fuzzerSeed()
+        let deadline = Deadline(seconds: Search.seconds ?? 0)
         let (methods, context) = (ProtoFile.all.flatMap(\.methods), CallContext(nodeName: "n") { _ in true })
         var (random, rounds, answered) = (SeededRandom(seed: seed), 0, 0)
         while rounds < 20_000 || !deadline.hasPassed {

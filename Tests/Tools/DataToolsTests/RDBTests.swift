@@ -143,8 +143,8 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         var seeds = otherTypes.map { [$0.type] + string("k") + $0.value }
         seeds.append(
             [0xFC, 1, 2, 0, 0, 0, 0, 0, 0, 0x00] + string("lzf") + [0xC3, 0x05, 0x0A, 0x00, 0x61, 0xE0, 0, 0])
-        let rounds = TestEnvironment.integer("A2_FUZZ_ROUNDS") ?? 3000
-        let seed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 42)
+        let rounds = Search.runs ?? 3000
+        let seed = Search.fuzzerSeed(default: 42)
         var random = SeededRandom(seed: seed)
         var refused = 0
         for round in 0..<rounds {

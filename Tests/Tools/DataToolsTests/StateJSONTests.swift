@@ -192,7 +192,7 @@ private func readBack(_ text: [UInt8]) throws(ToolFailure) -> (partition: Int, p
 @Suite struct StateJSONTests {
     @Test("A state comes back from JSON byte by byte")
     func roundTrip() throws {
-        let seed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 11)
+        let seed = Search.fuzzerSeed(default: 11)
         var states = RandomStates(seed: seed)
         var readable = 0
         for round in 0..<200 {
@@ -215,8 +215,8 @@ private func readBack(_ text: [UInt8]) throws(ToolFailure) -> (partition: Int, p
 
     @Test("Whatever the text, reading it ends, and what comes out is a state")
     func fuzz() throws {
-        let rounds = TestEnvironment.integer("A2_FUZZ_ROUNDS") ?? 300
-        let seed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 12)
+        let rounds = Search.runs ?? 300
+        let seed = Search.fuzzerSeed(default: 12)
         var states = RandomStates(seed: seed)
         var texts: [[UInt8]] = []
         while texts.count < 20 {

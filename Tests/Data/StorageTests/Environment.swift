@@ -1,4 +1,0 @@
-/// What the environment asks of tests that can run longer.
-import Foundation
-
-func environmentNumber(_ name: String) -> Int? { ProcessInfo.processInfo.environment[name].flatMap { Int($0) } }
