@@ -72,6 +72,7 @@ let modules: [Module] = [
     .tests("Cluster/ConsensusTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/ReplicationTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"]),
+    .tests("Server/MigrationTests", uses: ["Migration", "TestSupport"]),
     .tests("Server/ServerTests", uses: ["Server", "TestSupport"]),
     .tests("Tools/ClientTests", uses: ["Client", "TestSupport"]),
     .tests("Tools/DataToolsTests", uses: ["Admin", "TestSupport"]),
