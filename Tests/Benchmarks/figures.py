@@ -1,13 +1,16 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3 -B
 """Measures a2 against Valkey, Redis and etcd, and prints Tests/Figures.md.
 
-    .ci/figures A2 VALKEY_SERVER REDIS_SERVER [--table cpu|memory|strong|spread] [--only TEXT] [--rounds N]
+    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table cpu|memory|strong|spread] [--only TEXT] [--rounds N]
 
-Needs a release build, redis-benchmark and etcd in PATH, 8 GB of memory and an idle Linux machine. Takes about eight
+Needs a release build, redis-py, redis-benchmark and etcd in PATH, 8 GB of memory and an idle Linux machine. Takes about eight
 minutes on two cores.
 """
-import argparse, concurrent.futures, contextlib, ctypes, itertools, json, os, random, re, select, socket, statistics
+import argparse, concurrent.futures, contextlib, ctypes, itertools, os, pathlib, random, re, select, socket, statistics
 import struct, subprocess, sys, tempfile, textwrap, threading, time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "EndToEndTests/Scripts"))
+from nodes import Cluster, Process, free_port, until
 
 PIPELINE, CONNECTIONS, REQUESTS = 16, 50, 160_000
 
@@ -17,37 +20,19 @@ def encode(*words):
     return b"*%d\r\n" % len(words) + b"".join([b"$%d\r\n%s\r\n" % (len(word), word) for word in words])
 
 
-# Below the ephemeral range, so that no connection takes a port between its choice and its use.
-ports = itertools.count(random.randrange(10_000, 20_000))
+class Server(Process):
+    """Is asked through a bare socket, which keeps the client's cost out of the measurements."""
 
-
-def free_port():
-    for port in ports:
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            return port
-
-
-class Server:
-    """A process that ends with `scope`."""
-
-    def __init__(self, scope, *argv):
-        self.port, self.connection = free_port(), None
-        log = scope.enter_context(tempfile.TemporaryFile())
+    def __init__(self, scope, program, *flags):
+        self.port = free_port(scope)
         folder = scope.enter_context(tempfile.TemporaryDirectory())
-        self.process = subprocess.Popen([*map(str, argv), "--port", str(self.port)], cwd=folder, stdout=log, stderr=log)
-        scope.callback(self.stop)
-        while not self.connection:
-            if self.process.poll() is not None:
-                log.seek(0)
-                sys.exit(f"{argv[0]} has exited:\n{log.read().decode()}")
-            time.sleep(0.02)
-            with contextlib.suppress(OSError):
-                self.connection = self.connect()
+        super().__init__([*flags, "--port", self.port], f"{folder}/log", command=[program], scope=scope, cwd=folder)
+        self.wait_for(self.try_connecting)
 
-    def stop(self):
-        self.process.kill()
-        self.process.wait()
+    def try_connecting(self):
+        with contextlib.suppress(OSError):
+            self.connection = self.connect()
+            return True
 
     def connect(self):
         connection = socket.create_connection(("127.0.0.1", self.port), 120)
@@ -85,10 +70,15 @@ def start_a2(scope, *options):
     return Server(scope, arguments.a2, "serve", "--ephemeral", "--threads", 1, *options)
 
 
+def start_nodes(scope, count, *options):
+    def measured(flags, number, peer_port):
+        return Server(scope, arguments.a2, "serve", "--node-id", number, "--peer-port", peer_port, *flags.split(), *options)
+
+    return Cluster(count, "--threads 1", peers="all", make_node=measured).nodes
+
+
 def start_pair(scope, *options):
-    own = [free_port(), free_port()]
-    nodes = [start_a2(scope, "--node-id", index + 1, "--peer-port", own[index], "--peer", f"127.0.0.1:{own[1 - index]}",
-                      *options) for index in range(2)]
+    nodes = start_nodes(scope, 2, "--ephemeral", *options)
     for _ in range(600):
         if nodes[0].send(encode("SET", "warm", 1) + encode("WAIT", 1, 100), may_fail=True) == b"+OK\r\n:1\r\n":
             return nodes
@@ -102,12 +92,9 @@ def start_rivals(scope):
 
 def start_cluster(scope, count, *options):
     """Returns when all nodes are linked, and no partition is moving."""
-    own = [free_port() for _ in range(count)]
-    peers = [word for port in own for word in ("--peer", f"127.0.0.1:{port}")]
-    nodes = [Server(scope, arguments.a2, "serve", "--threads", 1, "--node-id", index + 1, "--peer-port", own[index],
-                    *peers, *options) for index in range(count)]
-    until(lambda: all(node.send(encode("A2.READY"), may_fail=True) == b"+OK\r\n" for node in nodes))
-    until(lambda: all(node.send(encode("A2.PEERS")).startswith(b"*%d\r" % (count - 1)) for node in nodes))
+    nodes = start_nodes(scope, count, *options)
+    patiently(lambda: all(node.send(encode("A2.READY"), may_fail=True) == b"+OK\r\n" for node in nodes))
+    patiently(lambda: all(node.send(encode("A2.PEERS")).startswith(b"*%d\r" % (count - 1)) for node in nodes))
     await_plan(nodes)
     return nodes
 
@@ -115,15 +102,11 @@ def start_cluster(scope, count, *options):
 def await_plan(nodes):
     # A node reviews its plan ten times a second.
     time.sleep(1)
-    until(lambda: all(node.info("a2_plan_pending") == node.info("a2_moves") == "0" for node in nodes))
+    patiently(lambda: all(node.info("a2_plan_pending") == node.info("a2_moves") == "0" for node in nodes))
 
 
-def until(condition, pause_seconds=0.1):
-    end = time.monotonic() + 300
-    while not condition():
-        if time.monotonic() > end:
-            sys.exit("the servers did not get ready within five minutes")
-        time.sleep(pause_seconds)
+def patiently(condition, pause_seconds=0.1):
+    until(condition, seconds=300, pause_seconds=pause_seconds)
 
 
 def output(*argv):
@@ -342,14 +325,12 @@ def batches(commands):
 
 
 def measure_shape(index):
-    global ports
-    ports = itertools.count(20_000 + 100 * index)
     name, keys, elements, commands = SHAPES[index]
     with contextlib.ExitStack() as scope:
         node, peer = start_pair(scope, "--window-bytes", "8mb")
         servers, is_linked = [node, *start_rivals(scope)], not name.startswith("peer away")
         if not is_linked:
-            peer.stop()
+            peer.kill()
 
         def send(batch):
             # A peer that fell out of the backlog would need a state transfer, with memory of its own.
@@ -459,7 +440,7 @@ def start_etcd(scope):
                 connection.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
                 if b"\netcd_server_is_leader 1" in connection.makefile("rb").read():
                     yield port
-    until(lambda: any(leaders()))
+    patiently(lambda: any(leaders()))
     return next(leaders())
 
 
@@ -491,8 +472,8 @@ def strong_table():
     print_head("requests per second", "a2", "etcd", "a2 / etcd")
     with contextlib.ExitStack() as scope:
         node, leader = start_cluster(scope, 3, "--data-dir", "data")[0], start_etcd(scope)
-        until(lambda: node.send(encode("A2.KEYSPACE", "CREATE", "s", "PREFIX", "key:"), may_fail=True) == b"+OK\r\n")
-        until(lambda: node.send(encode("SET", "key:warm", 1), may_fail=True) == b"+OK\r\n")
+        patiently(lambda: node.send(encode("A2.KEYSPACE", "CREATE", "s", "PREFIX", "key:"), may_fail=True) == b"+OK\r\n")
+        patiently(lambda: node.send(encode("SET", "key:warm", 1), may_fail=True) == b"+OK\r\n")
         for (name, test, method), count in itertools.product([("writes", "set", "Put"), ("reads", "get", "Range")],
                                                              [1, 100, 1000]):
             rounds = [(a2_rate(node, test, count), etcd_rate(leader, method, count)) for _ in range(3)]
@@ -555,10 +536,10 @@ def measure_move(scope):
     argv = f"bench -p {giver.port} -q -c 4 -P 16 --rate 50000 --duration 50s INCR {moved}n".split()
     writers = scope.enter_context(subprocess.Popen([arguments.a2, *argv], stdout=subprocess.DEVNULL))
     taker.send(encode("CONFIG", "SET", "weight", giver.info("a2_weight")))
-    until(lambda: taker.info("a2_partition_phases")[partition] == "f", 0.02)
+    patiently(lambda: taker.info("a2_partition_phases")[partition] == "f", 0.02)
     prober, start = threading.Thread(target=probe, daemon=True), time.monotonic()
     prober.start()
-    until(lambda: taker.info("a2_partition_phases")[partition] in "sc", 0.05)
+    patiently(lambda: taker.info("a2_partition_phases")[partition] in "sc", 0.05)
     seconds = time.monotonic() - start
     has_moved.set()
     prober.join()
@@ -624,7 +605,7 @@ def print_page():
     print_text(f"""a2 {a2} against Valkey {valkey}, Redis {redis} and etcd {etcd}, in one run on an idle machine with
         {os.cpu_count()} cores ({processor}) and Linux {os.uname().release.split("-")[0]}. Clients and servers share the
         cores. Ratios differ by up to a fifth between runs. This command measures again, and writes this page:""")
-    print("```sh\n.ci/figures .build/release/a2 PATH/valkey-server PATH/redis-server > Tests/Figures.md\n```\n")
+    print("```sh\nTests/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server > Tests/Figures.md\n```\n")
     for title, print_table in TABLES.values():
         print(f"## {title}\n")
         print_table()

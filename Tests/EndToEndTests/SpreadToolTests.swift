@@ -1,4 +1,4 @@
-/// The tools on a spread cluster. `.ci/spread-operation` also has undo, removal and restores into other sizes.
+/// The tools on a spread cluster. Scripts/spread_operation.py also has undo, removal and restores into other sizes.
 import A2TestSupport
 import Testing
 

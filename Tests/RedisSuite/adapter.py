@@ -1,8 +1,8 @@
-#!/usr/bin/env python3
-"""Takes the arguments of redis-server and runs A2_BINARY, for .ci/redis-suite. a2 reads the tests' own redis.conf.
+#!/usr/bin/python3 -B
+"""Takes the arguments of redis-server and runs A2_BINARY, for Tests/RedisSuite/run.py. a2 reads the tests' own redis.conf.
 
 With A2_REDIS_STRONG set, the tests' database is a strong keyspace that a second node owns."""
-import ctypes, os, re, shlex, signal, socket, subprocess, sys, tempfile, time
+import ctypes, os, pathlib, re, shlex, signal, socket, sys, tempfile, time
 
 a2 = os.environ["A2_BINARY"]
 if not os.path.isfile(sys.argv[1]):
@@ -16,15 +16,18 @@ settings = {words[0]: words[1:] for words in lines}
 arguments = ["serve", "--config", sys.argv[1], "--threads", "1", "--pidfile", "", "--log-segment-bytes", "1mb"]
 arguments += sys.argv[2:]
 
-# A cluster with a strong keyspace cannot follow another, so redis-suite marks the servers that become replicas.
+# A cluster with a strong keyspace cannot follow another, so run.py marks the servers that become replicas.
 is_strong = "A2_REDIS_STRONG" in os.environ and settings.get("dbfilename") != ["replica.rdb"]
-# For redis-owner.tcl.
+# For owner.tcl.
 owner_file = f"owner-{settings.get('port', ['0'])[0]}"
 if os.path.exists(owner_file):
     os.remove(owner_file)
 if is_strong:
-    with socket.create_server(("127.0.0.1", 0)) as probe, socket.create_server(("127.0.0.1", 0)) as other:
-        peer_port, owner_port = probe.getsockname()[1], other.getsockname()[1]
+    sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "EndToEndTests/Scripts"))
+    from nodes import Process, free_port
+
+    peer_port = free_port()
+    owner_port = free_port()
     with open(owner_file, "w") as file:
         file.write(str(owner_port))
     folder = tempfile.mkdtemp(dir=settings.get("dir", ["."])[0])
@@ -37,8 +40,7 @@ if is_strong:
         if re.match(os.environ["A2_REDIS_OWNER_SETTINGS"], name):
             owner += [f"--{name}", " ".join(values)]
     # PR_SET_PDEATHSIG: the owner ends with the node that the tests know.
-    subprocess.Popen([a2] + owner, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-                     preexec_fn=lambda: ctypes.CDLL(None).prctl(1, signal.SIGKILL))
+    Process(owner, os.path.join(folder, "log"), command=[a2], preexec_fn=lambda: ctypes.CDLL(None).prctl(1, signal.SIGKILL))
     arguments += ["--node-id", "1", "--peer-port", "0", "--peer", f"127.0.0.1:{peer_port}"]
     arguments += ["--strong", "9:", "--strong-timeout", "60000", "--strong-election-timeout", "60000"] + secret
 

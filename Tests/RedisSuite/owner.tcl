@@ -1,5 +1,5 @@
 
-# .ci/redis-suite appends this to the tests' client when they run in a strong database.
+# Tests/RedisSuite/run.py appends this to the tests' client when they run in a strong database.
 #
 # The tests know one server, but their commands run on the owner. So this gives the owner the settings that a test
 # changes, adds the owner's statistics to INFO, and reads the slow log on the node that ran the commands.

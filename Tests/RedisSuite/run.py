@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Runs the Tcl tests of Redis 7.0 against a2: .ci/redis-suite A2 [UNIT...]
+"""Runs the Tcl tests of Redis 7.0 against a2: Tests/RedisSuite/run.py A2 [UNIT...]
 
 The first run downloads Debian's source package into .build/redis-suite; A2_REDIS_SOURCE names an unpacked one instead.
-Tests/RedisSuite.txt lists the units, and the tests that a2 is known to fail. Exits with 1 if another test fails, if a
+Tests/RedisSuite/units.txt lists the units, and the tests that a2 is known to fail. Exits with 1 if another test fails, if a
 unit breaks off, or if it passes fewer tests than listed.
 
 With A2_REDIS_STRONG=1 the tests run in a strong database, through a node that is not its owner. Those that get
 CROSSKEYSPACE, because they leave that database, are then counted as refused."""
 import glob, os, pathlib, re, shutil, signal, subprocess, sys
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 WORK = ROOT / ".build/redis-suite"
 EXCLUDED_TAGS = "-slow -large-memory -needs:debug -needs:repl -needs:save"
 IS_STRONG = "A2_REDIS_STRONG" in os.environ
@@ -26,7 +26,7 @@ class Unit:
 
 def read_units():
     units = []
-    for line in (ROOT / "Tests/RedisSuite.txt").read_text().splitlines():
+    for line in (ROOT / "Tests/RedisSuite/units.txt").read_text().splitlines():
         kind, _, rest = line.strip().partition(" ")
         if kind == "unit":
             units.append(Unit(rest.split()[0], int(rest.split()[1])))
@@ -37,7 +37,7 @@ def read_units():
                 units[-1].skip.append(rest)
                 units[-1].passed_min -= 1
         elif kind not in ("", "#"):
-            sys.exit(f"error: Tests/RedisSuite.txt: unknown line: {line}")
+            sys.exit(f"error: Tests/RedisSuite/units.txt: unknown line: {line}")
     return units
 
 
@@ -75,7 +75,7 @@ def adapt_to_owner(tests):
         (tests / name).write_text(text.replace(old, new))
 
     with open(tests / "support/redis.tcl", "a") as client:
-        client.write((ROOT / ".ci/redis-owner.tcl").read_text())
+        client.write((ROOT / "Tests/RedisSuite/owner.tcl").read_text())
     # The starts of the servers that become replicas.
     for name, start in [("scripting", 'tags {"scripting repl external:skip"}'),
                         ("functions", 'tags {"scripting repl external:skip"}'),
@@ -102,7 +102,7 @@ def prepare():
     if IS_STRONG:
         adapt_to_owner(tree / "tests")
     (tree / "src").mkdir()
-    (tree / "src/redis-server").symlink_to(ROOT / ".ci/redis-adapter")
+    (tree / "src/redis-server").symlink_to(ROOT / "Tests/RedisSuite/adapter.py")
     for name in "tclsh", "redis-cli", "redis-benchmark":
         (tree / "src" / name).symlink_to(shutil.which(name) or sys.exit(f"error: no {name}; run .ci/setup nightly"))
     return tree
@@ -161,7 +161,7 @@ def main():
                       A2_REDIS_OWNER_SETTINGS=OWNER_SETTINGS)
     units = {unit.name: unit for unit in read_units()}
     for name in set(sys.argv[2:]) - set(units):
-        sys.exit(f"error: Tests/RedisSuite.txt has no unit {name}")
+        sys.exit(f"error: Tests/RedisSuite/units.txt has no unit {name}")
     WORK.mkdir(parents=True, exist_ok=True)
     tree = prepare()
     results = [check(units[name], tree) for name in sys.argv[2:] or units]

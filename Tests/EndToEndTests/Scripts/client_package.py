@@ -1,42 +1,54 @@
-#!/bin/bash
-# Builds the example of a2-client(7) as a package of its own that depends on A2Client, and runs it against a node.
-#
-#   .ci/client-package BINARY
-set -euo pipefail
-a2=$(realpath "$1")
-root=$(realpath "$(dirname "$0")/..")
-work=$(mktemp -d)
-node=
-trap '[ -z "$node" ] || kill "$node"; rm -rf "$work"' EXIT
+"""Builds the example of a2-client(7) in a package that depends on A2Client, and runs it: client_package.py BINARY."""
+import os, pathlib, re, shutil, subprocess
+from nodes import Node, run, write
 
-# A dependency by version is what users have, and SwiftPM checks it more strictly than one by path.
-mkdir -p "$work/a2" "$work/example/Sources/Example"
-cp -r "$root/Package.swift" "$root/Sources" "$root/Tests" "$work/a2"
-git -C "$work/a2" init -q
-git -C "$work/a2" add -A
-git -C "$work/a2" -c user.name=test -c user.email=test@localhost commit -q -m test
-git -C "$work/a2" tag 1.0.0
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+# SwiftPM requires unique target names among all packages, and an application may well have these.
+OWN_TARGETS = ["Server", "Core", "Client", "Base", "Storage"]
 
-cd "$work/example"
-sed -n '/^import A2Client/,/^\.Ed/p' "$root/man/a2-client.7" | sed '$d' >Sources/Example/main.swift
-cat >Package.swift <<MANIFEST
-// swift-tools-version: 6.2
+
+def publish():
+    """A dependency by version is what users have, and SwiftPM checks it more strictly than one by path."""
+    for folder in "Sources", "Tests":
+        shutil.copytree(ROOT / folder, f"a2/{folder}")
+    shutil.copy(ROOT / "Package.swift", "a2")
+    for line in "init -q", "add -A", "-c user.name=test -c user.email=test@localhost commit -q -m test", "tag 1.0.0":
+        subprocess.run(["git", "-C", "a2", *line.split()], check=True)
+
+
+def write_package():
+    for name in "Example", *OWN_TARGETS:
+        os.makedirs(f"example/Sources/{name}")
+    page = (ROOT / "man/a2-client.7").read_text()
+    write("example/Sources/Example/main.swift", re.search(r"^(import A2Client.*?)^\.Ed", page, re.M | re.S)[1])
+    for name in OWN_TARGETS:
+        write(f"example/Sources/{name}/{name}.swift", f"public struct Own{name} {{}}\n")
+        write(f"example/Sources/Example/Uses{name}.swift", f"import {name}\n\nfunc use(_: Own{name}) {{}}\n")
+    names = ", ".join(f'"{name}"' for name in OWN_TARGETS)
+    targets = ", ".join(f'.target(name: "{name}")' for name in OWN_TARGETS)
+    write("example/Package.swift", f"""// swift-tools-version: 6.2
 import PackageDescription
 
 let package = Package(
-    name: "Example", dependencies: [.package(url: "file://$work/a2", from: "1.0.0")],
-    targets: [.executableTarget(name: "Example", dependencies: [.product(name: "A2Client", package: "a2")])])
-MANIFEST
-swift build --product Example
+    name: "Example", dependencies: [.package(url: "file://{os.getcwd()}/a2", from: "1.0.0")],
+    targets: [
+        {targets},
+        .executableTarget(name: "Example", dependencies: [{names}, .product(name: "A2Client", package: "a2")]),
+    ])
+""")
 
-"$a2" serve --port 0 --bind 127.0.0.1 --strong 0:stock: --data-dir "$work/data" 2>"$work/log" &
-node=$!
-until address=$(grep serving "$work/log" | grep -o -m 1 '127\.0\.0\.1:[0-9]*'); do kill -0 "$node" && sleep 0.1; done
-diff <(.build/debug/Example "$address") - <<EXPECTED
-another write came first
-stock:milk 4
-stock:tea 9
-visit 1
-EXPECTED
-if ldd .build/debug/Example | grep -E 'luajit|nghttp2|yaml|edit'; then echo "error: the library links these" && exit 1; fi
-echo "the example ran"
+
+def example():
+    publish()
+    write_package()
+    subprocess.run(["swift", "build", "--product", "Example"], cwd="example", check=True)
+    program = "example/.build/debug/Example"
+    node = Node("--strong 0:stock:", is_plain=True)
+    printed = subprocess.check_output([program, f"127.0.0.1:{node.port}"], text=True)
+    assert printed == "another write came first\nstock:milk 4\nstock:tea 9\nvisit 1\n", printed
+    linked = re.findall("luajit|nghttp2|yaml|edit", subprocess.check_output(["ldd", program], text=True))
+    assert not linked, f"the library links {linked}"
+    print("the example ran")
+
+
+run(globals(), "example")

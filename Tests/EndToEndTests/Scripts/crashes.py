@@ -14,17 +14,17 @@ found out. What is checked after every crash:
 Prints a line for each way with what really happened, and at the end "all well", or what was lost, and exits with 1.
 Ports are of the system's choice."""
 import collections
+import contextlib
 import os
 import random
 import shutil
-import socket
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 
 import redis
+from nodes import Process, free_port
 
 LIVES = 6
 CONNECTIONS = 3
@@ -38,18 +38,6 @@ class Wrong(Exception):
     pass
 
 
-port_holders = collections.deque(maxlen=256)
-
-
-def free_port():
-    """The socket stays bound without listening, so that no other test takes the port between two lives of a node."""
-    holder = socket.socket()
-    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    holder.bind(("127.0.0.1", 0))
-    port_holders.append(holder)
-    return holder.getsockname()[1]
-
-
 def stamp(text):
     """Of "milliseconds+counter@replica": the replica, and what its stamps are ordered by."""
     time_and_counter, replica = text.decode().split("@")
@@ -57,17 +45,16 @@ def stamp(text):
     return replica, (int(milliseconds), int(counter))
 
 
-class Node:
-    def __init__(self, folder, number, arguments, environment={}):
-        self.log = os.path.join(folder, "log-%d" % number)
-        self.port = free_port()
-        with open(self.log, "a") as log:
-            self.process = subprocess.Popen(
-                [binary, "serve", "--node-id", str(number), "--port", str(self.port)] + arguments,
-                env=dict(os.environ, **environment), stdout=log, stderr=log)
+class Life(Process):
+    """A node that may crash before it serves."""
+
+    def __init__(self, scope, folder, number, arguments, environment={}):
+        self.port = free_port(scope)
+        super().__init__(["serve", "--node-id", number, "--port", self.port, *arguments],
+                         os.path.join(folder, "log-%d" % number), variables=environment, scope=scope)
 
     def text(self):
-        return open(self.log, errors="replace").read()[-2500:]
+        return self.log[-2500:]
 
     def connect(self):
         """A client, or None if the node has ended."""
@@ -81,11 +68,6 @@ class Node:
             except redis.RedisError:
                 time.sleep(0.01)
         raise Wrong("the node does not answer:\n" + self.text())
-
-    def end(self):
-        if self.process.poll() is None:
-            self.process.kill()
-        self.process.wait()
 
 
 class Stamps:
@@ -232,7 +214,9 @@ class Run:
         self.stamps = Stamps()
         self.connections = [Connection(number, seed, self.policy) for number in range(CONNECTIONS)]
         self.counts = collections.Counter()
-        self.peer_port, self.own_peer_port = free_port(), free_port()
+        self.scope = contextlib.ExitStack()
+        self.peer_port = free_port(self.scope)
+        self.own_peer_port = free_port(self.scope)
         self.peer = None
         self.peer_acknowledged = 0
         self.ended = 0.0
@@ -256,7 +240,7 @@ class Run:
             "--snapshot-keep-hours", "0"]
         if self.has_peer:
             arguments += ["--peer", "127.0.0.1:%d" % self.peer_port]
-        return Node(self.folder, 1, arguments, environment)
+        return Life(self.scope, self.folder, 1, arguments, environment)
 
     def write_until_end(self, node):
         """Until the node ends, or long enough."""
@@ -342,8 +326,7 @@ class Run:
                 time.sleep(0.01)
         raise Wrong("takes no writes")
 
-    def live(self, life):
-        node = self.start(life)
+    def live(self, life, node):
         hasWritten = False
         try:
             client = node.connect()
@@ -368,12 +351,12 @@ class Run:
                         time.sleep(0.01)
                     else:
                         raise Wrong("life %d: %s\n%s" % (life, error, node.text()))
-                except Wrong as wrong:
+                except Wrong:
                     if node.process.poll() is None or not isCheck or not self.has_peer:
                         raise
             code = node.process.poll()
         finally:
-            node.end()
+            node.kill()
         if life == LIVES - 1:
             return
         if not os.path.exists(self.report):
@@ -394,26 +377,20 @@ class Run:
         self.stamps.crashed(self.at_peer.items())
 
     def run(self):
-        try:
+        with self.scope:
             if self.has_peer:
                 # It founds the cluster, because the node may crash before the two have met.
-                self.peer = Node(self.folder, 2, ["--ephemeral", "--peer-port", str(self.peer_port), "--threads", "1"])
+                self.peer = Life(self.scope, self.folder, 2, ["--ephemeral", "--peer-port", str(self.peer_port), "--threads", "1"])
                 self.peer.connect().set("peer", 0)
             self.at_peer = {}
             for life in range(LIVES):
+                node = self.start(life)
                 try:
-                    self.live(life)
+                    self.live(life, node)
                 except Wrong as wrong:
-                    return "life %d: %s\n%s" % (life, wrong, Node.text(self))
+                    return "life %d: %s\n%s" % (life, wrong, node.text())
             shutil.rmtree(self.folder, ignore_errors=True)
             return None
-        finally:
-            if self.peer:
-                self.peer.end()
-
-    @property
-    def log(self):
-        return os.path.join(self.folder, "log-1")
 
 
 def run_way(way, seeds, results):
@@ -434,7 +411,7 @@ def run_way(way, seeds, results):
     print("%s: %s" % (way, ", ".join("%d %s" % (n, what) for what, n in sorted(counts.items()))), flush=True)
 
 
-binary, library = sys.argv[1], sys.argv[2]
+library = sys.argv[2]
 progress = os.environ.get("CRASH_PROGRESS")
 results = {}
 threads = [

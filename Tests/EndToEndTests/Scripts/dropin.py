@@ -1,32 +1,22 @@
 """A node in the place of a Redis server. Called with BINARY and the name of a function."""
 import os, pathlib, re, signal, stat, subprocess, time
 import redis, redis.sentinel
-from nodes import BINARY, Client, cleanup, free_port, pause, run, until, write
+from nodes import BINARY, Client, Cluster, Process, cleanup, free_port, pause, run, start_redis, until, write
 
 HERE = pathlib.Path(__file__).resolve().parent
 
 
-class Server:
+class Server(Process):
+    """Gets the arguments of a Redis server, and none for a cluster or a data directory."""
+
     def __init__(self, *words, port=None):
         self.port = port or free_port()
-        self.words = [BINARY, "serve", *map(str, words), "--port", str(self.port), "--window-bytes", "1mb"]
-        self.start()
+        super().__init__(["serve", *words, "--port", self.port, "--window-bytes", "1mb"], f"log{self.port}")
 
     def start(self):
-        with open(f"log{self.port}", "w") as log:
-            self.process = cleanup.enter_context(subprocess.Popen(self.words, stdout=log, stderr=log))
-        cleanup.callback(self.process.kill)
-        until(lambda: self.process.poll() is not None or "serving" in self.log)
-        assert self.process.poll() is None
+        super().start()
+        self.wait_for(lambda: "serving" in self.log)
         self.call = Client(self.port)
-
-    def stop(self):
-        self.process.terminate()
-        assert self.process.wait() == 0
-
-    @property
-    def log(self):
-        return open(f"log{self.port}").read()
 
     def setting(self, name):
         return self.call("CONFIG GET", name)[1].decode()
@@ -36,23 +26,15 @@ def alone(*words):
     return Server("--ephemeral", "--threads", 2, "--enable-debug-command", "yes", *words)
 
 
-def start_redis(*words):
-    port = free_port()
-    process = subprocess.Popen(["redis-server", "--port", str(port), "--save", "", *map(str, words)], stdout=subprocess.DEVNULL)
-    cleanup.enter_context(process)
-    cleanup.callback(process.kill)
-    until(lambda: Client(port)("PING") == b"PONG")
-    return port
-
-
 def cluster(regions):
-    ports = [free_port() for _ in regions]
-    peers, nodes = ",".join(f"127.0.0.1:{port}" for port in ports), []
-    for number, region in enumerate(regions):
+    def with_sentinel(flags, number, peer_port):
         sentinel = free_port()
-        nodes.append(alone("--threads", 1, "--node-id", number + 1, "--region", region, "--peer-port", ports[number],
-                           "--peer", peers, "--sentinel-port", sentinel))
-        nodes[-1].sentinel = sentinel
+        node = alone(*flags.split(), "--node-id", number, "--region", regions[number - 1], "--peer-port", peer_port,
+                     "--sentinel-port", sentinel)
+        node.sentinel = sentinel
+        return node
+
+    nodes = Cluster(len(regions), "--threads 1", peers="all", make_node=with_sentinel).nodes
     for node in nodes:
         until(lambda: node.call("DEL ready") == 0)
     return nodes

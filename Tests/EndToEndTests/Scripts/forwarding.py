@@ -7,14 +7,7 @@ from nodes import *
 
 def patiently(condition, seconds=900):
     """Partitions move four at a time, which takes minutes on a starved machine."""
-    end = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < end, f"not within {seconds} seconds"
-        time.sleep(0.1)
-
-
-def info(node, section):
-    return dict(line.split(":", 1) for line in node.call("INFO " + section).decode().splitlines() if ":" in line)
+    until(condition, seconds, pause_seconds=0.1)
 
 
 def homes(node):
@@ -23,21 +16,17 @@ def homes(node):
     return {slot: home[1] for first, last, home in ranges for slot in range(first, last + 1, 64)} if isinstance(ranges, list) else {}
 
 
-class Cluster:
-    def __init__(self, count, flags):
-        self.flags, self.nodes, self.last_number = flags, [], 0
-        for _ in range(count):
-            self.add()
-        self.settle()
+def node_with_http(flags, number, peer_port):
+    http = free_port()
+    node = Node(f"--http 127.0.0.1:{http} {flags}", number, peer_port)
+    node.http = http
+    return node
 
-    def add(self, number=None, flags=""):
-        self.last_number += number is None
-        peers = "".join(f" --peer 127.0.0.1:{node.peer_port}" for node in self.nodes[:1])
-        http = free_port()
-        node = Node(f"--http 127.0.0.1:{http} {self.flags} {peers} {flags}", number or self.last_number)
-        node.http = http
-        self.nodes.append(node)
-        return node
+
+class SpreadCluster(Cluster):
+    def __init__(self, count, flags):
+        super().__init__(count, flags, make_node=node_with_http)
+        self.settle()
 
     def is_settled(self):
         maps = [homes(node) for node in self.nodes]
@@ -234,7 +223,7 @@ def check_cluster_clients(cluster, far):
 
 
 def commands():
-    cluster = Cluster(3, "--copies 1 --fsync always")
+    cluster = SpreadCluster(3, "--copies 1 --fsync always")
     first = cluster.nodes[0]
     here, far, other = map(cluster.tag, cluster.nodes)
     check_large_replies(cluster, far, other, here)
@@ -254,7 +243,7 @@ def commands():
 
 def quorum():
     """Every kind of command under a quorum, at its home and forwarded; then with copies that stop in a pipeline."""
-    cluster = Cluster(4, "--copies 3 --consistency quorum --fsync always")
+    cluster = SpreadCluster(4, "--copies 3 --consistency quorum --fsync always")
     first, home = cluster.nodes[:2]
     here, far, other = map(cluster.tag, cluster.nodes[:3])
     check_large_replies(cluster, far, other, here)
@@ -310,7 +299,7 @@ def regional_quorum():
 
 
 def stopped_home():
-    cluster = Cluster(2, "--copies 2")
+    cluster = SpreadCluster(2, "--copies 2")
     first, home = cluster.nodes
     key = cluster.tag(home)
     assert pipeline(first.call, f"INCR {key}", "WAIT 1 0") == [1, 1]
@@ -323,7 +312,7 @@ def stopped_home():
 
 def restarts():
     """Writes that wait for a home's disk or quorum when it is stopped get their replies, and run once."""
-    cluster = Cluster(3, "--copies 3 --fsync always")
+    cluster = SpreadCluster(3, "--copies 3 --fsync always")
     first, is_over, replies = cluster.nodes[0], threading.Event(), {}
     for node, delay in (2, 5), (3, 20):
         assert first.call(f"A2.LINK {node} DELAY {delay}") == b"OK"
@@ -354,7 +343,7 @@ def restarts():
 
 
 def frozen():
-    cluster = Cluster(3, "--copies 2")
+    cluster = SpreadCluster(3, "--copies 2")
     first, home = cluster.nodes[:2]
     far, writer = cluster.tag(home), Client(first.port)
     assert pipeline(first.call, f"SET {far}k 1", "WAIT 1 0") == [b"OK", 1]
@@ -435,7 +424,7 @@ def leave(cluster, node):
 
 def durable_removal():
     stall_disk("STILL_DISK_WHILE")
-    node, other = Cluster(2, "--copies 2").nodes
+    node, other = SpreadCluster(2, "--copies 2").nodes
     # The other node must not be the one that remembers.
     other.process.kill()
 
@@ -475,7 +464,7 @@ def holdings(node):
 
 
 def resizing():
-    cluster = Cluster(3, "--copies 2")
+    cluster = SpreadCluster(3, "--copies 2")
     targets = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes[:2])
     bench = cleanup.enter_context(subprocess.Popen([BINARY, *f"bench converge --targets {targets} --duration 120s --rate 100 -c 4 --drain-timeout 60s".split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
     cleanup.callback(bench.kill)
@@ -497,7 +486,7 @@ def resizing():
 
 
 def failures():
-    cluster = Cluster(4, "--copies 2 --replace-after 5 --fsync always")
+    cluster = SpreadCluster(4, "--copies 2 --replace-after 5 --fsync always")
     first, client, acknowledged, errors = cluster.nodes[0], Client(cluster.nodes[0].port), [0] * 40, []
 
     def step(_):
@@ -541,7 +530,7 @@ def failures():
 
 def cluster_clients():
     import glide_sync as glide
-    cluster = Cluster(3, "--copies 2 --redirect yes --cluster-enabled yes")
+    cluster = SpreadCluster(3, "--copies 2 --redirect yes --cluster-enabled yes")
     port = cluster.nodes[0].port
     python = redis.RedisCluster("127.0.0.1", port, socket_timeout=40)
     valkey = glide.GlideClusterClient.create(glide.GlideClusterClientConfiguration([glide.NodeAddress("127.0.0.1", port)], request_timeout=40000, advanced_config=glide.AdvancedGlideClusterClientConfiguration(connection_timeout=40000)))

@@ -94,7 +94,7 @@ def malformed():
     plain = socket.create_connection(("127.0.0.1", node.grpc_port), 40)
     plain.sendall(b"GET / HTTP/1.1\r\nHost: a2\r\n\r\n")
     assert b"HTTP" not in plain.makefile("rb").read()
-    for seed in range(200):
+    for seed in seeds(200):
         choose, other = random.Random(seed), Wire(node)
         damaged = bytearray(b"".join(other.request(command("ECHO abc")) for _ in range(3)))
         for _ in range(3):

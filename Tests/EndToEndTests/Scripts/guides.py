@@ -11,12 +11,9 @@ READS = re.compile(r"\b(cluster status|inspect (digest|node|history)|snapshot di
 VARYING = r"\.\.\.|\d+\.\d+\.\d+\.\d+(?::\d+)?|\b\d+(?:\.\d+)? (?:ms|s|min|B|kB|MB|GB)\b"
 
 
-def start_redis(address):
+def start_old_redis(address):
     old = machine("old")
-    server = subprocess.Popen(["redis-server", "--port", str(old.port), "--bind", "127.0.0.1", "--save", "",
-                               "--repl-diskless-sync-delay", "0"], cwd=old.root, stdout=subprocess.DEVNULL)
-    cleanup.callback(lambda: (server.kill(), server.wait()))
-    until(lambda: old.run(f"redis-cli -p {old.port} PING")[1].startswith("PONG"))
+    start_redis("--repl-diskless-sync-delay", 0, port=old.port, cwd=old.root)
     replacements[address] = f"127.0.0.1:{old.port}"
 
 
@@ -34,7 +31,7 @@ EVENTS = {
     r"the machine (\w+) is lost": lambda name: machine(name).kill(),
     r"the process on (\w+) has ended": lambda name: until(lambda: not machine(name).processes()),
     r"the links of (\w+) fail": lambda name: set_links(name, "DOWN"),
-    r"a Redis server is running as (\S+)": start_redis,
+    r"a Redis server is running as (\S+)": start_old_redis,
     r"the old server has the password and certificate of the cluster": trust_cluster,
     r"the network is repaired": lambda: [set_links(name, "UP") for name in list(machines)],
 }

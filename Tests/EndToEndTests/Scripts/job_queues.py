@@ -1,14 +1,14 @@
-#!/usr/bin/env python3
 """Runs Sidekiq, Celery and BullMQ on a strong database of three regions, 40 ms apart, and counts each job's runs.
 
-    .ci/job-queues A2 [--jobs N] [--faults] [sidekiq] [celery] [bullmq]
+    job_queues.py A2 [--jobs N] [--faults] [sidekiq] [celery] [bullmq]
 
 Producers and workers use all three nodes. With --faults they use two, and the third, which is pinned as the owner,
 is killed, paused and cut off in turn. Needs Debian's ruby-sidekiq, and celery[redis] and bullmq from PyPI.
 """
-import argparse, collections, itertools, os, random, signal, socket, subprocess, sys, tempfile, threading, time
+import argparse, collections, contextlib, itertools, os, shutil, signal, sys, tempfile, threading, time
 
 import redis
+from nodes import Cluster, Process, cleanup
 
 # Each application is one file that works as producer (FIRST LAST) and as worker. A job appends its number to $RUNS.
 SIDEKIQ = """
@@ -61,46 +61,24 @@ APPLICATIONS = {
 }
 
 
-# Below the range of outgoing connections, so that a node finds its port free after a restart.
-unused_ports = itertools.count(random.randrange(10000, 20000))
-
-
-def free_port():
-    for port in unused_ports:
-        with socket.socket() as probe:
-            if probe.connect_ex(('127.0.0.1', port)): return port
-
-
-class Cluster:
-    def __init__(self, a2, folder):
-        self.a2, self.folder, self.processes, self.children = a2, folder, {}, []
-        self.ports = {node: (free_port(), free_port()) for node in (1, 2, 3)}
-
-    def spawn(self, command, log, **variables):
-        with open(os.path.join(self.folder, log), 'a') as output:
-            self.children.append(subprocess.Popen(
-                command, cwd=self.folder, env=os.environ | variables, stdout=output, stderr=output))
-        return self.children[-1]
-
-    def start(self, node):
-        peers = ','.join(f'127.0.0.1:{peer_port}' for _, peer_port in self.ports.values())
-        self.processes[node] = self.spawn(
-            [self.a2] + f'serve --node-id {node} --region region-{node} --port {self.ports[node][0]} --data-dir {node} '
-            f'--peer-port {self.ports[node][1]} --peer {peers} --threads 1 --enable-debug-command yes --strong 0:'.split(),
-            f'node-{node}.log')
+class Regions(Cluster):
+    def __init__(self):
+        flags = '--region region-{number} --threads 1 --enable-debug-command yes --strong 0:'
+        super().__init__(3, flags, peers='all', is_plain=True)
+        self.numbered = {node.number: node for node in self.nodes}
 
     def call(self, node, *words):
         """Repeats the command while the node starts or has no quorum."""
         for attempts_left in reversed(range(300)):
             try:
-                return redis.Redis(port=self.ports[node][0], protocol=2, socket_timeout=40).execute_command(*words)
+                return redis.Redis(port=self.numbered[node].port, protocol=2, socket_timeout=40).execute_command(*words)
             except redis.RedisError:
-                if self.processes[node].poll() is not None: sys.exit(f'node {node} has exited: see {self.folder}')
+                if self.numbered[node].process.poll() is not None: sys.exit(f'node {node} has exited: see {os.getcwd()}')
                 if not attempts_left: raise
                 time.sleep(0.2)
 
     def set_links(self, node, *policy):
-        for other in self.ports.keys() - {node}:
+        for other in self.numbered.keys() - {node}:
             self.call(node, 'A2.LINK', other, *policy)
             self.call(other, 'A2.LINK', node, *policy)
 
@@ -109,31 +87,30 @@ class Cluster:
             self.call(1, 'A2.KEYSPACE', 'OWNER', self.call(1, 'A2.KEYSPACE', 'OF', 'key'), 3)
             if is_over.wait(8): return
             if fault == 'cut': self.set_links(3, 'DOWN')
-            else: self.processes[3].send_signal(signal.SIGKILL if fault == 'kill' else signal.SIGSTOP)
+            else: self.numbered[3].process.send_signal(signal.SIGKILL if fault == 'kill' else signal.SIGSTOP)
             injected.append(fault)
             time.sleep(4)
-            if fault == 'kill': self.start(3)
-            if fault == 'pause': self.processes[3].send_signal(signal.SIGCONT)
+            if fault == 'kill': self.numbered[3].start()
+            if fault == 'pause': self.numbered[3].process.send_signal(signal.SIGCONT)
             self.set_links(3, 'UP')
             self.set_links(3, 'DELAY', 20)
 
 
 def run(name, cluster, jobs, has_faults):
     file, text, interpreter, worker, workers = APPLICATIONS[name]
-    runs, nodes = os.path.join(cluster.folder, 'runs'), [1, 2] if has_faults else [1, 2, 3]
-    for path, contents in (os.path.join(cluster.folder, file), text), (runs, ''):
+    runs, nodes = os.path.abspath('runs'), [1, 2] if has_faults else [1, 2, 3]
+    for path, contents in (file, text), (runs, ''):
         with open(path, 'w') as output: output.write(contents)
-    for node in cluster.ports: cluster.start(node)
-    for node in cluster.ports: cluster.call(node, 'GET', 'key')
-    for node in cluster.ports: cluster.set_links(node, 'DELAY', 20)
+    for node in cluster.numbered: cluster.call(node, 'GET', 'key')
+    for node in cluster.numbered: cluster.set_links(node, 'DELAY', 20)
     is_over, injected, start = threading.Event(), [], time.monotonic()
     faults = threading.Thread(target=cluster.inject_faults, args=(is_over, injected), daemon=True)
     if has_faults: faults.start()
     for index, node in enumerate(nodes):
-        variables = {'REDIS_URL': f'redis://127.0.0.1:{cluster.ports[node][0]}', 'RUNS': runs}
+        variables = {'REDIS_URL': f'redis://127.0.0.1:{cluster.numbered[node].port}', 'RUNS': runs}
         bounds = [str(jobs * part // len(nodes)) for part in (index, index + 1)]
-        cluster.spawn([interpreter, file] + bounds, 'producers.log', **variables)
-        for _ in range(workers): cluster.spawn(worker, 'workers.log', **variables)
+        Process(bounds, f'log-producer-{node}', command=[interpreter, file], variables=variables)
+        for number in range(workers): Process([], f'log-worker-{node}-{number}', command=worker, variables=variables)
     counts, last_change = collections.Counter(), time.monotonic()
     # A second run of a job can come late, so the count goes on for a while after the last job.
     while time.monotonic() - last_change < (10 if len(counts) == jobs else 120):
@@ -156,13 +133,11 @@ parser.add_argument('--faults', action='store_true')
 arguments, status = parser.parse_intermixed_args(), 0
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 for name in arguments.applications or APPLICATIONS:
-    cluster = Cluster(os.path.abspath(arguments.a2), tempfile.mkdtemp(prefix=f'a2-{name}-'))
-    try:
-        is_passed = run(name, cluster, arguments.jobs, arguments.faults)
-    finally:
-        for child in cluster.children: child.kill(), child.wait()
-    if is_passed: subprocess.run(['rm', '-r', cluster.folder])
+    folder = tempfile.mkdtemp(prefix=f'a2-{name}-')
+    with contextlib.chdir(folder), cleanup:
+        is_passed = run(name, Regions(), arguments.jobs, arguments.faults)
+    if is_passed: shutil.rmtree(folder)
     else:
-        print(f'{name}: the logs are in {cluster.folder}')
+        print(f'{name}: the logs are in {folder}')
         status = 1
 sys.exit(status)

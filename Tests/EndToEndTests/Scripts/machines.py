@@ -1,5 +1,5 @@
 """Machines for `a2 cluster`: each is a directory with its own configuration, data and ports, on loopback."""
-import os, re, signal, subprocess, time
+import os, re, signal, subprocess
 from nodes import *
 
 machines = {}

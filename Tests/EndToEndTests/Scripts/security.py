@@ -257,7 +257,7 @@ def rewritten_passwords():
 
 def keys_outside():
     """Two nodes differ only in keys that the user may not touch. Its replies must not tell them apart, and the keys stay."""
-    seed = int(os.environ.get("A2_SEED", 1))
+    seed = seeds(1, first=1).start
     print("seed", seed)
     chance, nodes = random.Random(seed), [Node(number=number) for number in (1, 2)]
     makers = ["SET %s 1", "RPUSH %s 1 2", "SADD %s 1", "HSET %s 1 1", "GEOADD %s 1 1 1", "XADD %s 1 1 1", "PFADD %s 1"]
@@ -305,11 +305,8 @@ def keys_outside():
 
 def rights_as_in_redis():
     """A rule written for Redis allows the same here: categories, and what is done with each key."""
-    node, port = Node(), free_port()
-    program = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
-    cleanup.callback(subprocess.Popen(program, stdout=subprocess.DEVNULL).kill)
-    oracle = Client(port)
-    until(lambda: oracle("PING") == b"PONG")
+    node = Node()
+    oracle = Client(start_redis())
 
     def rights(call):
         flags = lambda spec: set(spec[spec.index(b"flags") + 1])

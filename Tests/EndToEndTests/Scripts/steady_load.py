@@ -1,14 +1,12 @@
-#!/usr/bin/python3 -B
-"""Checks that memory, open files and disk use level off under steady load with expiring keys: steady-load BINARY SECONDS.
+"""Checks that memory, open files and disk use level off under steady load with expiring keys: steady_load.py BINARY.
 
 Three regions write keys of all types with short TTLs, and never the same name for long. The nodes keep no history for
 undo, which by default grows for a day. A strong keyspace compacts its log every 64 MB, so its values are sized for eight
-compactions in the run: with fewer, one cycle would look like growth."""
-import pathlib, sys
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Tests/EndToEndTests/Scripts"))
-seconds, sys.argv[2] = int(sys.argv[2]), "steady"
+compactions in the run: with fewer, one cycle would look like growth. A2_SECONDS sets the length of the run."""
+import pathlib
 from nodes import *
 
+seconds = SECONDS or 3600
 FLAGS = "--snapshot-keep-hours 0 --snapshot-after-bytes 4mb --log-segment-bytes 1mb"
 # A figure may exceed its earlier peak by 3% and by this much: a few pages, a snapshot in progress, a cycle of the log.
 SLACK = {"resident bytes": 4 << 20, "open files": 4, "disk bytes": 6 << 20}
@@ -41,11 +39,7 @@ def visit(node, number):
 
 
 def steady():
-    nodes = []
-    for number in 1, 2, 3:
-        peers = "".join(f" --peer 127.0.0.1:{node.peer_port}" for node in nodes)
-        nodes.append(Node(f"{FLAGS} --region r{number} --strong-timeout 30000 {peers}", number))
-        until(lambda: nodes[-1].call("A2.READY") == b"OK")
+    nodes = Cluster(3, FLAGS + " --region r{number} --strong-timeout 30000", peers="earlier").nodes
     until(lambda: nodes[0].call("A2.KEYSPACE CREATE s PREFIX strong:") == b"OK")
     start, number, samples = time.monotonic(), 0, []
     while (elapsed := time.monotonic() - start) < seconds:
@@ -66,4 +60,4 @@ def steady():
     print(f"level after {number} visits to each node in {seconds} seconds")
 
 
-run(globals())
+run(globals(), "steady")

@@ -14,20 +14,13 @@ def sample(name, target=None):
     return write(target or name, moved(open(f"{EARLIER}/{name}").read()))
 
 
-class Started:
+class Started(Process):
     def __init__(self, line, variables="", password=None):
-        environment = dict(os.environ, A2_THREADS="1", A2_WINDOW_BYTES="1mb", A2_LOG_FORMAT="json")
+        environment = dict(A2_THREADS="1", A2_WINDOW_BYTES="1mb", A2_LOG_FORMAT="json")
         environment.update(pair.split("=") for pair in moved(variables).split())
-        self.name = f"log{len(os.listdir())}"
-        with open(self.name, "w") as log:
-            self.process = cleanup.enter_context(subprocess.Popen([BINARY, *moved(line).split()], stderr=log, env=environment))
-        cleanup.callback(self.process.kill)
-        until(lambda: '"serving"' in self.log or self.process.poll() is not None)
+        super().__init__(moved(line).split(), f"log{len(os.listdir())}", variables=environment)
+        self.wait_for(lambda: '"serving"' in self.log)
         self.call = Client(int(re.search(r'"addresses": ?"[\d.]+:(\d+)', self.log)[1]), password=password)
-
-    @property
-    def log(self):
-        return open(self.name).read()
 
     def has(self, text):
         for name, value in (pair.split("=") for pair in moved(text).split()):
@@ -53,10 +46,8 @@ def log_in_new_directory():
     os.mkdir("data1")
     write("data1/node.log", "")
     port = free_port()
-    process = cleanup.enter_context(subprocess.Popen([BINARY, *f"serve --port {port} --data-dir data1 --log-file data1/messages".split()]))
-    cleanup.callback(process.kill)
-    until(lambda: process.poll() is not None or Client(port)("PING") == b"PONG")
-    assert process.poll() is None
+    node = Process(f"serve --port {port} --data-dir data1 --log-file data1/messages".split(), "log")
+    node.wait_for(lambda: Client(port)("PING") == b"PONG")
 
 
 def a2db():

@@ -9,10 +9,6 @@ OLDER = [os.path.abspath(os.environ.get("A2_OLDER_BINARY", BINARY))]
 NEWER = ["env", "A2TEST_NEXT_RELEASE=1", BINARY]
 
 
-def info(node):
-    return dict(line.split(":", 1) for line in node.call("INFO everything").decode().splitlines() if ":" in line)
-
-
 def levels(nodes, field="a2_format_level"):
     return [int(info(node)[field]) for node in nodes]
 
@@ -52,13 +48,9 @@ class Load(threading.Thread):
             self.is_away, self.client = is_away, Client(self.node.port)
 
 
-class Cluster:
+class LoadedCluster(Cluster):
     def __init__(self, flags):
-        Node.command, self.nodes = OLDER, []
-        for number in 1, 2, 3:
-            peers = "".join(f" --peer 127.0.0.1:{node.peer_port}" for node in self.nodes)
-            self.nodes.append(Node(f"--log-segment-bytes 1mb --strong-timeout 35000 {flags(number)} {peers}", number))
-            until(lambda: self.nodes[-1].call("A2.READY") == b"OK")
+        super().__init__(3, f"--log-segment-bytes 1mb --strong-timeout 35000 {flags}", peers="earlier", command=OLDER)
         first = self.nodes[0]
         self.wait_until_healthy()
         until(lambda: first.call("A2.KEYSPACE CREATE s PREFIX strong:") == b"OK" or first.call("A2.KEYSPACE OF strong:") == b"s")
@@ -82,8 +74,7 @@ class Cluster:
     def install(self, command, index, while_stopped=lambda node: None):
         node = self.nodes[index]
         self.loads[index].move(True)
-        node.process.terminate()
-        assert node.process.wait() == 0
+        node.stop()
         self.let_clients_write()
         while_stopped(node)
         node.command = command
@@ -118,7 +109,7 @@ def refuse_older(node, old, new):
 
 
 def roll(flags):
-    cluster = Cluster(flags)
+    cluster = LoadedCluster(flags)
     nodes = cluster.nodes
     old = levels(nodes)[0]
     cluster.install(NEWER, 0)
@@ -145,7 +136,7 @@ def roll(flags):
 
 
 def rolling():
-    nodes, old, new = roll(lambda number: f"--region r{number}")
+    nodes, old, new = roll("--region r{number}")
     assert new > old or "A2_OLDER_BINARY" in os.environ, "a debug build has to offer a further level"
     # A backup keeps its level, also through a restore.
     for line in f"snapshot save --node :{nodes[0].port} -o backup.a2s", "snapshot restore backup.a2s --data-dir data4":
@@ -156,7 +147,7 @@ def rolling():
 
 def rolling_spread():
     """Part of .ci/nightly: it waits for partitions to move."""
-    roll(lambda number: "--copies 2")
+    roll("--copies 2")
 
 
 run(globals())
