@@ -96,7 +96,8 @@ extension EndToEnd {
                 // The next seed uses WATCH, so it must not begin before the last hand-over has ended.
                 if isHandingOver { #expect(try operating.receive() == .ok) }
                 seed += 1
-            } while summary.findings.isEmpty && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + UInt64(Search.runs ?? 2)))
+            } while summary.findings.isEmpty
+                && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + UInt64(Search.runs ?? 2)))
             print("\(summary.commands) commands compared in a strong database, with \(handOvers) hand-overs")
             for finding in summary.findings { Issue.record("\(finding)") }
             try mesh.waitUntilEqual()
@@ -136,7 +137,8 @@ extension EndToEnd {
                     seed, commands: plan.commandsPerSeed / 6, only: plan.only, adapting: { filter.allowed($0) },
                     afterReset: { filter.noteNewConnections() }, into: &summary)
                 seed += 1
-            } while summary.findings.isEmpty && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + UInt64(Search.runs ?? 2)))
+            } while summary.findings.isEmpty
+                && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + UInt64(Search.runs ?? 2)))
             print("\(summary.commands) commands compared on spread data")
             for finding in summary.findings { Issue.record("\(finding)") }
         }

@@ -188,12 +188,14 @@ class Cluster:
             self.add(peer_port=port)
 
     def add(self, number=None, flags="", peer_port=None):
+        peer_port = peer_port or free_port()
         self.last_number += number is None
         number = number or self.last_number
         earlier = [node.peer_port for node in self.nodes]
         known = {"first": earlier[:1], "earlier": earlier, "all": self.founding_ports}[self.peers]
         peers = " ".join(f"--peer 127.0.0.1:{port}" for port in known)
         node = self.make_node(f"{self.flags.format(number=number)} {peers} {flags}", number, peer_port, **self.options)
+        node.peer_port = peer_port
         self.nodes.append(node)
         if self.peers == "earlier":
             until(lambda: node.call("A2.READY") == b"OK")
