@@ -62,8 +62,8 @@ extension EndToEnd {
             #expect(try mesh.connect(0).call("FUNCTION", "LOAD", text).leaves == ["l"])
             for restarts in [false, true] {
                 if restarts {
-                    try mesh.kill(1)
-                    try mesh.restart(1)
+                    mesh.kill(1)
+                    try mesh.start(1)
                     try mesh.waitUntilAllWritable()
                 }
                 let client = try mesh.connect(1)
@@ -128,8 +128,8 @@ extension EndToEnd {
                 end
                 return all
                 """
-            var seed = TestEnvironment.integer("A2_FUZZ_SEED") ?? 1
-            let end = Deadline(seconds: Double(TestEnvironment.integer("A2_FUZZ_SECONDS") ?? 1))
+            var seed = Search.fuzzerSeed()
+            let end = Deadline(seconds: Search.seconds ?? 1)
             repeat {
                 try #require(
                     (try? client.call("EVAL", script, "0", "\(seed)"))?.elements?.count == 200,

@@ -1,4 +1,4 @@
-/// The tools on a spread cluster. `.ci/spread-operation` also has undo, removal and restores into other sizes.
+/// The tools on a spread cluster. Scripts/spread_operation.py also has undo, removal and restores into other sizes.
 import A2TestSupport
 import Testing
 
@@ -29,7 +29,7 @@ extension EndToEnd {
             try tool("snapshot save --node \(node) --partial -o \(part)")
             #expect(try tool("snapshot status \(part)").contains("of 256 partitions"))
             #expect(try tool("snapshot export-rdb \(part) -o \(part).rdb", succeeds: false).contains("--partial"))
-            try mesh.kill(1)
+            mesh.kill(1)
             #expect(
                 try tool("snapshot save --node \(node) --cluster -o \(all)", succeeds: false).contains("incomplete"))
         }

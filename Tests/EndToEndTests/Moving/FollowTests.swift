@@ -1,10 +1,10 @@
 import A2TestSupport
-/// REPLICAOF and `a2 migrate`, against real Redis servers. A2_FOLLOW_SEED and A2_FOLLOW_ROUNDS vary the random runs.
+/// REPLICAOF and `a2 migrate`, against real Redis servers. A2_SEED and A2_RUNS vary the random runs.
 import Foundation
 import Testing
 
-let followSeed = UInt64(TestEnvironment.integer("A2_FOLLOW_SEED") ?? 1)
-let followRounds = TestEnvironment.integer("A2_FOLLOW_ROUNDS") ?? 5
+let followSeed = Search.seed ?? 1
+let followRounds = Search.runs ?? 5
 
 /// A replica may be a moment behind.
 func expectNoDifference(_ left: String, _ right: String, _ context: @autoclosure () -> String = "") throws {
@@ -28,7 +28,7 @@ extension EndToEnd {
             let shards =
                 shardCount == 1
                 ? [try RedisServer(program, "--appendonly yes --appendfsync no")] : try RedisServer.cluster(program)
-            let mesh = try DurableMesh(2)
+            let mesh = try Mesh.durable(2)
             var writes = try RandomWrites(seed: followSeed, asking: try shards[0].connect())
             // Every shard gets every command, and refuses those of the others.
             func write(mayFlush: Bool = true) throws {
@@ -76,9 +76,8 @@ extension EndToEnd {
         }
 
         /// The tag b is in slot 3300, which the first shard has.
-        private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: DurableMesh) throws {
-            let from = try shards[0].connect()
-            let to = try shards[1].connect()
+        private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: Mesh) throws {
+            let (from, to) = (try shards[0].connect(), try shards[1].connect())
             try to.texts("CLUSTER SETSLOT 3300 IMPORTING \(try from.texts("CLUSTER MYID")[0])")
             try eventually("the key moves") {
                 try from.run("MIGRATE 127.0.0.1 \(shards[1].port) {b}kept 0 40000 COPY REPLACE") == .ok
@@ -91,8 +90,7 @@ extension EndToEnd {
         @Test("Keys that the source has renewed survive their old deadline, also across a restart", arguments: [1, 2])
         func expiry(nodeCount: Int) throws {
             let source = try RedisServer(RedisServer.programs[0], "--requirepass secret")
-            let mesh = try DurableMesh(nodeCount)
-            let redis = try source.connect()
+            let (mesh, redis) = (try Mesh.durable(nodeCount), try source.connect())
             try redis.texts("AUTH secret")
             func link(_ password: String) throws { try mesh.connect(0).texts("CONFIG SET masterauth \(password)") }
             try link("secret")

@@ -1,0 +1,123 @@
+"""Loads nodes that were built for ThreadSanitizer, and fails if one saw a data race: thread_sanitizer.py BINARY.
+
+The loads make four event loops contend: few keys, many connections, and commands that touch every partition or the
+connections of other loops. With a disk, the log thread and snapshots contend too. Speed does not matter."""
+import concurrent.futures, contextlib, glob, os, shlex, subprocess, sys
+from nodes import BINARY, Client, Node, a2, run, until
+
+CALLS = os.path.abspath(os.path.join(__file__, "../calls.py"))
+# Far longer than any client needs, so that a node which hangs fails the run.
+CLIENT_SECONDS_MAX = 300
+
+MEMORY_LOADS = [
+    "-n 30000 -c 40 -P 16 -r 20 -t set,get,incr",
+    "-n 2000 -c 20 -P 4 -r 20 -t mset",
+    "-n 5000 -c 20 -r 20 -t set,get,incr",
+    "-n 20000 -c 20 -P 8 -r 5 APPEND key:__rand_int__ x",
+    "-n 20000 -c 20 -P 8 -r 5 EXPIRE key:__rand_int__ 1",
+    "-n 20000 -c 20 -P 8 -r 5 DEL key:__rand_int__ counter:__rand_int__",
+    "-n 500 -c 8 -d 300000 -r 3 -t set,get",
+    """-n 1000 -c 8 -r 20 EVAL "redis.call('sadd', ARGV[1], 1) redis.call('publish', 'c', 1)" 0 set:__rand_int__""",
+    """-n 2 -c 1 EVAL "for _ = 1, 5e6 do end redis.call('sadd', 'long', 1)" 0""",
+    "-n 1000 -c 8 -r 3 BLMOVE list:__rand_int__ moved LEFT LEFT 0.01",
+    "-n 1000 -c 8 -r 3 BLPOP moved list:__rand_int__ 0.01",
+    "-n 1000 -c 2 -r 3 LPUSH list:__rand_int__ job",
+]
+ADMINISTRATION = ["KEYS *", "DBSIZE", "SCAN 0 COUNT 1000", "RANDOMKEY", "INFO", "CLIENT LIST", "CONFIG SET maxmemory 0",
+                  "CONFIG RESETSTAT", "MEMORY USAGE key:1", "SLOWLOG GET", "CLIENT PAUSE 1 WRITE", "A2.DIGEST"]
+MEMORY_SESSIONS = [
+    ["MULTI", "INCR counter:1", "SET key:1 a", "RENAME key:1 key:2", "MGET key:1 key:2 key:3", "EXEC",
+     "WATCH key:1", "MULTI", "INCR counter:2", "EXEC"] * 60,
+    ["SADD large " + " ".join(map(str, range(1, 17001))), "SUNIONSTORE union large", "RENAME union large"],
+    ["CLIENT TRACKING ON", *(f"EXISTS key:{number:012}" for number in range(20))],
+    (ADMINISTRATION * 10 + ["FLUSHALL"]) * 4,
+]
+DISK_LOADS = [
+    "-n 10000 -c 40 -P 16 -r 20 -t set,get,incr",
+    "-n 2000 -c 20 -P 4 -r 20 -t mset",
+    "-n 3000 -c 20 -r 20 -t set,incr",
+    "-n 500 -c 8 -d 300000 -r 3 -t set,get",
+]
+DISK_SESSION = ["BGSAVE", "CONFIG SET appendfsync no", "INCR counter:1", "CONFIG SET appendfsync everysec", "SET key:1 a",
+                "CONFIG SET appendfsync always", "INFO persistence", "MULTI", "INCR counter:1", "SET key:1 a", "EXEC",
+                "WAITAOF 1 0 1000"] * 20
+
+pool = concurrent.futures.ThreadPoolExecutor(32)
+
+
+def start(flags):
+    node = Node(f"--threads 4 {flags}", is_plain=True)
+    until(lambda: node.call("PING") == b"PONG")
+    return node
+
+
+def finish(node):
+    assert Client(node.port)("PING") == b"PONG", "the node does not answer after the load"
+    node.stop()
+
+
+def start_client(program, node, line="", commands=(), seconds=CLIENT_SECONDS_MAX):
+    return pool.submit(subprocess.run, [program, "-p", str(node.port), *shlex.split(line)], capture_output=True,
+                       input="".join(command + "\n" for command in commands).encode(), timeout=seconds)
+
+
+def run_together(node, loads, sessions):
+    """None of these clients may lose its connection."""
+    clients = [start_client("redis-benchmark", node, "-q " + line) for line in loads]
+    clients += [start_client("redis-cli", node, commands=commands) for commands in sessions]
+    for client in clients:
+        assert client.result().returncode == 0, client.result()
+
+
+def abandon_monitors(node):
+    """Each disconnects in the middle of what it is sent."""
+    for _ in range(20):
+        monitor = Client(node.port)
+        if monitor("MONITOR") == "closed" or any(monitor.read() == "closed" for _ in range(50)):
+            return
+        monitor.wire.disconnect()
+
+
+def in_memory():
+    node = start("--ephemeral")
+    start_client("redis-cli", node, "subscribe c", seconds=5)
+    pool.submit(abandon_monitors, node)
+    run_together(node, MEMORY_LOADS, MEMORY_SESSIONS)
+    # One loop now kills the clients of all loops, so these may fail.
+    victim = start_client("redis-benchmark", node, "-q -n 100000 -c 40 -P 16 -r 20 -t set,get,incr")
+    for _ in range(20):
+        start_client("redis-cli", node, "client kill type normal").result()
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        victim.result()
+    finish(node)
+
+
+def on_disk():
+    """At the second start, several threads load the data."""
+    for _ in range(2):
+        node = start("--fsync always --window-bytes 1mb --log-segment-bytes 4mb")
+        run_together(node, DISK_LOADS, [DISK_SESSION])
+        finish(node)
+
+
+def in_clusters():
+    """Peers, voting and runners under faults, then gRPC calls that wait for a quorum."""
+    done = a2("bench linearizable --local 3x1 --duration 40s", seconds=None)
+    assert done.returncode == 0, done
+    subprocess.run([sys.executable, "-B", CALLS, BINARY, "three_voters"], check=True)
+
+
+def races():
+    os.environ["TSAN_OPTIONS"] = f"log_path={os.getcwd()}/race exitcode=66 halt_on_error=0 report_thread_leaks=0"
+    try:
+        in_memory()
+        on_disk()
+        in_clusters()
+    finally:
+        reports = [open(path).read() for path in glob.glob("race.*")]
+        print(*reports, sep="\n")
+    assert not reports, "data races, as reported above"
+    print("no data race")
+
+
+run(globals(), "races")
