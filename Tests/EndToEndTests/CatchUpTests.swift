@@ -1,6 +1,6 @@
-import A2TestSupport
 /// Peers that fell out of the backlog, over real processes with data directories: they get what they lack from the log,
 /// and only what that cannot give them as states.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing

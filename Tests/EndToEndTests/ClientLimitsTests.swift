@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Limits on the cost of one client: replies it does not read, memory, descriptors.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The clients people use: redis-cli, redis-benchmark, redis-py.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Clocks that are ahead, and clocks that are set while nodes run.
+import A2TestSupport
 import Foundation
 import Testing
 
@@ -28,7 +28,8 @@ import Testing
         let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
         let ahead = try ServerProcess.durable(in: other, linked(1, ports), environment: try shimmed(other, seconds: 20))
         let server = try ServerProcess.durable(in: directory, linked(0, ports))
-        let (far, near) = (try ahead.connect(), try server.connect())
+        let far = try ahead.connect()
+        let near = try server.connect()
         #expect(try poll(forSeconds: 30) { try far.call("SET", "key", "1") == .ok })
         #expect(try poll(forSeconds: 30) { try near.call("GET", "key").string == "1" })
         #expect(try poll(forSeconds: 30) { try near.call("A2.READY") == .ok })
@@ -72,7 +73,8 @@ import Testing
     func clockSetBack() throws {
         let directory = try TemporaryDirectory()
         let server = try ServerProcess.durable(in: directory, environment: try shimmed(directory, seconds: 0))
-        let (client, other) = (try server.connect(), try server.connect())
+        let client = try server.connect()
+        let other = try server.connect()
         #expect(try client.call("SET", "before", "1") == .ok)
         _ = try directory.write("-3600", to: "offset")
         // Nothing waits for the hour to pass.

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// A server's connections: their number, timeouts, limits and monitors.
+import A2TestSupport
 import Glibc
 import Testing
 

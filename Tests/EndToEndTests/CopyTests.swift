@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Copies of a data directory: two processes that take themselves for the same node.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing
@@ -36,7 +36,7 @@ extension EndToEnd {
                 (try? RESPClient(port: port).call("SET", "copied", "yes")) == .ok
             }
             #expect(isTaken && !copy.log.contains("no timestamp is used twice"), "\(copy.log)")
-            // What its original wrote after the copy was made is its own past.
+            // The copy adopts the writes that its original made after the copying.
             let counted = try RESPClient(port: port).call("INCR", "count")
             #expect(counted == .integer(3), "\(copy.log)\n\(mesh.log(0))")
             let isEqual = try poll(forSeconds: 40) {

@@ -1,6 +1,6 @@
-import A2TestSupport
 /// Crashes on a disk that loses, tears and keeps as it likes what was not synced: A2_RUNS for more of them, from
 /// A2_SEED on. Ten or more crashes of each policy take a seed or two; crashes.py says how many there were.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,6 +1,6 @@
-import A2TestSupport
 /// The data that survives an orderly stop or SIGKILL; from the log alone, and from snapshots with the log after
 /// them. What only a disk that loses unsynced writes shows is tested elsewhere: SIGKILL keeps what the system holds.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing

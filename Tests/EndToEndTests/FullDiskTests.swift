@@ -1,6 +1,6 @@
-import A2TestSupport
 /// A disk that is full for a while: writes are refused with the reason, reads continue, and writes are accepted again
 /// by themselves once there is room.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing
@@ -148,8 +148,10 @@ import Testing
 
     @Test("A node that stops reading a peer because its own log is behind says so, and catches up later")
     func logBehind() throws {
-        let (directory, peerDirectory) = (try TemporaryDirectory(), try TemporaryDirectory())
-        let (full, peerPort) = (directory.file("full"), try ServerProcess.freePort())
+        let directory = try TemporaryDirectory()
+        let peerDirectory = try TemporaryDirectory()
+        let full = directory.file("full")
+        let peerPort = try ServerProcess.freePort()
         let peer = try ServerProcess.durable(in: peerDirectory, ["--peer-port", "\(peerPort)", "--node-id", "1"])
         let server = try ServerProcess.durable(
             in: directory,

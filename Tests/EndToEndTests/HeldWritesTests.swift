@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Data that is not durable yet makes clients' writes wait, and their replies, and nothing else does.
+import A2TestSupport
 import Foundation
 import Testing
 

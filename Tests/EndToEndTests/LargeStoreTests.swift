@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Keys so large that the script thread copies them in parts and a peer joins them in slices.
+import A2TestSupport
 import Glibc
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Values at the limit. They take gigabytes of memory: `A2_SLOW_TESTS=1` runs them.
+import A2TestSupport
 import Glibc
 import Testing
 

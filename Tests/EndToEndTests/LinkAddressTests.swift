@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The identity of the node at an address: translated addresses, an attacker who forwards links, and nodes that move.
+import A2TestSupport
 import Glibc
 import Testing
 
@@ -20,7 +20,8 @@ extension EndToEnd {
         }
 
         private func expectArrival(of value: String, from writer: ServerProcess, at reader: ServerProcess) throws {
-            let (writing, reading) = (try writer.connect(), try reader.connect())
+            let writing = try writer.connect()
+            let reading = try reader.connect()
             #expect(try poll(forSeconds: 40) { try writing.call("SET", value, value) == .ok }, "\(writer.log)")
             #expect(try poll(forSeconds: 40) { try reading.call("GET", value).string == value }, "\(reader.log)")
         }

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Two nodes as two processes: what crosses the link between them, also when one is paused or stops.
+import A2TestSupport
 import Glibc
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// How a server starts, ends, logs, and speaks to its service manager.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing

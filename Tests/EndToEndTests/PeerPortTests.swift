@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The peer port of a running node: refusals at the start, who is let in, and how it ends.
+import A2TestSupport
 import Glibc
 import Testing
 

@@ -1,4 +1,3 @@
-import A2TestSupport
 /// Bugs of earlier systems, and the test that keeps each from coming back. Those that had none are
 /// below; the others:
 ///
@@ -51,6 +50,7 @@ import A2TestSupport
 ///         InfoReplicationTests; PeerCommandsTests
 ///
 /// Quotas, lists, sets and hashes are not here yet, and neither are their bugs.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing

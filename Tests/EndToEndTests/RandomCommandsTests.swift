@@ -71,7 +71,10 @@ extension EndToEnd {
             try #require(try poll(forSeconds: 40) { try operating.run("A2.KEYSPACE OWNER all 2") == .ok })
             let oracle = try ServerProcess.start(.redis)
             let deadline = plan.seconds.map { Deadline(seconds: $0) }
-            var (summary, seed, batches, handOvers) = (DifferenceSummary(), plan.firstSeed, 0, 0)
+            var summary = DifferenceSummary()
+            var seed = plan.firstSeed
+            var batches = 0
+            var handOvers = 0
             repeat {
                 let version = DifferencePlan.protocolVersion(seed: seed)
                 let run = DifferenceRun(
@@ -127,7 +130,8 @@ extension EndToEnd {
             try mesh.waitUntilPlaced()
             let oracle = try ServerProcess.start(.redis)
             let deadline = plan.seconds.map { Deadline(seconds: $0) }
-            var (summary, seed) = (DifferenceSummary(), plan.firstSeed)
+            var summary = DifferenceSummary()
+            var seed = plan.firstSeed
             repeat {
                 let version = DifferencePlan.protocolVersion(seed: seed)
                 let run = DifferenceRun(

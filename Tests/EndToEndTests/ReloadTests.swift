@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The configuration of a running server: read again on SIGHUP, written back by CONFIG REWRITE.
+import A2TestSupport
 import Foundation
 import Testing
 
@@ -106,8 +106,10 @@ extension EndToEnd {
 
         @Test("CONFIG REWRITE without a file says what Redis says; a file that cannot be written is reported")
         func rewriteRefused() throws {
-            let (server, redis) = (try ServerProcess.serving(), try ServerProcess.start(.redis))
-            let (plain, oracle) = (try server.connect(), try redis.connect())
+            let server = try ServerProcess.serving()
+            let redis = try ServerProcess.start(.redis)
+            let plain = try server.connect()
+            let oracle = try redis.connect()
             let expected = try oracle.call("CONFIG", "REWRITE")
             #expect(try plain.call("CONFIG", "REWRITE") == expected)
             let filed = try ServerProcess.serving(configuration: "maxclients = 50\n")

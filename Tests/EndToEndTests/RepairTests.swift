@@ -1,5 +1,5 @@
-import A2TestSupport
 /// A node with corrupt files starts with --repair-from-peers, and fetches what it has lost.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing

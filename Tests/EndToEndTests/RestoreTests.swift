@@ -1,5 +1,5 @@
-import A2TestSupport
 /// A node made of a snapshot, back among peers that continued without it.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// TLS, encrypted links and users on real processes. Python has the TLS client, so the steps are in security.py.
+import A2TestSupport
 import Foundation
 import Testing
 

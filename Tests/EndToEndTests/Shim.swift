@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Disks and clocks that behave badly: the C files in Shims, compiled into libraries for LD_PRELOAD.
+import A2TestSupport
 import Foundation
 import Synchronization
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// How a server ends, and how it does not.
+import A2TestSupport
 import Glibc
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// When a write was stamped, and up to when the disk knows that stamps are given.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// `a2 snapshot` and `a2 inspect` with strong keys.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Strong keyspaces over real processes: creation, routing, versions, and operation.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The voters of a strong keyspace as real processes: failover, growth, lost folders and departures, all under load.
+import A2TestSupport
 import Foundation
 import Glibc
 import Testing

@@ -1,6 +1,6 @@
-import A2TestSupport
 /// Requests that wait before they run (CLIENT PAUSE, a log that is behind), or after a command that waits, run as they
 /// were sent. Their values are requests themselves, so that a value read as a request would show.
+import A2TestSupport
 import Foundation
 import Testing
 

@@ -1,7 +1,7 @@
+/// The invariants of every run, which hold at each check.
 import A2Base
 import A2CRDT
 import A2Keyspace
-/// The invariants of every run, which hold at each check.
 import A2PeerWire
 
 extension Simulation {

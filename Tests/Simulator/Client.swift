@@ -1,8 +1,8 @@
+/// The clients of a run: every command's reply and effect must be those of one Redis holding what the node
+/// showed just before.
 import A2Base
 import A2CRDT
 import A2Keyspace
-/// The clients of a run: every command's reply and effect must be those of one Redis holding what the node
-/// showed just before.
 import A2PeerWire
 import A2RESP
 

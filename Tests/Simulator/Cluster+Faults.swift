@@ -1,6 +1,6 @@
+/// The faults of a cluster, and how they end.
 import A2Base
 import A2Commands
-/// The faults of a cluster, and how they end.
 import A2Membership
 import A2NodeState
 import A2Replication

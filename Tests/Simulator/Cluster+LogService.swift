@@ -1,6 +1,6 @@
-import A2Backlog
 /// Peers that the backlog has overrun, as the shells of nodes with a disk serve them: out of the batches that are
 /// there.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2NodeState

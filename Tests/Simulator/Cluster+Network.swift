@@ -1,6 +1,6 @@
+/// Connections of a cluster from dial to loss, and the bytes on them.
 import A2Base
 import A2PeerWire
-/// Connections of a cluster from dial to loss, and the bytes on them.
 import A2Replication
 
 extension Cluster {

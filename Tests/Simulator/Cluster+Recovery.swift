@@ -1,6 +1,6 @@
+/// The invariants of a node that has recovered from its disk, before it receives any message.
 import A2Base
 import A2Commands
-/// The invariants of a node that has recovered from its disk, before it receives any message.
 import A2Execution
 import A2Keyspace
 import A2NodeState

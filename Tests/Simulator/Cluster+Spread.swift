@@ -1,3 +1,4 @@
+/// Clusters whose nodes hold only some partitions: their further faults, and what must hold while partitions move.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -7,7 +8,6 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire
-/// Clusters whose nodes hold only some partitions: their further faults, and what must hold while partitions move.
 import A2Replication
 
 struct Spreading {

@@ -1,11 +1,11 @@
-import A2Base
-import A2CRDT
-import A2Commands
-import A2Keyspace
 /// Keys for runs in which a member is away for long, and the checks of what the sweep may remove meanwhile.
 ///
 /// The keys of `Workload` are written again long before the sweep would remove them. Each of these is used for a few seconds and
 /// then left to expire. Sessions are the opposite: one node keeps renewing each, and no sweep of another node may end it.
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire

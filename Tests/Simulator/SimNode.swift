@@ -1,6 +1,6 @@
-import A2Backlog
 /// One whole node of the shipping core: 256 partitions in plain memory, an executor that is lent them without
 /// locks, one client, and a backlog that peers read. Time is what the simulation says it is.
+import A2Backlog
 import A2Base
 import A2CRDT
 import A2Commands

@@ -1,14 +1,14 @@
+/// One run: nodes, the network between them and their clocks, all driven by one seed.
+///
+/// Every frame a node writes is offered to every other node, per origin in order unless the network loses or
+/// repeats some; a lost frame is read again from its origin's backlog. Clocks are skewed and sometimes step.
+/// One node more than the members applies everything and never settles: the shadow all others must equal.
 import A2Base
 import A2CRDT
 import A2Commands
 import A2Execution
 import A2Keyspace
 import A2NodeState
-/// One run: nodes, the network between them and their clocks, all driven by one seed.
-///
-/// Every frame a node writes is offered to every other node, per origin in order unless the network loses or
-/// repeats some; a lost frame is read again from its origin's backlog. Clocks are skewed and sometimes step.
-/// One node more than the members applies everything and never settles: the shadow all others must equal.
 import A2PeerWire
 import A2RESP
 

@@ -1,4 +1,3 @@
-import A2Base
 /// Cluster bootstrap: how a node without a cluster founds or joins one. No step depends on a timeout.
 ///
 ///     waiting → member             it founds a cluster
@@ -11,6 +10,7 @@ import A2Base
 /// founds a cluster when all of them are waiting with a higher ticket, and have confirmed that after the last change it
 /// saw. So there was a moment at which the whole set was waiting. A process that starts later must poll this node
 /// before it founds, which counts as a change here.
+import A2Base
 import A2PeerWire
 
 public struct ClusterFormation: Sendable {

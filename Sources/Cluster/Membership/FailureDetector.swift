@@ -1,4 +1,3 @@
-import A2Base
 /// The failure detector. It is used for reporting and dialling only, and has no influence on causal stability.
 ///
 /// The detector follows SWIM, over the existing links: every node hears every other several times a second, so no ping
@@ -8,6 +7,7 @@ import A2Base
 ///
 /// A suspicion carries the suspect's incarnation number, and the suspect refutes it by raising that number. Reports
 /// about a lower incarnation are stale and ignored.
+import A2Base
 import A2PeerWire
 
 /// This node's view of a peer's health.

@@ -1,9 +1,9 @@
-import A2Base
 /// Node ids for joiners that have no --node-id.
 ///
 /// A member promises an id to one name only, and a new id needs the promise of every member. The joiner asks the member
 /// with the lowest id first, so that two joiners do not each collect half of the promises. A name that is in the member
 /// table gets its id back without a promise.
+import A2Base
 import A2PeerWire
 
 /// The member's side: its promises. They are persisted before they are sent to the joiner.

@@ -1,5 +1,5 @@
-import A2Base
 /// Per-peer failure detector state, and the link's round-trip time.
+import A2Base
 import A2PeerWire
 
 /// The smoothed round-trip time of a link, computed as in TCP.

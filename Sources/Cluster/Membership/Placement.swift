@@ -1,8 +1,8 @@
-import A2Base
 /// The plan of one region: which nodes should hold each partition, and which of them is its home.
 ///
 /// The plan is rendezvous hashing with bounded loads, and a pure function of the members, so nodes agree on it without
 /// a coordinator. It uses integers only, because all nodes must round alike. Any change of this function moves data.
+import A2Base
 import A2PeerWire
 
 public struct Placement: Equatable, Sendable {

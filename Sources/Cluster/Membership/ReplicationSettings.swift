@@ -1,5 +1,5 @@
-import A2Base
 /// A node's replication settings: its identity, the peers to dial, and timeouts.
+import A2Base
 import A2PeerWire
 
 public struct ReplicationSettings: Sendable {

@@ -1,8 +1,8 @@
-import A2Base
-import A2CRDT
 /// Derives from the member table which nodes hold a share of every rate quota.
 ///
 /// A share belongs to a node id, whichever generation writes. A node counts from its first row until all its rows are retired.
+import A2Base
+import A2CRDT
 import A2PeerWire
 
 /// All rows of one node id.

@@ -1,3 +1,4 @@
+/// A connection's consecutive forwarded commands, cut into pieces that each go to one home, and their replies.
 import A2Base
 import A2Commands
 import A2Consensus
@@ -5,7 +6,6 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2RESP
-/// A connection's consecutive forwarded commands, cut into pieces that each go to one home, and their replies.
 import A2Strong
 
 final class ForwardedBatch {

@@ -1,6 +1,3 @@
-import A2Base
-import A2Consensus
-import A2NodeState
 /// The messages between the node that a client has asked, the *origin*, and the home of a partition.
 ///
 /// The messages travel on one direct link, in order, and all that follow a lost one are lost too. Nothing is sent
@@ -12,6 +9,9 @@ import A2NodeState
 ///     versions = count (partition(1) count stamp(8) …) …
 ///
 /// The body is that of a `StrongRequest`.
+import A2Base
+import A2Consensus
+import A2NodeState
 import A2Strong
 
 public struct ForwardedRequest {

@@ -1,9 +1,3 @@
-import A2Base
-import A2Commands
-import A2Consensus
-import A2Execution
-import A2NodeState
-import A2RESP
 /// One loop's side of spread data: it sends its clients' commands to the homes, and turns the answers into replies.
 ///
 /// A client has one batch under way, which runs in rounds. A round sends each pending piece to the home of its partition,
@@ -11,6 +5,12 @@ import A2RESP
 /// refuses some and the next round sends them elsewhere. A write whose reply is lost is never sent again, because no
 /// other node can know whether it has run. Large replies are passed on after each round, and the next round waits for
 /// the client, so a batch holds about `ForwardedReply.bytesMax` for each home. All times are monotonic milliseconds.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2NodeState
+import A2RESP
 import A2Strong
 import Synchronization
 

@@ -1,6 +1,6 @@
+/// The state that a `Forwarder` keeps for one of its loop's clients.
 import A2Base
 import A2Consensus
-/// The state that a `Forwarder` keeps for one of its loop's clients.
 import A2Execution
 import A2NodeState
 

@@ -1,13 +1,13 @@
-import A2Base
-import A2Commands
-import A2Consensus
-import A2NodeState
-import A2RESP
 /// The home's side of forwarding: runs the requests of one client of another node, with a session of its own.
 ///
 /// The commands pass admission like those of any client, so they may have to wait. A request stops at the first item
 /// whose partition takes no clients here, or that comes too soon after a restart, and is never forwarded further. It
 /// also stops once its replies are large.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2NodeState
+import A2RESP
 import A2Strong
 import Synchronization
 

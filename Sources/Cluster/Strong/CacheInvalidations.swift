@@ -1,5 +1,3 @@
-import A2Base
-import A2Consensus
 /// CLIENT TRACKING for strong keys: the owner sends the names of written keys to the nodes that have tracking clients.
 ///
 ///     invalidations = 16 isEverything(1) (writer key) …       the writer is a client of the receiver, or 0
@@ -7,6 +5,8 @@ import A2Consensus
 /// Each node keeps its own clients' readers and prefixes. Every request says whether its node has such clients, so the
 /// owner knows it before it runs a read that they may cache. The names leave with the batch's replies, after the commit.
 /// They can be lost only with a change of route, at which the node invalidates everything.
+import A2Base
+import A2Consensus
 import A2Execution
 import A2NodeState
 

@@ -1,6 +1,6 @@
+/// One keyspace of which this node holds a copy: it follows the protocol's orders, and queues the requests.
 import A2Base
 import A2Consensus
-/// One keyspace of which this node holds a copy: it follows the protocol's orders, and queues the requests.
 import A2Execution
 import A2Keyspace
 import A2Membership

@@ -1,10 +1,10 @@
-import A2Base
-import A2Commands
-import A2Consensus
 /// The owner's side of a keyspace under one ballot: it runs requests in batches, each of which becomes one proposal.
 ///
 /// Waiters and watches live only here. A new owner learns of a waiter from the origin's retry, and fails the EXEC of a
 /// watch that it does not know.
+import A2Base
+import A2Commands
+import A2Consensus
 import A2Execution
 import A2Keyspace
 import A2NodeState

@@ -1,9 +1,9 @@
-import A2Base
-import A2Commands
-import A2Consensus
 /// One loop's side of strong keyspaces: it turns its clients' commands into requests, and outcomes into replies.
 ///
 /// A client has one request under way, so a retry cannot reorder its pipeline. All times are monotonic milliseconds.
+import A2Base
+import A2Commands
+import A2Consensus
 import A2Execution
 import A2Keyspace
 import A2NodeState

@@ -1,7 +1,7 @@
+/// Collects a connection's consecutive commands for one keyspace into a request, and plans the client's replies.
 import A2Base
 import A2Commands
 import A2Consensus
-/// Collects a connection's consecutive commands for one keyspace into a request, and plans the client's replies.
 import A2Execution
 import A2Keyspace
 import A2NodeState

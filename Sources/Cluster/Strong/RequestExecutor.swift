@@ -1,7 +1,7 @@
+/// Runs the commands of a request on a keyspace's partition, with the same `Executor` that serves CRDT keys.
 import A2Base
 import A2Commands
 import A2Consensus
-/// Runs the commands of a request on a keyspace's partition, with the same `Executor` that serves CRDT keys.
 import A2Execution
 import A2Keyspace
 import A2NodeState

@@ -1,9 +1,9 @@
-import A2Base
-import A2Consensus
 /// Holds this node's copies of strong keyspaces, and runs their commands. One thread owns it.
 ///
 /// The runner takes the protocol's events and the time, and yields the protocol's inputs. It touches no file and no
 /// socket.
+import A2Base
+import A2Consensus
 import A2Execution
 import A2Keyspace
 import A2Membership

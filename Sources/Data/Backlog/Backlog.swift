@@ -1,5 +1,3 @@
-import A2Base
-import A2CIntrinsics
 /// The backlog: a ring buffer of this node's recent log entries, read by its peers and by the log writer.
 ///
 /// All loops write to one ring. Space is reserved under the lock of the entry's partition, so a partition's entries are
@@ -14,6 +12,8 @@ import A2CIntrinsics
 ///
 ///     word   u64   from the top: position / 8 + 1 (30 bits), kind of the entry (6 bits), length (28 bits)
 ///     entry, padded to 8 bytes
+import A2Base
+import A2CIntrinsics
 import A2PeerWire
 import Synchronization
 

@@ -1,5 +1,5 @@
-import A2Base
 /// Extracts from a log entry the frames that the backlog would have sent to a peer that has fallen behind.
+import A2Base
 import A2PeerWire
 
 public enum FramesOfEntry {

@@ -1,5 +1,3 @@
-import A2Base
-import A2CRDT
 /// The contents of write-ahead log entries. Storage treats an entry as bytes with a numeric kind.
 ///
 ///     frames      one frame, or the consecutive frames of a MULTI, which are replayed all or none. A MULTI too large
@@ -9,6 +7,8 @@ import A2CRDT
 ///     event       kind(1), then a node-wide event
 ///
 /// Per partition, the log's order is the order of application.
+import A2Base
+import A2CRDT
 import A2PeerWire
 
 public enum LogRecordKind: Int, Sendable {

@@ -1,6 +1,6 @@
-import A2Backlog
 /// The state that all threads of a node share. Each part owns its state; `Node` creates the parts and distributes the
 /// settings to them. The parts that every request reads are stored inline, so reaching them counts no reference.
+import A2Backlog
 import A2Base
 import A2Keyspace
 import A2Options

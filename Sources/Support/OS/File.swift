@@ -118,7 +118,8 @@ extension Files {
         try write(contents, to: file, named: path)
     }
 
-    /// Runs `body` with a locked descriptor that appends to a file which only its owner can read. Does nothing on failure.
+    /// Runs `body` with a locked descriptor that appends to a file which only its owner can read. Does nothing on
+    /// failure.
     /// Another process may rename a new file to the path between opening and locking, and then that file is locked.
     public static func withAppendLock(_ path: String, _ body: (Int32) -> Void) {
         for _ in 0..<10 {

@@ -1,8 +1,8 @@
+/// `a2 certificates`: creates a CA and signs node and user certificates.
 import A2Base
 import A2OS
 import A2Options
 import A2TLS
-/// `a2 certificates`: creates a CA and signs node and user certificates.
 import A2ToolSupport
 
 public enum CertificatesMain {

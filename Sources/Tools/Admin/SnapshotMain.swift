@@ -1,6 +1,6 @@
+/// The entry point of `a2 snapshot`.
 import A2DataTools
 import A2Options
-/// The entry point of `a2 snapshot`.
 import A2ToolSupport
 
 public enum SnapshotMain {

@@ -1,5 +1,5 @@
-import A2Base
 /// Reads the values of flags. `BenchOptions` checks their combinations.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2Options

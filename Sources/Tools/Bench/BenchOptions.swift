@@ -1,5 +1,5 @@
-import A2Base
 /// The command line options, parsed and validated before connecting.
+import A2Base
 import A2LoadGenerator
 import A2OS
 

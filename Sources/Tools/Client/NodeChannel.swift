@@ -1,6 +1,6 @@
+/// One connection that moves to another node when its own fails. Used by one thread.
 import A2OS
 import A2RESP
-/// One connection that moves to another node when its own fails. Used by one thread.
 import A2RESPClient
 import Synchronization
 

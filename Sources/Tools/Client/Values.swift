@@ -1,5 +1,5 @@
-import A2RESP
 /// The values that the library takes and returns.
+import A2RESP
 import A2RESPClient
 
 /// The bytes of a key, a value or an argument. A string literal stands for its UTF-8.

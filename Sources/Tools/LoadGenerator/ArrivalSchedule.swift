@@ -1,8 +1,8 @@
-import A2Base
 /// The schedule of an open-loop load, which is independent of the server's replies.
 ///
 /// A generator that waits for each reply samples a slow server less often than a fast one (coordinated omission). Here
 /// start times are fixed in advance, and time spent waiting for a free connection counts as latency.
+import A2Base
 import A2OS
 
 /// The rate over time: constant, or a series of steps.

@@ -1,5 +1,5 @@
-import A2Base
 /// Which of the keys a request touches.
+import A2Base
 import A2OS
 
 public enum KeyDistribution: Sendable, Equatable {

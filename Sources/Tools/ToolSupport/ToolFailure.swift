@@ -1,6 +1,6 @@
+/// A fatal tool error: a message for standard error and an exit status.
 import A2OS
 import A2Options
-/// A fatal tool error: a message for standard error and an exit status.
 import A2RESPClient
 
 public struct ToolFailure: Error, Equatable, CustomStringConvertible {

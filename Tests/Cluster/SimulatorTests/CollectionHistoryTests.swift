@@ -1,7 +1,7 @@
+/// Collections whose cells have a history, because the node has peers.
 import A2Backlog
 import A2Base
 import A2Commands
-/// Collections whose cells have a history, because the node has peers.
 import A2Execution
 import A2Keyspace
 import A2NodeState

@@ -1,10 +1,10 @@
+/// A departed node is counted until every peer that may have more of its writes has been asked, and the gate waits for
+/// that and for the clock.
 import A2Base
 import A2CRDT
 import A2Commands
 import A2NodeState
 import A2PeerWire
-/// A departed node is counted until every peer that may have more of its writes has been asked, and the gate waits for
-/// that and for the clock.
 import A2Replication
 import Testing
 

@@ -1,5 +1,5 @@
-import A2NodeState
 /// Rules that random schedules seldom need. Each has a schedule of its own, which goes well with the rule and wrong without.
+import A2NodeState
 import A2Replication
 
 #if DEBUG

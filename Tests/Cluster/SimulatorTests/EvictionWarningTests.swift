@@ -1,6 +1,6 @@
+/// An eviction is a DEL for all nodes: the one that evicts although others have room says so.
 import A2Base
 import A2Commands
-/// An eviction is a DEL for all nodes: the one that evicts although others have room says so.
 import A2Execution
 import A2NodeState
 import A2RESP

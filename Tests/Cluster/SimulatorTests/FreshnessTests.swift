@@ -1,7 +1,7 @@
+/// A holder that returns is the home of nothing until it has the writes that it missed.
 import A2Base
 import A2Membership
 import A2NodeState
-/// A holder that returns is the home of nothing until it has the writes that it missed.
 import A2PeerWire
 import A2RESP
 import A2TestSupport

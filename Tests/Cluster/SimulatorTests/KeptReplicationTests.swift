@@ -1,5 +1,5 @@
-import A2Backlog
 /// The replication state in a node's identity: valid bytes read back, and others are rejected.
+import A2Backlog
 import A2Base
 import A2Execution
 import A2PeerWire

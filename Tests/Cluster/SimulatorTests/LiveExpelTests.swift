@@ -1,8 +1,8 @@
+/// A node is expelled while it still writes. The members hear of that at different times, and must end with equal data.
 import A2Base
 import A2Commands
 import A2Membership
 import A2NodeState
-/// A node is expelled while it still writes. The members hear of that at different times, and must end with equal data.
 import A2PeerWire
 import A2RESP
 import A2TestSupport

@@ -1,7 +1,7 @@
+/// Whole nodes under a steady stream of new limiter keys, while one member is cut off.
 import A2Base
 import A2Commands
 import A2Keyspace
-/// Whole nodes under a steady stream of new limiter keys, while one member is cut off.
 import A2Membership
 import A2NodeState
 import A2RESP

@@ -1,3 +1,5 @@
+/// A large spread cluster with the shipping intervals: it doubles under writes, idles, and loses a zone.
+/// A2_SIM_NODES sets its size; without it the suite is skipped, because it takes minutes.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -6,8 +8,6 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 import A2RESP
-/// A large spread cluster with the shipping intervals: it doubles under writes, idles, and loses a zone.
-/// A2_SIM_NODES sets its size; without it the suite is skipped, because it takes minutes.
 import A2Replication
 import A2TestSupport
 import Glibc

@@ -11,7 +11,8 @@ import Testing
 @Suite(.longRunning) struct PastTests {
     @Test("A disk gives what its node showed at a moment, with snapshots, repairs and crashes in between")
     func randomMoments() throws {
-        var (undone, run) = (UndoCounts(), Cluster.Counts())
+        var undone = UndoCounts()
+        var run = Cluster.Counts()
         for seed in Search.seeds(count: 6) {
             var plan = ClusterPlan(seed % 4 == 3 ? .slowWalks : .snapshots, nodes: 3)
             plan.undoes = true

@@ -1,5 +1,5 @@
-import A2Commands
 /// Libraries that come from a peer.
+import A2Commands
 import A2Execution
 import A2NodeState
 import A2RESP

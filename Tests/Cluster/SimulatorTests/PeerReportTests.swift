@@ -1,7 +1,7 @@
+/// A2.PEERS for a peer without a link: unknown fields are null, and the reason is included.
 import A2Base
 import A2Commands
 import A2NodeState
-/// A2.PEERS for a peer without a link: unknown fields are null, and the reason is included.
 import A2Replication
 import Testing
 

@@ -1,9 +1,9 @@
+/// Workers in three regions on one queue; messages and invalidations that follow their data.
 import A2Base
 import A2CRDT
 import A2Commands
 import A2NodeState
 import A2RESP
-/// Workers in three regions on one queue; messages and invalidations that follow their data.
 import A2Replication
 import A2TestSupport
 import Synchronization

@@ -1,9 +1,9 @@
+/// Tokens go where they are wanted, and what is no longer used takes no memory.
 import A2Base
 import A2CRDT
 import A2Commands
 import A2Keyspace
 import A2NodeState
-/// Tokens go where they are wanted, and what is no longer used takes no memory.
 import A2Replication
 import A2TestSupport
 import Glibc

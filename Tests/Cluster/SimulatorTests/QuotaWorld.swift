@@ -1,7 +1,7 @@
+/// Clients of quotas on a simulated cluster, and a judge that sees every admission in true time.
 import A2Base
 import A2CRDT
 import A2Commands
-/// Clients of quotas on a simulated cluster, and a judge that sees every admission in true time.
 import A2Execution
 import A2Keyspace
 import A2Membership

@@ -1,8 +1,8 @@
-import A2Backlog
 /// Faults of replication and recovery that the soak has found, each as a directed scenario.
 ///
 /// A seed replays another schedule as soon as the simulator draws differently, so no seed is kept. A scenario with a
 /// fault flag runs twice: it has to end well with the fix, and badly without.
+import A2Backlog
 import A2Membership
 import A2NodeState
 

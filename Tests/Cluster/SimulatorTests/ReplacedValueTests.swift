@@ -1,6 +1,6 @@
-import A2TestSupport
 /// Clients of a cluster replace and delete values that no other write makes. However a value had come to a node, by its frame
 /// or by a state that ran ahead of it: where a client's remove of it has been applied, it never shows again.
+import A2TestSupport
 import Glibc
 import Testing
 

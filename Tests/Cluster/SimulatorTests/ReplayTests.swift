@@ -159,7 +159,8 @@ import Testing
     @Test("Commands get the same replies during a snapshot, while expired keys are not freed")
     func repliesDuringSnapshot() {
         for seed in Self.seeds {
-            let (walked, idle) = (Lone(seed: seed), Lone(seed: seed))
+            let walked = Lone(seed: seed)
+            let idle = Lone(seed: seed)
             for partition in Workload.partitions { walked.node.partition(partition).pointee.causal.beginWalk() }
             for lone in [walked, idle] {
                 lone.workload.types = CollectionTypes.allCases[Int(seed) % CollectionTypes.allCases.count]

@@ -1,9 +1,9 @@
+/// Bugs of earlier systems, each as a scenario of whole nodes.
 import A2Backlog
 import A2Base
 import A2Commands
 import A2NodeState
 import A2RESP
-/// Bugs of earlier systems, each as a scenario of whole nodes.
 import A2Replication
 import Testing
 

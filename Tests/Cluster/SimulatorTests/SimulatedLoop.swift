@@ -1,8 +1,8 @@
+/// The work that a server's loop does for clients that wait and listen, on a node of a scenario.
 import A2Base
 import A2Commands
 import A2Execution
 import A2Keyspace
-/// The work that a server's loop does for clients that wait and listen, on a node of a scenario.
 import A2Membership
 import A2NodeState
 import A2PeerWire

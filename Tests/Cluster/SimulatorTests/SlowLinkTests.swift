@@ -1,5 +1,5 @@
-import A2Commands
 /// A value that needs longer on a link than silence is allowed to last: it arrives, and the link stays up.
+import A2Commands
 import A2Membership
 import A2NodeState
 import A2RESP

@@ -1,8 +1,8 @@
-import A2TestSupport
 /// New seeds for as long as A2_SECONDS asks, from A2_SEED on: every profile of clusters with full copies and spread,
 /// nodes that exchange frames by hand, every layout of voters, and forwarded and quorum commands. The nodes of a cluster
 /// differ in their packing, and most have tiny blocks. A failing seed is reported with its replay, and the run
 /// continues.
+import A2TestSupport
 import Glibc
 import Testing
 

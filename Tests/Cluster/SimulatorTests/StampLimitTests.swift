@@ -1,9 +1,9 @@
+/// Stamps of a peer that lie decades ahead: no clock here follows them, wherever in a message they are, and no other
+/// peer receives them.
 import A2Base
 import A2CRDT
 import A2Commands
 import A2Keyspace
-/// Stamps of a peer that lie decades ahead: no clock here follows them, wherever in a message they are, and no other
-/// peer receives them.
 import A2Membership
 import A2NodeState
 import A2PeerWire

@@ -1,5 +1,5 @@
-import A2Base
 /// A conflict in one line, played on members that exchange frames or states.
+import A2Base
 import A2Execution
 import A2Keyspace
 import A2RESP

@@ -1,7 +1,7 @@
+/// Disk errors: full disks that empty again, failures that are final, damage that is given up on purpose.
 import A2Base
 import A2CIntrinsics
 import A2OS
-/// Disk errors: full disks that empty again, failures that are final, damage that is given up on purpose.
 import A2PeerWire
 import A2Simulator
 import A2Storage

@@ -1,6 +1,6 @@
-import A2Backlog
 /// Reading the log for a peer that the backlog cannot serve: the frames of one replica, in order, whatever else is in
 /// it.
+import A2Backlog
 import A2Base
 import A2OS
 import A2PeerWire

@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The canonical comparisons of replies, one per `Comparison`.
+import A2TestSupport
 import Glibc
 
 /// Nil when the two replies are equal in the sense of `comparison`, else why not.

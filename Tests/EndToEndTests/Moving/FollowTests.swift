@@ -1,5 +1,5 @@
-import A2TestSupport
 /// REPLICAOF and `a2 migrate`, against real Redis servers. A2_SEED and A2_RUNS vary the random runs.
+import A2TestSupport
 import Foundation
 import Testing
 
@@ -77,7 +77,8 @@ extension EndToEnd {
 
         /// The tag b is in slot 3300, which the first shard has.
         private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: Mesh) throws {
-            let (from, to) = (try shards[0].connect(), try shards[1].connect())
+            let from = try shards[0].connect()
+            let to = try shards[1].connect()
             try to.texts("CLUSTER SETSLOT 3300 IMPORTING \(try from.texts("CLUSTER MYID")[0])")
             try eventually("the key moves") {
                 try from.run("MIGRATE 127.0.0.1 \(shards[1].port) {b}kept 0 40000 COPY REPLACE") == .ok
@@ -90,7 +91,8 @@ extension EndToEnd {
         @Test("Keys that the source has renewed survive their old deadline, also across a restart", arguments: [1, 2])
         func expiry(nodeCount: Int) throws {
             let source = try RedisServer(RedisServer.programs[0], "--requirepass secret")
-            let (mesh, redis) = (try Mesh.durable(nodeCount), try source.connect())
+            let mesh = try Mesh.durable(nodeCount)
+            let redis = try source.connect()
             try redis.texts("AUTH secret")
             func link(_ password: String) throws { try mesh.connect(0).texts("CONFIG SET masterauth \(password)") }
             try link("secret")

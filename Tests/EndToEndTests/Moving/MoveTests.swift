@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The operator's side of a move: the tools, their refusals, the login, and the links in CLIENT LIST.
+import A2TestSupport
 import Foundation
 import Testing
 
@@ -20,8 +20,10 @@ extension EndToEnd {
         @Test("import-rdb --follow copies on several threads, and resumes with its password after a crash")
         func login() throws {
             let source = try RedisServer(RedisServer.programs[0], "--requirepass opensesame")
-            let (mesh, redis) = (try Mesh.durable(1, extra: ["--threads", "3"]), try source.connect())
-            let (uri, login) = ("redis://:opensesame@" + source.address, mesh.path(0) + "/source-login")
+            let mesh = try Mesh.durable(1, extra: ["--threads", "3"])
+            let redis = try source.connect()
+            let uri = "redis://:opensesame@" + source.address
+            let login = mesh.path(0) + "/source-login"
             try redis.texts("AUTH opensesame")
             #expect(try redis.call("EVAL", Self.filling, "0").isNull)
             let line = "snapshot import-rdb \(uri) --into \(mesh.address(0)) --follow"
@@ -48,7 +50,9 @@ extension EndToEnd {
         @Test("There is no switch while writes could be lost, or a member would serve stale keys") func refusals()
             throws
         {
-            let (primary, replica, mesh) = (try RedisServer(), try RedisServer(), try Mesh.durable(2))
+            let primary = try RedisServer()
+            let replica = try RedisServer()
+            let mesh = try Mesh.durable(2)
             func migrate(_ source: RedisServer, _ flags: String = "") throws -> String {
                 try runTool("migrate \(source.address) --into \(mesh.address(0)) --yes \(flags)").output
             }
@@ -72,8 +76,10 @@ extension EndToEnd {
 
         @Test("A spread cluster follows through one node, which drops its extra partitions after the switch")
         func spread() throws {
-            let (source, mesh) = (try RedisServer(), try Mesh.durable(3, extra: ["--copies", "1"]))
-            let (redis, node) = (try source.connect(), try mesh.connect(0))
+            let source = try RedisServer()
+            let mesh = try Mesh.durable(3, extra: ["--copies", "1"])
+            let redis = try source.connect()
+            let node = try mesh.connect(0)
             func phases() throws -> [Character] {
                 let lines = try node.texts("INFO everything")[0].split(whereSeparator: \.isNewline)
                 return Array(lines.first { $0.hasPrefix("a2_partition_phases:") }?.suffix(256) ?? "")

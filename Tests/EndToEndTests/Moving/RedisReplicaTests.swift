@@ -1,5 +1,5 @@
-import A2TestSupport
 /// SYNC and PSYNC: Redis replicas and `redis-cli --rdb` against a2.
+import A2TestSupport
 import Foundation
 import Testing
 
@@ -7,7 +7,8 @@ extension EndToEnd {
     @Suite struct RedisReplicas {
         @Test("A Redis replica follows the random writes of two regions", arguments: RedisServer.programs)
         func randomWrites(program: String) throws {
-            let (mesh, replica) = (try Mesh.durable(2), try RedisServer(program))
+            let mesh = try Mesh.durable(2)
+            let replica = try RedisServer(program)
             let hasFieldTTLs = try replica.connect().call("COMMAND", "INFO", "HPEXPIREAT").elements?[0].isNull == false
             let fieldTTLs: Set = ["HPEXPIRE", "HEXPIRE", "HPEXPIREAT", "HEXPIREAT", "HSETEX", "HGETEX"]
             var writes = try (0..<2).map {
@@ -56,7 +57,8 @@ extension EndToEnd {
         }
 
         @Test("A replica of any node gets strong keys, also after a hand-over and a flush") func strongKeys() throws {
-            let (mesh, replica) = (try Mesh.durable(2), try RedisServer())
+            let mesh = try Mesh.durable(2)
+            let replica = try RedisServer()
             for node in 0..<2 { try mesh.waitUntilWritable(node) }
             let writer = try mesh.connect(0)
             let redis = try replica.connect()

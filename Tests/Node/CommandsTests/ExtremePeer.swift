@@ -1,6 +1,6 @@
+/// A peer whose frames and states are well formed and have extreme contents.
 import A2Base
 import A2CRDT
-/// A peer whose frames and states are well formed and have extreme contents.
 import A2Execution
 import A2Keyspace
 import A2PeerWire

@@ -1,8 +1,8 @@
-import A2Base
 /// Well-formed requests, frames and states with extreme contents: none may stop the process.
 ///
 /// `A2_SEED` sets the first seed and `A2_SECONDS` how long further seeds are tried. A trap ends the test process:
 /// run the last seed that was printed with `A2_FUZZ_TRACE=1` to see its steps.
+import A2Base
 import A2Execution
 import A2Keyspace
 import A2Options

@@ -1,5 +1,5 @@
-import A2Backlog
 /// One node without threads or sockets: a test runs commands on one session, at a time that it sets.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution

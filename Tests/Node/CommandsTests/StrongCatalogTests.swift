@@ -1,5 +1,5 @@
-import A2Backlog
 /// One node's part in creating a keyspace: what it waits for before it votes, and before it opens the folder.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Consensus

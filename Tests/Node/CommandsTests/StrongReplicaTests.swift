@@ -1,9 +1,9 @@
-import A2Base
-import A2Consensus
 /// At the same index all voters have the same values, deadlines and versions: the owner that ran the commands, a
 /// follower that replays between its own reads and sweeps, and one that has loaded a snapshot taken in slices.
 ///
 /// `A2_SEED=n` sets the first seed, and `A2_RUNS` their number.
+import A2Base
+import A2Consensus
 import A2Strong
 import A2TestSupport
 import Testing

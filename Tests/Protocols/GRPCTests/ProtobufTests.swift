@@ -54,8 +54,11 @@ import Testing
     @Test("No request and no reply traps, and every response can be read") func fuzz() throws {
         let seed = Search.fuzzerSeed()
         let deadline = Deadline(seconds: Search.seconds ?? 0)
-        let (methods, context) = (ProtoFile.all.flatMap(\.methods), CallContext(nodeName: "n") { _ in true })
-        var (random, rounds, answered) = (SeededRandom(seed: seed), 0, 0)
+        let methods = ProtoFile.all.flatMap(\.methods)
+        let context = CallContext(nodeName: "n") { _ in true }
+        var random = SeededRandom(seed: seed)
+        var rounds = 0
+        var answered = 0
         while rounds < 20_000 || !deadline.hasPassed {
             rounds += 1
             var built = ByteBuffer()

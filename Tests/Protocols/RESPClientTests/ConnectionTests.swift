@@ -1,5 +1,5 @@
-import A2RESP
 /// Connections to real servers, and to one that says what the test wants.
+import A2RESP
 import A2RESPClient
 import A2TestSupport
 import Testing

@@ -1,5 +1,5 @@
-import A2RESP
 /// Quoting, INFO and the reading of replies.
+import A2RESP
 import A2RESPClient
 import Testing
 

@@ -1,5 +1,5 @@
-import A2Options
 /// The settings for peers: what is refused and in which words, and where a node listens for them.
+import A2Options
 import A2PeerWire
 import A2TestSupport
 import Glibc

@@ -1,10 +1,10 @@
+/// Sockets between nodes: how links come about, what slow and dead peers do to them, and how they end.
 import A2Backlog
 import A2Base
 import A2Commands
 import A2NodeState
 import A2OS
 import A2PeerWire
-/// Sockets between nodes: how links come about, what slow and dead peers do to them, and how they end.
 import A2Replication
 import A2TestSupport
 import Synchronization

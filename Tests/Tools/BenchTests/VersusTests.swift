@@ -1,5 +1,5 @@
-import A2TestSupport
 /// `a2 bench versus`: its verdict out of given rounds, and its rounds on two servers.
+import A2TestSupport
 import Foundation
 import Testing
 

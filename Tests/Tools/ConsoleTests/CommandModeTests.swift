@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The output for scripts: exactly the formats of redis-cli, and statuses that can be trusted.
+import A2TestSupport
 import Foundation
 import Testing
 

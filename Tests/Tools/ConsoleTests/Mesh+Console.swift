@@ -45,7 +45,8 @@ extension Mesh {
         let words = line.split(separator: " ").map(String.init)
         let printed = Mutex("")
         var context = ViewContext(endpoints: [Endpoint(host: "127.0.0.1", port: UInt16(nodes[0].port))])
-        (context.isJSON, context.isStopped) = (isJSON, isStopped)
+        context.isJSON = isJSON
+        context.isStopped = isStopped
         context.print = { text in printed.withLock { $0 += text } }
         let command = try #require(ViewCommand.named(words[0]))
         let status = try command.run(words.dropFirst().map { Array($0.utf8) }, context)

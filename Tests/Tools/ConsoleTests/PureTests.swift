@@ -1,6 +1,6 @@
+/// The parts of the console that are functions of what they are given.
 import A2Options
 import A2RESP
-/// The parts of the console that are functions of what they are given.
 import A2RESPClient
 import Testing
 

@@ -1,5 +1,5 @@
-import A2RESP
 /// The rules of `:memory`, `:edit`, `:more`, `:past` and redirections, without a server.
+import A2RESP
 import A2RESPClient
 import Testing
 

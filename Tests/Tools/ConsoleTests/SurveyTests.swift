@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The lists, of a2, of Redis and of a Redis Cluster; and that other servers get nothing which they do not know.
+import A2TestSupport
 import Foundation
 import Testing
 

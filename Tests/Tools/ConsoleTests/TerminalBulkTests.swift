@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Much at once on a terminal: long pastes, long replies, and Ctrl-C in the middle of either.
+import A2TestSupport
 import Foundation
 import Synchronization
 import Testing

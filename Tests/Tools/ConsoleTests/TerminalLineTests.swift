@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The line while it is typed, judged by the cells of the screen.
+import A2TestSupport
 import Foundation
 import Testing
 

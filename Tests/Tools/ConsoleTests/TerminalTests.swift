@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The console on a terminal, as a person meets it.
+import A2TestSupport
 import Foundation
 import Testing
 

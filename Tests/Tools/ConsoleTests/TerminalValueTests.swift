@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Values on a terminal: tables, long replies, `:show`, `:edit`, `:watch`.
+import A2TestSupport
 import Foundation
 import Testing
 

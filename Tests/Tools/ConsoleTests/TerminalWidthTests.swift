@@ -1,5 +1,5 @@
-import A2TestSupport
 /// Every view as JSON, and the views and the bench on terminals of four widths.
+import A2TestSupport
 import Foundation
 import Testing
 
@@ -23,7 +23,8 @@ import Testing
 
     @Test("Every view has JSON and fits, with a dead node and a value of 4 MB")
     func views() throws {
-        let (trio, key) = (try Mesh.trio(), "report:" + String(repeating: "long", count: 60))
+        let trio = try Mesh.trio()
+        let key = "report:" + String(repeating: "long", count: 60)
         trio.nodes[2].stop()
         _ = try trio.call(0, "SETRANGE", key, "\(4 << 20)", "x")
         _ = try trio.call(0, "XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")

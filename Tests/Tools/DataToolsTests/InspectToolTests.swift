@@ -1,5 +1,5 @@
-import A2Backlog
 /// `a2 inspect` as a program: on running nodes, on logs written here, damaged and not.
+import A2Backlog
 import A2Base
 import A2CRDT
 import A2Keyspace

@@ -1,5 +1,5 @@
-import A2RESP
 /// The output of `a2 inspect node` about peers, from replies made by hand.
+import A2RESP
 import A2RESPClient
 import Testing
 

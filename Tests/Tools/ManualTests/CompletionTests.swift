@@ -1,6 +1,6 @@
-import A2TestSupport
 /// Completions, driven in the shells themselves: of the checked-in files, and of all tools that have a table, those
 /// still hidden too.
+import A2TestSupport
 import Glibc
 import Testing
 

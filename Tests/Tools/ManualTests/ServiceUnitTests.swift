@@ -1,5 +1,5 @@
-import A2TestSupport
 /// The unit that systemd is to run a2 with.
+import A2TestSupport
 import Glibc
 import Testing
 

@@ -1,5 +1,5 @@
-import A2Base
 /// An I/O request from the replication state machine to its host, which owns the sockets.
+import A2Base
 import A2Execution
 import A2PeerWire
 

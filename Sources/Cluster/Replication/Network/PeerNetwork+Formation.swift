@@ -1,5 +1,5 @@
-import A2Base
 /// The network's part in founding and joining a cluster: introductions between nodes that do not share one.
+import A2Base
 import A2Execution
 import A2Membership
 import A2NodeState

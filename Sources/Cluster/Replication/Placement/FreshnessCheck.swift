@@ -1,10 +1,10 @@
-import A2Base
 /// Decides when a node of a spread cluster has caught up after a start or an absence. Until then it is *behind*, and
 /// every node prefers other holders as homes.
 ///
 /// The node asks each holder that may have served its partitions meanwhile for their version vectors. It has caught up
 /// with a holder once it has the writes of an answer within a second of asking. An older answer proves nothing, because
 /// the holder keeps accepting writes.
+import A2Base
 import A2Execution
 import A2Membership
 import A2NodeState

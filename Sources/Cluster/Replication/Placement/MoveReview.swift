@@ -1,6 +1,3 @@
-import A2Base
-import A2Execution
-import A2Keyspace
 /// Decides the next phase of every partition that is not where the plan wants it.
 ///
 /// Taking: a partition is filling until it has the state of a complete holder, its base. That covers the node's cut,
@@ -10,6 +7,9 @@ import A2Keyspace
 /// Dropping: a spare partition is leaving from a time `since`, which is later than all that the node has given out. It is
 /// dropped when the settle cut has passed that time. Every holder then has those writes, and this node has heard of every
 /// holder that began to leave before it.
+import A2Base
+import A2Execution
+import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire

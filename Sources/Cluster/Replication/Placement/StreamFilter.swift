@@ -1,5 +1,5 @@
-import A2Backlog
 /// Filters a link's stream by the partitions that its downstream holds.
+import A2Backlog
 import A2Base
 import A2NodeState
 import A2PeerWire

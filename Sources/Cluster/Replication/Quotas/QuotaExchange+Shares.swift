@@ -1,11 +1,11 @@
-import A2Base
-import A2CRDT
 /// Decides when a node may use its share of quotas, and when the others may take it over.
 ///
 /// A joining node is admitted when every node has reported reducing its own share. An admitted node holds a lease: it
 /// may spend while a majority has acknowledged one of its heartbeats within `quota-isolation`. A majority that has
 /// expelled it therefore knows, that much later, that it has stopped, and retires it with one change of the member
 /// table and no per-key work.
+import A2Base
+import A2CRDT
 import A2Execution
 import A2Keyspace
 import A2Membership

@@ -1,5 +1,5 @@
-import A2Backlog
 /// A large frame is split over several `frames` messages, so that heartbeats and state transfer can be interleaved.
+import A2Backlog
 import A2Base
 import A2PeerWire
 

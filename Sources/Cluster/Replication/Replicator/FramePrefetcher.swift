@@ -1,6 +1,6 @@
+/// Prefetches the keys of a peer's next frames, so that their cache misses overlap as those of a client's pipeline do.
 import A2Base
 import A2CRDT
-/// Prefetches the keys of a peer's next frames, so that their cache misses overlap as those of a client's pipeline do.
 import A2Execution
 import A2Keyspace
 import A2PeerWire

@@ -1,10 +1,10 @@
-import A2Backlog
 /// Catch-up from the log, for peers that have fallen out of the backlog. The host reads the missing frames in chunks,
 /// and they are sent as the backlog would have sent them, until the peer reaches the backlog again.
 ///
 /// The peer sees a single stream. There is no read-ahead: each link has one chunk being read or waiting for room in its
 /// output. Heartbeats keep their position in the stream, so liveness-only ones are sent meanwhile, to show the peer
 /// that this node is alive and counts it.
+import A2Backlog
 import A2Base
 import A2Membership
 import A2NodeState

@@ -1,6 +1,6 @@
+/// Whether this node's own clock can be trusted with stamps. While it leads the peers' clocks, writes are rejected.
 import A2Backlog
 import A2Base
-/// Whether this node's own clock can be trusted with stamps. While it leads the peers' clocks, writes are rejected.
 import A2Execution
 import A2Membership
 import A2NodeState

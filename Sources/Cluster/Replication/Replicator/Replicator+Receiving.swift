@@ -1,5 +1,5 @@
-import A2Base
 /// The downstream side of a link: receives a peer's frames and heartbeats.
+import A2Base
 import A2Execution
 import A2Keyspace
 import A2Membership

@@ -1,9 +1,9 @@
-import A2Base
 /// Catch-up by state transfer: compares version vectors, requests states, and joins them.
 ///
 /// A peer reports the version vectors of all its partitions when a link starts, when this node has fallen out of its
 /// backlog, and on request. If one is ahead, this node requests the partition's state and sends its own vector. Writes
 /// that may still arrive as frames are requested only after a delay.
+import A2Base
 import A2Execution
 import A2Keyspace
 import A2Membership

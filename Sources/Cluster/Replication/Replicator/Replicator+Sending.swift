@@ -1,6 +1,6 @@
+/// The upstream side of a link: sends backlog frames and heartbeats to a peer, and the states that it requests.
 import A2Backlog
 import A2Base
-/// The upstream side of a link: sends backlog frames and heartbeats to a peer, and the states that it requests.
 import A2Execution
 import A2Keyspace
 import A2Membership

@@ -1,9 +1,9 @@
-import A2Base
 /// The replication protocol: streams this node's frames to its peers, applies theirs, and repairs what is missing.
 ///
 /// The two directions are in `+Sending` and `+Receiving`, fences and cuts in `+Stability`, state transfer in `+Repair`,
 /// the first load in `+Loading`, and the recovery of the node's own writes in `+Recovery`. The values in `States` own the
 /// phases and their transitions.
+import A2Base
 import A2Execution
 import A2Keyspace
 import A2Membership

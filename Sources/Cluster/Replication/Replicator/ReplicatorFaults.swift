@@ -1,5 +1,5 @@
-import A2Base
 /// Fault injection for debug builds: each flag disables one replication rule, so that tests can show it is needed.
+import A2Base
 import A2Execution
 import A2PeerWire
 

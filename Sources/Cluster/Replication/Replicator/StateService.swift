@@ -1,8 +1,8 @@
+/// Serves the states that a peer requests, one at a time, in the link's bulk channel.
 import A2Backlog
 import A2Base
 import A2Execution
 import A2Keyspace
-/// Serves the states that a peer requests, one at a time, in the link's bulk channel.
 import A2Membership
 import A2NodeState
 import A2PeerWire

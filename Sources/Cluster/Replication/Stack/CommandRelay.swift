@@ -1,10 +1,10 @@
-import A2Base
-import A2Commands
 /// A2.RELAY between nodes: sends a client's inspection commands to a peer, and runs those that peers send.
 ///
 /// The asking node has checked the user's permissions. Nothing is forwarded a second time or resent: a request fails
 /// when its link closes. Scans run in slices, one request after the other in turn, so that a digest delays neither
 /// replication nor another console.
+import A2Base
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2Membership

@@ -1,10 +1,10 @@
-import A2Base
-import A2Membership
-import A2NodeState
 /// An eviction deletes a key on every node, so the node with the smallest maxmemory decides what all of them keep.
 ///
 /// Heartbeats carry each node's limit. A node that evicts although a peer has a larger limit warns in its log and in
 /// INFO.
+import A2Base
+import A2Membership
+import A2NodeState
 import A2PeerWire
 import Synchronization
 

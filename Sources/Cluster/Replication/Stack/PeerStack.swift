@@ -1,9 +1,9 @@
-import A2Base
-import A2Commands
 /// The network and the protocols on it: everything that runs on the peer thread.
 ///
 /// The driver passes connection events to `network`, calls `turn` when time has passed or frames were written, and
 /// carries out the network's actions. New protocols are created and registered here.
+import A2Base
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2Membership

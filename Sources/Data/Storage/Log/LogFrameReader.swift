@@ -1,8 +1,8 @@
-import A2Backlog
 /// Reads this node's own frames from the log, batch by batch, for a peer that is catching up.
 ///
 /// The log is being written meanwhile, and segments may be removed. Open ones stay readable; a missing or unreadable
 /// one after that ends the catch-up with an error.
+import A2Backlog
 import A2Base
 import A2PeerWire
 

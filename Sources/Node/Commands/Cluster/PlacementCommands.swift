@@ -1,6 +1,6 @@
+/// Commands for data that is spread over nodes: where it is, and how many copies a command involves.
 import A2Base
 import A2NodeState
-/// Commands for data that is spread over nodes: where it is, and how many copies a command involves.
 import A2PeerWire
 import A2RESP
 

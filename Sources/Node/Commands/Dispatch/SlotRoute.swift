@@ -1,10 +1,10 @@
-import A2Base
-import A2Keyspace
-import A2NodeState
 /// Decides where a command or a transaction runs when the data is spread over several nodes.
 ///
 /// The answer depends on the command alone, never on where the partitions are at the moment. So a program that works
 /// today does not fail after a move.
+import A2Base
+import A2Keyspace
+import A2NodeState
 import A2PeerWire
 import A2RESP
 

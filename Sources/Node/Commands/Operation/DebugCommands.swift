@@ -1,8 +1,8 @@
+/// The DEBUG subcommands that Redis client tests use. Available only if the operator enables them.
 import A2Base
 import A2Keyspace
 import A2NodeState
 import A2Options
-/// The DEBUG subcommands that Redis client tests use. Available only if the operator enables them.
 import A2PeerWire
 import A2RESP
 import Synchronization

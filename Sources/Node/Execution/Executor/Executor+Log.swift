@@ -1,12 +1,12 @@
+/// Logs changes that did not originate in a local command: data from peers, and node-wide events. A no-op without a
+/// log.
+///
+/// An entry for a partition is appended under its lock, so that the log has the order of application.
 import A2Backlog
 import A2Base
 import A2Commands
 import A2Keyspace
 import A2NodeState
-/// Logs changes that did not originate in a local command: data from peers, and node-wide events. A no-op without a
-/// log.
-///
-/// An entry for a partition is appended under its lock, so that the log has the order of application.
 import A2PeerWire
 
 extension Executor {

@@ -1,5 +1,5 @@
-import A2Backlog
 /// Replication's operations on partitions. Each call locks a partition, does one thing, and releases it.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Keyspace

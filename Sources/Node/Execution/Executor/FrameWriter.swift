@@ -1,5 +1,5 @@
-import A2Backlog
 /// Encodes a partition's draft as a frame, once, into the backlog.
+import A2Backlog
 import A2Base
 import A2CRDT
 import A2Commands

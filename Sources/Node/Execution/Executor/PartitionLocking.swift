@@ -1,7 +1,7 @@
-/// Abstracts the partition locks, so that Core does not depend on threads.
+/// Abstracts the partition locks, so that Execution does not depend on threads.
 ///
-/// Core acquires the partitions that it needs in ascending order. The server implements this with locks; the simulator
-/// is single-threaded and needs none.
+/// Execution acquires the partitions that it needs in ascending order. The server implements this with locks; the
+/// simulator is single-threaded and needs none.
 public protocol PartitionLocking: Sendable {
     func acquire(_ partition: Int)
     /// Returns whether it was acquired. Never waits, so any order is safe.

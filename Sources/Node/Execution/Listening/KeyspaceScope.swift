@@ -1,7 +1,7 @@
+/// The events of commands on a strong keyspace, which wait for their commit.
 import A2Base
 import A2Keyspace
 import A2NodeState
-/// The events of commands on a strong keyspace, which wait for their commit.
 import A2PeerWire
 
 /// Takes the place of the node's listeners while an executor runs on a keyspace. Nothing that it collects may leave

@@ -1,4 +1,3 @@
-import A2Backlog
 /// The encoding of the replication state in a node's identity file.
 ///
 ///     version    u8 5
@@ -12,6 +11,7 @@ import A2Backlog
 ///     cluster    id(16), 0 for none, then the promised node ids, encoded as in an introduction
 ///
 /// Empty input means a node without a cluster. Other versions are rejected.
+import A2Backlog
 import A2Base
 import A2PeerWire
 

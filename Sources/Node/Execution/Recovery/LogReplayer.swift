@@ -1,8 +1,8 @@
-import A2Backlog
 /// Crash recovery: rebuilds a node from its snapshot and its write-ahead log.
 ///
 /// Several replayers may run in parallel, each on its share of the partitions. Each reads the whole log and applies the
 /// entries for its own. Nothing is logged meanwhile, and no other thread uses the partitions.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Keyspace

@@ -1,3 +1,5 @@
+/// The thread that carries out REPLICAOF. For each order it starts a thread per shard of the source, which connects
+/// again after every broken link, and they all end when the order is replaced or one of them cannot continue.
 import A2Base
 import A2Commands
 import A2Execution
@@ -5,8 +7,6 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
-/// The thread that carries out REPLICAOF. For each order it starts a thread per shard of the source, which connects
-/// again after every broken link, and they all end when the order is replaced or one of them cannot continue.
 import A2PeerWire
 import A2RESPClient
 import Synchronization

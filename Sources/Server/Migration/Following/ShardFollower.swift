@@ -1,6 +1,6 @@
+/// Follows one primary as its replica: a full transfer if the position is unknown to it, then its stream of commands.
 import A2Base
 import A2Commands
-/// Follows one primary as its replica: a full transfer if the position is unknown to it, then its stream of commands.
 import A2Execution
 import A2NodeState
 import A2OS

@@ -1,3 +1,4 @@
+/// Writes one shard's keys to this node.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -6,7 +7,6 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2OS
-/// Writes one shard's keys to this node.
 import A2PeerWire
 import A2RDB
 

@@ -1,6 +1,6 @@
+/// Recognizes a server: by its certificate, or by its INFO, whatever address has led to it.
 import A2Options
 import A2RESP
-/// Recognizes a server: by its certificate, or by its INFO, whatever address has led to it.
 import A2RESPClient
 import A2TLS
 

@@ -1,8 +1,8 @@
-import A2Base
-import A2Commands
 /// Runs a pipeline as a batch: up to 32 commands are parsed and looked up, and their keys' table slots are prefetched.
 /// They are then executed in order, with the entries of the next few being prefetched. Most of a small command's time
 /// is one cache miss; here the misses of a batch overlap, up to the number that a core can have outstanding.
+import A2Base
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2NodeState

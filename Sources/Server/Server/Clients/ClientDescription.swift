@@ -1,7 +1,7 @@
+/// A connection as CLIENT LIST shows it, and the filters of CLIENT LIST and CLIENT KILL.
 import A2Base
 import A2Commands
 import A2NodeState
-/// A connection as CLIENT LIST shows it, and the filters of CLIENT LIST and CLIENT KILL.
 import A2PeerWire
 import A2RESP
 

@@ -1,9 +1,9 @@
-import A2Base
-import A2Commands
 /// A protocol turns a client's bytes into commands, and the replies into bytes.
 ///
 /// A protocol never touches the socket and never runs a command, so TLS, admission, limits and the wait for the disk
 /// are the same for all protocols. RESP has no object of this kind: `Batch` parses it in place, and handlers write it.
+import A2Base
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2NodeState

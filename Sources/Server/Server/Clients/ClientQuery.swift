@@ -1,6 +1,6 @@
+/// CLIENT LIST, CLIENT KILL and CLIENT UNBLOCK: every loop answers for its own clients, and the last one replies.
 import A2Base
 import A2Commands
-/// CLIENT LIST, CLIENT KILL and CLIENT UNBLOCK: every loop answers for its own clients, and the last one replies.
 import A2Execution
 import A2Migration
 import A2NodeState

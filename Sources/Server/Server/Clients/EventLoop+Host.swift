@@ -1,6 +1,6 @@
+/// Commands' requests to the process: other clients, pausing, monitors, timers and shutdown.
 import A2Base
 import A2Commands
-/// Commands' requests to the process: other clients, pausing, monitors, timers and shutdown.
 import A2Execution
 import A2Keyspace
 import A2NodeState

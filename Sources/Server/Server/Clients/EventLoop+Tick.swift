@@ -1,6 +1,6 @@
+/// The tick, ten times a second: timers, idle clients, and background work on this loop's share of the partitions.
 import A2Base
 import A2Commands
-/// The tick, ten times a second: timers, idle clients, and background work on this loop's share of the partitions.
 import A2Execution
 import A2Keyspace
 import A2NodeState

@@ -1,14 +1,14 @@
+/// Holds a client with the consistency `quorum` twice: before a command until the node has caught up, and after a
+/// write until a majority has it. `QuorumExchange` decides both on the peer thread.
+///
+/// A pipeline shares these waits. A catch-up also serves the commands that had arrived when it began, and their writes
+/// wait for the copies together, after the last of them.
 import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution
 import A2NodeState
 import A2RESP
-/// Holds a client with the consistency `quorum` twice: before a command until the node has caught up, and after a
-/// write until a majority has it. `QuorumExchange` decides both on the peer thread.
-///
-/// A pipeline shares these waits. A catch-up also serves the commands that had arrived when it began, and their writes
-/// wait for the copies together, after the last of them.
 import A2Remote
 import A2Replication
 

@@ -1,7 +1,7 @@
+/// A loop's blocked clients: their timeouts, their replies, and elements popped for a client that has disconnected.
 import A2Backlog
 import A2Base
 import A2Commands
-/// A loop's blocked clients: their timeouts, their replies, and elements popped for a client that has disconnected.
 import A2Execution
 import A2NodeState
 import A2RESP

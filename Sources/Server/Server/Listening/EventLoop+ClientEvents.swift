@@ -1,7 +1,7 @@
+/// Handles events from committing threads, and inserts push messages between a client's replies.
 import A2Backlog
 import A2Base
 import A2Commands
-/// Handles events from committing threads, and inserts push messages between a client's replies.
 import A2Execution
 import A2NodeState
 import A2Options

@@ -1,6 +1,6 @@
+/// A loop's subscribers. No other thread knows which they are.
 import A2Base
 import A2Commands
-/// A loop's subscribers. No other thread knows which they are.
 import A2Execution
 import A2Keyspace
 import A2NodeState

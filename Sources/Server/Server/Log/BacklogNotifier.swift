@@ -1,5 +1,5 @@
-import A2Backlog
 /// Wakes a thread that follows the backlog. It costs the writing loops one atomic load per turn.
+import A2Backlog
 import A2OS
 import Synchronization
 

@@ -1,6 +1,6 @@
-import A2Backlog
 /// Serializes writes of the node's identity file by the log thread (the lease) and the peer thread (the members and
 /// this node's replica id).
+import A2Backlog
 import A2Base
 import A2Execution
 import A2OS

@@ -1,5 +1,5 @@
-import A2Backlog
 /// The log thread's interface to other threads: its wake-up, its requests, and whether client writes must wait.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution

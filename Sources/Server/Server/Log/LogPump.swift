@@ -1,4 +1,3 @@
-import A2Backlog
 /// Moves backlog entries to the write-ahead log in batches. Any thread that needs that runs it, one at a time.
 ///
 /// The log thread runs it periodically. With `fsync always` and a fast disk, a loop whose replies are waiting runs it
@@ -9,6 +8,7 @@ import A2Backlog
 /// full disk does not. It is detected while a whole segment is still free, and until there is room again client writes
 /// are rejected and peers' frames wait. Writes that are under way may exceed that segment, so a reply waits until the
 /// log has space for its write.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Keyspace

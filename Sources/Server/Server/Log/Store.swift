@@ -1,6 +1,6 @@
-import A2Backlog
 /// The server's handle on a node's data directory. It is opened and locked first, loaded into memory, and then shared
 /// by the threads that write the log, the snapshots and the identity.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution

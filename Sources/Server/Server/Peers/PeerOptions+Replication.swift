@@ -1,5 +1,5 @@
-import A2Membership
 /// Derives the replication settings from the options.
+import A2Membership
 import A2OS
 import A2Options
 import A2PeerWire

@@ -1,5 +1,5 @@
-import A2Base
 /// Establishes links: dials a peer's addresses in turn, and accepts on the peer port.
+import A2Base
 import A2Membership
 import A2OS
 import A2PeerWire

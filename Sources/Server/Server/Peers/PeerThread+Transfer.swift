@@ -1,7 +1,7 @@
-import A2Base
 /// Moves bytes in both directions, and closes links.
 ///
 /// A peer that does not read is no longer read once its pending output exceeds the limit, so it cannot request more.
+import A2Base
 import A2Membership
 import A2OS
 import A2TLS

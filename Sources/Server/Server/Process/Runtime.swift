@@ -1,3 +1,7 @@
+/// The server process: binds its addresses, creates the node, and starts a thread per loop and one for the peers.
+///
+/// Everything is created before the first thread starts: the partitions, the backlog, and a mailbox for each loop. From
+/// then on a loop owns its connections, and partitions are shared under their locks.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -7,10 +11,6 @@ import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
-/// The server process: binds its addresses, creates the node, and starts a thread per loop and one for the peers.
-///
-/// Everything is created before the first thread starts: the partitions, the backlog, and a mailbox for each loop. From
-/// then on a loop owns its connections, and partitions are shared under their locks.
 import A2PeerWire
 import A2Replication
 import A2Storage

@@ -1,8 +1,8 @@
+/// A client of another node, as a connection of this loop that has no socket. It is admitted, limited and suspended as
+/// any.
 import A2Base
 import A2Commands
 import A2Consensus
-/// A client of another node, as a connection of this loop that has no socket. It is admitted, limited and suspended as
-/// any.
 import A2Execution
 import A2Keyspace
 import A2NodeState

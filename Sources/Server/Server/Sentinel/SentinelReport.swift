@@ -1,9 +1,9 @@
-import A2Base
-import A2NodeState
-import A2Options
 /// The replies of the Sentinel port about the cluster: the SENTINEL command, INFO and ROLE.
 ///
 /// Each node is a Sentinel. The master has no replicas, because every node accepts writes and none is ever promoted.
+import A2Base
+import A2NodeState
+import A2Options
 import A2PeerWire
 import A2RESP
 

@@ -1,8 +1,8 @@
+/// `a2 cluster`: commands for a cluster as a whole.
 import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
-/// `a2 cluster`: commands for a cluster as a whole.
 import A2ToolSupport
 
 public enum ClusterMain {

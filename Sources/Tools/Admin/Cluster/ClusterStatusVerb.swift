@@ -1,8 +1,8 @@
+/// `a2 cluster status`: one line per member, and each problem with its next step.
 import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
-/// `a2 cluster status`: one line per member, and each problem with its next step.
 import A2ToolSupport
 
 enum ClusterStatusVerb {

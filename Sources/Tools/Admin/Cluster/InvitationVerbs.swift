@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 cluster add` and `replace`: leave the cluster's secrets with this machine's node, for one joiner to fetch.
+import A2Base
 import A2DataTools
 import A2OS
 import A2Options

@@ -1,7 +1,7 @@
+/// The token of `a2 cluster join`, and the bundle that it fetches.
 import A2Base
 import A2OS
 import A2Options
-/// The token of `a2 cluster join`, and the bundle that it fetches.
 import A2ToolSupport
 
 /// The secret proves the joiner to the inviting node, and the fingerprint proves that node to the joiner.

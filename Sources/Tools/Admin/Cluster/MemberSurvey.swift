@@ -1,12 +1,12 @@
+/// The members of a cluster, as one node lists them and as each of them describes itself.
+///
+/// Peers cannot distinguish a stopped node from one behind a network partition, so each member is also asked as a
+/// client.
 import A2Base
 import A2OS
 import A2Options
 import A2RESP
 import A2RESPClient
-/// The members of a cluster, as one node lists them and as each of them describes itself.
-///
-/// Peers cannot distinguish a stopped node from one behind a network partition, so each member is also asked as a
-/// client.
 import A2ToolSupport
 
 /// One node's entry in A2.PEERS of another.

@@ -1,9 +1,9 @@
+/// The files of a new node: its configuration, the cluster's secrets and its own certificate.
 import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
 import A2TLS
-/// The files of a new node: its configuration, the cluster's secrets and its own certificate.
 import A2ToolSupport
 
 struct NodeSetup {

@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 cluster remove`: drains a running member, or expels one that nothing can reach.
+import A2Base
 import A2DataTools
 import A2OS
 import A2Options

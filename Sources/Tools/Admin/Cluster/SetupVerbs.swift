@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 cluster init --region` and `a2 cluster join`: write a node's files, start it, and wait until it is ready.
+import A2Base
 import A2DataTools
 import A2OS
 import A2Options

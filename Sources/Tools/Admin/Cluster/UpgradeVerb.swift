@@ -1,9 +1,9 @@
+/// `a2 cluster upgrade`: raises the format level, after the last member has been restarted with a new release.
 import A2Base
 import A2OS
 import A2Options
 import A2RESP
 import A2RESPClient
-/// `a2 cluster upgrade`: raises the format level, after the last member has been restarted with a new release.
 import A2ToolSupport
 
 enum UpgradeVerb {

@@ -1,6 +1,6 @@
+/// `a2 inspect digest`: one node's digests, or where those of several differ, by partition, slot and key.
 import A2Base
 import A2CRDT
-/// `a2 inspect digest`: one node's digests, or where those of several differ, by partition, slot and key.
 import A2DataTools
 import A2Options
 import A2RESP

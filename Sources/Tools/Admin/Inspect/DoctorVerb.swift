@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 inspect doctor`: checks nodes and their machine for likely problems.
+import A2Base
 import A2DataTools
 import A2OS
 import A2Options

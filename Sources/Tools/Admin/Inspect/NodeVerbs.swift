@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 inspect versions`, `peers` and `node`: the state that running nodes report.
+import A2Base
 import A2DataTools
 import A2Options
 import A2RESP

@@ -1,8 +1,8 @@
+/// The node that follows a source, as `a2 migrate` sees it through INFO.
 import A2Base
 import A2Migration
 import A2OS
 import A2RESPClient
-/// The node that follows a source, as `a2 migrate` sees it through INFO.
 import A2ToolSupport
 
 struct FollowingNode {

@@ -1,6 +1,6 @@
-import A2Base
 /// `a2 migrate`: check, copy, follow, verify, switch. The node does the copying, so the tool may end at any step and
 /// continues when it is run again.
+import A2Base
 import A2DataTools
 import A2Migration
 import A2NodeState

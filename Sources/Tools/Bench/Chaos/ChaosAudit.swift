@@ -1,5 +1,5 @@
-import A2Base
 /// The final checks of `a2 bench chaos`, once the faults have ended and the clients have stopped.
+import A2Base
 import A2LoadGenerator
 import A2RESP
 import A2RESPClient

@@ -1,5 +1,5 @@
-import A2Base
 /// The nodes of `a2 bench chaos`, and their membership. Use it from the main thread.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

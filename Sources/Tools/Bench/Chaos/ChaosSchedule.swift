@@ -1,6 +1,6 @@
-import A2Base
 /// Injects the faults of `a2 bench chaos` in rounds: one or two faults begin together, last a few seconds and end, and
 /// the cluster has to recover. A join or a leave continues through the following rounds.
+import A2Base
 import A2LoadGenerator
 import A2OS
 

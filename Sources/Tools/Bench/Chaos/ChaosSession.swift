@@ -1,5 +1,5 @@
-import A2RESP
 /// A connection of `a2 bench chaos` that is opened again after a failure, and says what each reply has promised.
+import A2RESP
 import A2RESPClient
 
 final class ChaosSession {

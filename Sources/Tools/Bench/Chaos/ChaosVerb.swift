@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 bench chaos`: runs every feature at once on a local cluster under mixed faults, and checks each guarantee.
+import A2Base
 import A2Linearizability
 import A2LoadGenerator
 import A2OS

@@ -1,7 +1,7 @@
-import A2RESP
 /// The kinds of writes that `a2 bench chaos` accounts for, with the commands that add, remove and read their elements.
 ///
 /// An element is a number that only one write uses, so the data shows which writes took effect, and how often.
+import A2RESP
 import A2RESPClient
 
 enum WriteKind: String, CaseIterable, Sendable {

@@ -1,5 +1,5 @@
-import A2Base
 /// The node queries of `converge`: identity, equality with others, and replication backlog.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

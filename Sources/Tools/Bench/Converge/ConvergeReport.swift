@@ -1,5 +1,5 @@
-import A2Base
 /// The result of `converge`, as text and as JSON.
+import A2Base
 import A2LoadGenerator
 
 struct ConvergeReport {

@@ -1,8 +1,8 @@
-import A2Base
 /// `a2 bench converge`: whether concurrently written nodes converge, how soon, and at what cost.
 ///
 /// All increments go to keys private to this run, so every acknowledged one must be on every node at the end. An
 /// unanswered request may or may not have been applied; any other deviation is a lost or duplicate increment.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

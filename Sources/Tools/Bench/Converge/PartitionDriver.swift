@@ -1,5 +1,5 @@
-import A2Base
 /// Creates and heals the network partitions of `--partition`, and measures the backlog meanwhile.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

@@ -1,8 +1,8 @@
-import A2Base
 /// Measures how long a write takes to become visible: writes a marker on one node and polls another.
 ///
 /// This process' clock times both the write's reply and the first poll that sees it. Pairs of nodes are measured one at
 /// a time, so that polls do not delay each other.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

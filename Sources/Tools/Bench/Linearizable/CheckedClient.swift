@@ -1,5 +1,5 @@
-import A2Base
 /// One client of `a2 bench linearizable`: turns operations into commands, and replies into recorded calls.
+import A2Base
 import A2Linearizability
 import A2LoadGenerator
 import A2OS

@@ -1,5 +1,5 @@
-import A2Base
 /// Injects one fault at a time into the cluster under test, and ends it again.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

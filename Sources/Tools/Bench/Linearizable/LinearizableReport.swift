@@ -1,5 +1,5 @@
-import A2Base
 /// The verdict of `a2 bench linearizable`, as text and as JSON.
+import A2Base
 import A2Linearizability
 import A2LoadGenerator
 

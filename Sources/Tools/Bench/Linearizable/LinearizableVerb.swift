@@ -1,6 +1,6 @@
-import A2Base
 /// `a2 bench linearizable`: records what concurrent clients see under faults, and checks that one server could have
 /// given all those replies.
+import A2Base
 import A2Linearizability
 import A2LoadGenerator
 import A2OS

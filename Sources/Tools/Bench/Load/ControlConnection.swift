@@ -1,5 +1,5 @@
-import A2Base
 /// A blocking connection with a timeout, for one-off requests: INFO, DBSIZE, A2.DIGEST and value checks.
+import A2Base
 import A2LoadGenerator
 import A2RESP
 import A2RESPClient

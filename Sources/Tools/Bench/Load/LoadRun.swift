@@ -1,5 +1,5 @@
-import A2Base
 /// Runs a load: starts the workers together, monitors them and collects their results.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient

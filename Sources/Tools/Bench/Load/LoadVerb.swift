@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 bench load`: writes each of a number of keys once, as fast as possible, and checks that they exist.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 bench replay FILE`: replays MONITOR output at its original or another speed.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient

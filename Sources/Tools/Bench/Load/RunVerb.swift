@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 bench run`: one load after another, each reported as it ends.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient

@@ -1,5 +1,5 @@
-import A2Base
 /// A server's INFO before and after a run, and the differences.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP

@@ -1,5 +1,5 @@
-import A2Base
 /// `a2 bench versus A B`: runs the same load on two servers in alternating rounds, and summarizes the difference.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2Options

@@ -1,8 +1,8 @@
-import A2Base
 /// `a2 bench compare A.json B.json`: the differences between two results, and whether they exceed the noise.
 ///
 /// A metric's noise is estimated from the runs of the same name, or from the intervals if there is only one run. A
 /// difference counts if it exceeds both the threshold and twice the combined standard error.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2Options

@@ -1,5 +1,5 @@
-import A2Base
 /// `--fail-if 'p99>5ms'`: a condition that fails a run, for scripts and CI.
+import A2Base
 import A2LoadGenerator
 
 public struct FailCondition: Sendable, Equatable {

@@ -1,8 +1,8 @@
-import A2Base
 /// Histograms for other tools: the percentile table of HdrHistogram (.hgrm) and its interval log (.hlog, with
 /// encoding V2: zigzag LEB128 counts, zlib, base64).
 ///
 /// The zlib stream has stored blocks only: it is a container here, and the counts are few.
+import A2Base
 import A2LoadGenerator
 
 extension Histogram {

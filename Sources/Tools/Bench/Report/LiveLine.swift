@@ -1,5 +1,5 @@
-import A2Base
 /// A run's progress: one terminal line, rewritten each interval.
+import A2Base
 import A2LoadGenerator
 import A2OS
 

@@ -1,8 +1,8 @@
-import A2Base
 /// The change of a metric from A to B, from rounds that measured both.
 ///
 /// Each round gives one ratio, so background load that lasts a round cancels out. The mean is geometric, so it is
 /// symmetric in A and B.
+import A2Base
 import A2OS
 
 struct PairedChange {

@@ -1,5 +1,5 @@
-import A2Base
 /// The JSON results that `--json` writes and `compare` reads. The schema is versioned, and fields are only added.
+import A2Base
 import A2LoadGenerator
 import A2OS
 import A2Options

@@ -1,5 +1,5 @@
-import A2Base
 /// A run's result as text, in redis-benchmark's wording where possible.
+import A2Base
 import A2LoadGenerator
 
 struct RunText {

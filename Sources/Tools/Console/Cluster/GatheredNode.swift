@@ -1,5 +1,5 @@
-import A2OS
 /// One node of a `ClusterGatherer`: its latest reading, and whether it is asked directly or through a peer.
+import A2OS
 import A2RESPClient
 
 final class GatheredNode {

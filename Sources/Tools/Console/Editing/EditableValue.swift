@@ -1,8 +1,8 @@
-import A2RESP
 /// A value as editable text, and the commands that turn one value into another.
 ///
 /// A collection has one element per line, in console quoting. The commands add before they remove, so the key is never
 /// empty and keeps its TTL.
+import A2RESP
 import A2RESPClient
 
 struct EditableValue: Equatable {

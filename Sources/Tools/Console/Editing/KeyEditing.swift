@@ -1,9 +1,9 @@
-import A2Options
-import A2RESP
 /// `:edit KEY`: edits a value in the user's editor, and writes it only if the key has not changed.
 ///
 /// WATCH starts after the editor exits, and the value is then read again, so losing the connection during a long edit
 /// is harmless. On any failure, the user's text stays in its file.
+import A2Options
+import A2RESP
 import A2RESPClient
 
 struct KeyEditing {

@@ -1,5 +1,5 @@
-import A2Options
 /// Tab completions and the hint after the line, as pure functions of the line.
+import A2Options
 import A2RESPClient
 
 struct Completion: Equatable {

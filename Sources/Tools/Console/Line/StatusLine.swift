@@ -1,8 +1,8 @@
-import A2OS
 /// The cluster status at the right of an empty prompt.
 ///
 /// Refreshed from the editor's loop. It starts shortly after the prompt, so as not to delay it, and restarts when the
 /// console connects elsewhere.
+import A2OS
 import A2RESPClient
 
 final class StatusLine {

@@ -1,7 +1,7 @@
-import A2Options
-import A2RESP
 /// Human-readable replies, formatted according to the command, in either protocol. An unexpected shape falls back to
 /// the typed format, which shows everything.
+import A2Options
+import A2RESP
 import A2RESPClient
 
 struct PrettyFormat {

@@ -1,5 +1,5 @@
-import A2RESP
 /// Replies as tables: a map has two columns, a list of maps one for each of their keys, a list its numbers.
+import A2RESP
 import A2RESPClient
 
 struct TableFormat {

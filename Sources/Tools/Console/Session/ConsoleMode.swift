@@ -1,7 +1,7 @@
+/// Non-interactive modes: statistics, latency, key scans and bulk input.
 import A2OS
 import A2Options
 import A2RESP
-/// Non-interactive modes: statistics, latency, key scans and bulk input.
 import A2RESPClient
 
 enum ConsoleMode: String, CaseIterable {

@@ -1,7 +1,7 @@
+/// The parsed arguments of `a2 console`: where to connect and what to do.
 import A2OS
 import A2Options
 import A2RESP
-/// The parsed arguments of `a2 console`: where to connect and what to do.
 import A2RESPClient
 
 struct ConsolePlan {

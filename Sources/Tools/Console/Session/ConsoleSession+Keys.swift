@@ -1,6 +1,6 @@
+/// Finds the nodes to SCAN: the connected server, or every shard of a Redis Cluster. An a2 node has all keys.
 import A2OS
 import A2RESP
-/// Finds the nodes to SCAN: the connected server, or every shard of a Redis Cluster. An a2 node has all keys.
 import A2RESPClient
 
 extension ConsoleSession {

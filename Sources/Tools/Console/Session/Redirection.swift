@@ -1,11 +1,11 @@
-import A2OS
-import A2Options
-import A2RESP
 /// Follows the MOVED and ASK redirections of a Redis Cluster.
 ///
 /// After MOVED the prompt switches to the other node, so that WATCH and MULTI share a connection. Any script can return
 /// such an error, and the console sends its password to the target, so it follows only to nodes listed in CLUSTER
 /// NODES.
+import A2OS
+import A2Options
+import A2RESP
 import A2RESPClient
 
 struct Redirection: Equatable {

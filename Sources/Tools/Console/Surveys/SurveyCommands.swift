@@ -1,5 +1,5 @@
-import A2OS
 /// The surveys as commands: their flags, and the wait until every node has answered.
+import A2OS
 import A2RESPClient
 
 enum SurveyCommands {

@@ -133,10 +133,15 @@ private final class ToolProcess {
     var lines: [String]? { output.lines.withLock { $0 } }
 
     private static func collect(_ source: Int32, into output: Output) {
-        var (kept, chunk, isCut) = ([UInt8](), [UInt8](repeating: 0, count: keptBytes), false)
+        var kept = [UInt8]()
+        var chunk = [UInt8](repeating: 0, count: keptBytes)
+        var isCut = false
         while let count = try? StreamFile.read(source, into: &chunk, count: keptBytes, named: "a pipe"), count > 0 {
             kept += chunk.prefix(count)
-            if kept.count > 2 * keptBytes { (kept, isCut) = (Array(kept.suffix(keptBytes)), true) }
+            if kept.count > 2 * keptBytes {
+                kept = Array(kept.suffix(keptBytes))
+                isCut = true
+            }
         }
         RawFile.close(source)
         let lines = kept.split(separator: 0x0A).dropFirst(isCut ? 1 : 0).map {

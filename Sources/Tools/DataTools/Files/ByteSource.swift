@@ -1,7 +1,7 @@
-import A2Base
-import A2OS
 /// A sequential reader of a file, a pipe or memory, with a small buffer. A dump of many gigabytes is never held whole,
 /// and a false length allocates no more than the input has.
+import A2Base
+import A2OS
 import A2ToolSupport
 
 final class ByteSource {

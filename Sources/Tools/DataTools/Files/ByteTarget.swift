@@ -1,7 +1,7 @@
+/// A tool's output: standard output, or a file that gets its final name only when complete.
 import A2Base
 import A2OS
 import A2RDB
-/// A tool's output: standard output, or a file that gets its final name only when complete.
 import A2ToolSupport
 
 final class ByteTarget {

@@ -1,3 +1,4 @@
+/// `a2 inspect key` and `snapshot`: the full state of a key on disk or on a node, or of all keys in a snapshot.
 import A2Base
 import A2CRDT
 import A2Keyspace
@@ -5,7 +6,6 @@ import A2Options
 import A2RESP
 import A2RESPClient
 import A2Storage
-/// `a2 inspect key` and `snapshot`: the full state of a key on disk or on a node, or of all keys in a snapshot.
 import A2ToolSupport
 
 public enum KeyVerb {

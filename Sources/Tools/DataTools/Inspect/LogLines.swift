@@ -1,9 +1,9 @@
+/// Formats log entries as text and as JSON.
 import A2Backlog
 import A2Base
 import A2CRDT
 import A2Keyspace
 import A2PeerWire
-/// Formats log entries as text and as JSON.
 import A2ToolSupport
 
 /// Selects log entries.

@@ -1,3 +1,4 @@
+/// `a2 inspect log`: prints every readable log entry; `--fix` truncates a torn tail.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -6,7 +7,6 @@ import A2OS
 import A2Options
 import A2PeerWire
 import A2Storage
-/// `a2 inspect log`: prints every readable log entry; `--fix` truncates a torn tail.
 import A2ToolSupport
 
 public enum LogVerb {

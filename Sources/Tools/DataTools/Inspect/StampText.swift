@@ -1,6 +1,6 @@
+/// Formats and parses stamps, version vectors and amounts.
 import A2Base
 import A2CRDT
-/// Formats and parses stamps, version vectors and amounts.
 import A2ToolSupport
 
 public enum StampText {

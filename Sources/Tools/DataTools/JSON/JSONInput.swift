@@ -1,6 +1,6 @@
-import A2Base
 /// Reads the output of `JSONWriter` one value at a time: lines, or the elements of one array. Only the current value is
 /// in memory.
+import A2Base
 import A2ToolSupport
 
 struct JSONInput {

@@ -1,6 +1,6 @@
+/// Lifetime marks as JSON and as text, and back from JSON.
 import A2Base
 import A2CRDT
-/// Lifetime marks as JSON and as text, and back from JSON.
 import A2ToolSupport
 
 extension LifetimeMark.Flags {

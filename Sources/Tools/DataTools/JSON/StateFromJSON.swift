@@ -1,7 +1,7 @@
+/// Parses the output of `StateJSON`. `StateReader` validates the result, so a node will accept it.
 import A2Base
 import A2CRDT
 import A2Keyspace
-/// Parses the output of `StateJSON`. `StateReader` validates the result, so a node will accept it.
 import A2ToolSupport
 
 /// Assembles a partition's state from its objects.

@@ -1,9 +1,9 @@
+/// A partition's state as JSON objects: one for its head and one per slice and key. Converting back gives identical
+/// bytes.
 import A2Base
 import A2CRDT
 import A2Keyspace
 import A2NodeState
-/// A partition's state as JSON objects: one for its head and one per slice and key. Converting back gives identical
-/// bytes.
 import A2ToolSupport
 
 /// Writes the objects of one state after the other; `line` is called with each.

@@ -1,3 +1,4 @@
+/// `a2 snapshot import-rdb`: imports a Redis dump file or a running server into a snapshot or a node.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -8,7 +9,6 @@ import A2Options
 import A2RDB
 import A2RESPClient
 import A2Storage
-/// `a2 snapshot import-rdb`: imports a Redis dump file or a running server into a snapshot or a node.
 import A2ToolSupport
 
 /// A key being imported.

@@ -1,3 +1,7 @@
+/// A snapshot of imported data, with all keys written at one time by one replica that no other node knows yet.
+///
+/// A dump is unordered, while a snapshot is ordered by partition. A file is read in several passes, each for as many
+/// partitions as fit a memory bound, so any size works. Input that can be read only once is held in memory.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -7,10 +11,6 @@ import A2NodeState
 import A2OS
 import A2Options
 import A2Storage
-/// A snapshot of imported data, with all keys written at one time by one replica that no other node knows yet.
-///
-/// A dump is unordered, while a snapshot is ordered by partition. A file is read in several passes, each for as many
-/// partitions as fit a memory bound, so any size works. Input that can be read only once is held in memory.
 import A2ToolSupport
 
 struct ImportedSnapshot {

@@ -1,10 +1,10 @@
+/// Writing a dump that Redis loads: keys of all types with their deadlines, and libraries of functions.
 import A2Base
 import A2CRDT
 import A2Commands
 import A2NodeState
 import A2Options
 import A2RDB
-/// Writing a dump that Redis loads: keys of all types with their deadlines, and libraries of functions.
 import A2ToolSupport
 
 final class RDBWriter {

@@ -1,3 +1,5 @@
+/// `import-rdb --check`: what a running Redis uses that a2 lacks, and how much memory a2 needs for its keys. It writes
+/// nothing. Commands come from the server's statistics, and types from a sample of its keys.
 import A2Base
 import A2Commands
 import A2Migration
@@ -5,8 +7,6 @@ import A2NodeState
 import A2Options
 import A2RESP
 import A2RESPClient
-/// `import-rdb --check`: what a running Redis uses that a2 lacks, and how much memory a2 needs for its keys. It writes
-/// nothing. Commands come from the server's statistics, and types from a sample of its keys.
 import A2ToolSupport
 
 public struct SourceCheck {

@@ -1,8 +1,8 @@
+/// The expiry horizons of a state's collections. A collection's lifetime marks may follow its elements, so finding them
+/// takes a separate pass.
 import A2Base
 import A2CRDT
 import A2Keyspace
-/// The expiry horizons of a state's collections. A collection's lifetime marks may follow its elements, so finding them
-/// takes a separate pass.
 import A2ToolSupport
 
 struct CollectionHorizons {

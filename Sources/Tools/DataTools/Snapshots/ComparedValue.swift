@@ -1,7 +1,7 @@
+/// A key reduced to what a2 and Redis must agree on, whatever the encoding or the order in which each stores it.
 import A2Base
 import A2CRDT
 import A2RDB
-/// A key reduced to what a2 and Redis must agree on, whatever the encoding or the order in which each stores it.
 import A2ToolSupport
 
 public struct ComparedValue: Equatable {

@@ -1,3 +1,5 @@
+/// `a2 snapshot diff`: two snapshots, data directories or running nodes, key by key. Only one partition of each is in
+/// memory at a time. `ValueDiff` takes over if one side is Redis.
 import A2Base
 import A2CRDT
 import A2Consensus
@@ -5,8 +7,6 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
-/// `a2 snapshot diff`: two snapshots, data directories or running nodes, key by key. Only one partition of each is in
-/// memory at a time. `ValueDiff` takes over if one side is Redis.
 import A2ToolSupport
 
 public enum DiffVerb {

@@ -1,3 +1,5 @@
+/// A data directory as a snapshot: its newest snapshot plus the later log, replayed as at startup. The directory is not
+/// changed, and no node may be running on it.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -8,8 +10,6 @@ import A2OS
 import A2Options
 import A2PeerWire
 import A2Storage
-/// A data directory as a snapshot: its newest snapshot plus the later log, replayed as at startup. The directory is not
-/// changed, and no node may be running on it.
 import A2ToolSupport
 
 final class DirectorySnapshot: SnapshotSource {

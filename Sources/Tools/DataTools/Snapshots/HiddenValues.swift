@@ -1,6 +1,6 @@
+/// Values of a state that no reader sees, because their key holds a later value of another type.
 import A2Base
 import A2CRDT
-/// Values of a state that no reader sees, because their key holds a later value of another type.
 import A2ToolSupport
 
 extension VisibleKeys {

@@ -1,3 +1,4 @@
+/// The folder of one strong keyspace as a snapshot of ordinary keys, such as a folder that a recovery has set aside.
 import A2Base
 import A2Execution
 import A2Keyspace
@@ -5,7 +6,6 @@ import A2NodeState
 import A2OS
 import A2PeerWire
 import A2Storage
-/// The folder of one strong keyspace as a snapshot of ordinary keys, such as a folder that a recovery has set aside.
 import A2ToolSupport
 
 struct KeyspaceFolderSnapshot: SnapshotSource {

@@ -1,3 +1,5 @@
+/// A running node as a snapshot, fetched partition by partition over its client port. For a spread cluster it is
+/// either that node's part, or all data, which it then fetches from the holders.
 import A2Base
 import A2Execution
 import A2Keyspace
@@ -8,8 +10,6 @@ import A2PeerWire
 import A2RESP
 import A2RESPClient
 import A2Storage
-/// A running node as a snapshot, fetched partition by partition over its client port. For a spread cluster it is
-/// either that node's part, or all data, which it then fetches from the holders.
 import A2ToolSupport
 
 final class NodeSnapshot: SnapshotSource {

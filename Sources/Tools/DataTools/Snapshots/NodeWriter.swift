@@ -1,9 +1,9 @@
+/// Writes keys to a running node or Redis as a client. The node gives them new stamps, so they win over everything it
+/// has seen, including an accidental FLUSHALL.
 import A2Base
 import A2CRDT
 import A2RESP
 import A2RESPClient
-/// Writes keys to a running node or Redis as a client. The node gives them new stamps, so they win over everything it
-/// has seen, including an accidental FLUSHALL.
 import A2ToolSupport
 
 final class NodeWriter {

@@ -1,5 +1,5 @@
-import A2Base
 /// A snapshot of a node that holds only some partitions. No verb takes it for all data unless --partial says so.
+import A2Base
 import A2Execution
 import A2Keyspace
 import A2Options

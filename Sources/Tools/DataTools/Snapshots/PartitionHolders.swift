@@ -1,9 +1,9 @@
+/// Reads each partition of a spread cluster from its home, or from another holder if that fails.
 import A2Base
 import A2OS
 import A2Options
 import A2RESP
 import A2RESPClient
-/// Reads each partition of a spread cluster from its home, or from another holder if that fails.
 import A2ToolSupport
 
 final class PartitionHolders {

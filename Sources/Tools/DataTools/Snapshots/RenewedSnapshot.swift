@@ -1,3 +1,7 @@
+/// A snapshot with all stamps replaced, as if one node had written everything now.
+///
+/// For a cluster whose stamps are ahead of its wall clocks. A hybrid clock never goes back before a stamp it has
+/// observed, and passes it on to peers, so the only remedy is a directory with no old stamps.
 import A2Base
 import A2CRDT
 import A2Execution
@@ -5,10 +9,6 @@ import A2Keyspace
 import A2OS
 import A2Options
 import A2Storage
-/// A snapshot with all stamps replaced, as if one node had written everything now.
-///
-/// For a cluster whose stamps are ahead of its wall clocks. A hybrid clock never goes back before a stamp it has
-/// observed, and passes it on to peers, so the only remedy is a directory with no old stamps.
 import A2ToolSupport
 
 struct RenewedSnapshot: SnapshotSource {

@@ -1,3 +1,8 @@
+/// `a2 snapshot restore`: restores a snapshot into a data directory or a running node.
+///
+/// A node restored from an old snapshot as the same replica would reuse stamps, and its peers would silently drop those
+/// writes. So it gets a new incarnation and the next generation, and its identity records an unclean shutdown, which
+/// makes it first recover its own writes from peers.
 import A2Base
 import A2Execution
 import A2Keyspace
@@ -7,11 +12,6 @@ import A2OS
 import A2Options
 import A2RESPClient
 import A2Storage
-/// `a2 snapshot restore`: restores a snapshot into a data directory or a running node.
-///
-/// A node restored from an old snapshot as the same replica would reuse stamps, and its peers would silently drop those
-/// writes. So it gets a new incarnation and the next generation, and its identity records an unclean shutdown, which
-/// makes it first recover its own writes from peers.
 import A2ToolSupport
 
 public enum RestoreVerb {

@@ -1,10 +1,10 @@
+/// `a2 snapshot save`, `convert` and `export-rdb`: the verbs that copy a snapshot to a file.
 import A2Base
 import A2CRDT
 import A2Keyspace
 import A2OS
 import A2Options
 import A2Storage
-/// `a2 snapshot save`, `convert` and `export-rdb`: the verbs that copy a snapshot to a file.
 import A2ToolSupport
 
 extension Tool {

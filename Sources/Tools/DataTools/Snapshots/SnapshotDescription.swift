@@ -1,9 +1,9 @@
+/// A snapshot's metadata, in any format.
 import A2Base
 import A2Execution
 import A2Keyspace
 import A2PeerWire
 import A2Storage
-/// A snapshot's metadata, in any format.
 import A2ToolSupport
 
 public struct SnapshotDescription: Equatable {

@@ -1,7 +1,7 @@
+/// Snapshot files in a node's binary format, and format detection.
 import A2Base
 import A2OS
 import A2Storage
-/// Snapshot files in a node's binary format, and format detection.
 import A2ToolSupport
 
 struct BinarySnapshot: SnapshotSource {

@@ -1,8 +1,8 @@
+/// Snapshots as JSON: one object per line, or one array of the same objects. The first is the header and the last the
+/// footer, with the partitions in between. Converting back gives an identical file.
 import A2Base
 import A2Keyspace
 import A2Storage
-/// Snapshots as JSON: one object per line, or one array of the same objects. The first is the header and the last the
-/// footer, with the partitions in between. Converting back gives an identical file.
 import A2ToolSupport
 
 final class TextTarget: SnapshotTarget {

@@ -1,9 +1,9 @@
+/// `a2 snapshot status` and `verify`: print a snapshot's metadata and check it.
 import A2Base
 import A2CRDT
 import A2Keyspace
 import A2OS
 import A2Options
-/// `a2 snapshot status` and `verify`: print a snapshot's metadata and check it.
 import A2PeerWire
 import A2Storage
 import A2ToolSupport

@@ -1,3 +1,7 @@
+/// The keys of strong keyspaces in a snapshot.
+///
+/// Each key is stored with its hash partition, in a slice after the CRDT keys. So every tool that reads a snapshot
+/// sees them as ordinary keys. Only a restore into a data directory separates them again, by the catalog.
 import A2Base
 import A2CRDT
 import A2Consensus
@@ -7,10 +11,6 @@ import A2NodeState
 import A2OS
 import A2Storage
 import A2Strong
-/// The keys of strong keyspaces in a snapshot.
-///
-/// Each key is stored with its hash partition, in a slice after the CRDT keys. So every tool that reads a snapshot
-/// sees them as ordinary keys. Only a restore into a data directory separates them again, by the catalog.
 import A2ToolSupport
 
 struct OpenKeyspace: Equatable {

@@ -1,3 +1,4 @@
+/// `a2 snapshot diff` with Redis as one side. It keeps a fingerprint of each key of the first side in memory.
 import A2Base
 import A2CRDT
 import A2Keyspace
@@ -7,7 +8,6 @@ import A2OS
 import A2Options
 import A2RESPClient
 import A2Storage
-/// `a2 snapshot diff` with Redis as one side. It keeps a fingerprint of each key of the first side in memory.
 import A2ToolSupport
 
 public enum ComparedSide {

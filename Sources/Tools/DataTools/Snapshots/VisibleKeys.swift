@@ -1,3 +1,4 @@
+/// The visible keys of a state, without stamps, for export to other systems.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -6,7 +7,6 @@ import A2NodeState
 import A2RDB
 import A2RESPClient
 import A2Storage
-/// The visible keys of a state, without stamps, for export to other systems.
 import A2ToolSupport
 
 struct VisibleKey {
