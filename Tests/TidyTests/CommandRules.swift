@@ -165,7 +165,7 @@ enum CommandRules {
     /// other in one literal or in neighbouring arguments. Of a transcript, the first two words of each request count.
     static func testedNames(in files: [SourceFile]) -> Set<String> {
         var names: Set<String> = []
-        for file in files where file.target == "Transcripts" && file.path.hasSuffix(".txt") {
+        for file in files where file.path.hasPrefix("Tests/Transcripts/") && file.path.hasSuffix(".txt") {
             for line in file.lines where !line.hasPrefix("#") {
                 let words = line.split(separator: " ").prefix { $0 != "=>" }.prefix(2).map { $0.uppercased() }
                 names.formUnion(words.prefix(1) + [words.joined(separator: " ")])

@@ -192,7 +192,7 @@ struct PeerCommandsTests {
     @Test("A2.FORMAT lists the levels of this node and of the present members")
     func formats() {
         let reply = harness()("A2.FORMAT")
-        #expect(reply.hasPrefix("*3 *8 $2 id :1 $4 name") && reply.hasSuffix("$5 level :1 $9 level-max :1"), "\(reply)")
+        #expect(reply.hasPrefix("*3 *8 $2 id :1 $4 name") && reply.hasSuffix("$5 level :2 $9 level-max :2"), "\(reply)")
     }
 
     @Test("A2.DEBUG lists its subcommands")

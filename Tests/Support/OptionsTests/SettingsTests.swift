@@ -157,7 +157,8 @@ import Testing
         ])
         #expect(changed.options == [.maxmemory, .logLevel, .clientOutputBufferLimit])
         let shown = changed.settings.parameters {
-            ["maxmemory", "save"].contains($0) || $0.hasPrefix("log") && $0 != "log-segment-bytes"
+            ["maxmemory", "save"].contains($0)
+                || $0.hasPrefix("log") && !["log-segment-bytes", "login-timeout"].contains($0)
         }
         #expect(
             shown.map { "\($0.name)=\($0.value)" } == [
