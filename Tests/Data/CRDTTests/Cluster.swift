@@ -213,7 +213,7 @@ struct TestNode {
             let before = state
             if faults.forgetsSurvivors { state = state.living(at: cut.unixMilliseconds) }
             state.settle(cut)
-            // The Engine keeps what is plain in its own form, which remembers less.
+            // The keyspace keeps what is plain in its own form, which remembers less.
             if let (value, dot, deadline) = state.compact {
                 state = KeyState(value: value, stamp: dot, deadline: deadline, isSettled: dot <= cut)
             }

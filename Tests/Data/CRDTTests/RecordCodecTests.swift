@@ -205,7 +205,7 @@ private struct Generator {
         }
     }
 
-    @Test("The Engine's shapes are what composing gives")
+    @Test("The keyspace's shapes are what composing gives")
     func fastPaths() {
         func plain(_ body: (inout PlainRecord) -> Void) -> Delta? {
             var record = PlainRecord(CellPlace(database: 2, key: ByteView("key")))

@@ -19,7 +19,7 @@
 ///     deadline = varint, 0 for none, else Unix milliseconds + 1
 ///     amount   = 0 and a zigzag integer, or 1 and sixteen bytes of 10⁻¹⁷ units
 ///
-/// Most records are a `PlainRecord`, or of a few other shapes that the Engine writes without building a `Delta`.
+/// Most records are a `PlainRecord`, or of a few other shapes that the keyspace writes without building a `Delta`.
 import A2Base
 
 public enum Record: Equatable, Sendable {

@@ -1,4 +1,4 @@
-/// Builds key states from their parts, for tools that parse them from text and for the Engine's compact forms.
+/// Builds key states from their parts, for tools that parse them from text and for the keyspace's compact forms.
 ///
 /// Nothing is validated here. To validate untrusted parts, encode the state and decode it again.
 import A2Base
@@ -25,7 +25,7 @@ extension Cell {
 }
 
 extension KeyState {
-    /// From the Engine's compact counter. Runs and resets in any order.
+    /// From the keyspace's compact counter. Runs and resets in any order.
     public init(
         modified: Stamp, base: CellBase?, runs: [Run] = [], resets: [Reset] = [], settledSum: Amount? = nil,
         lifetime: Lifetime = Lifetime()

@@ -13,7 +13,7 @@ public struct KeyState: Equatable, Sendable {
     /// An absent key.
     public init() { modified = .zero }
 
-    /// From the Engine's compact form. `isSettled`: the stamp is not above the receiver's settle cut.
+    /// From the keyspace's compact form. `isSettled`: the stamp is not above the receiver's settle cut.
     public init(value: [UInt8], stamp: Stamp, deadline: Int64?, isSettled: Bool) {
         modified = stamp
         cell.bases = [CellBase(dot: stamp, value: value, deadline: deadline, isSettled: isSettled)]

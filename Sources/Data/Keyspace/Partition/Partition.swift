@@ -2,7 +2,7 @@
 /// context.
 ///
 /// A partition is the unit of locking. Callers hold the lock; nothing here deals with threads. A write takes a stamp
-/// from the clock, is applied, and leaves its record in the execution context. After the command, Core encodes the
+/// from the clock, is applied, and leaves its record in the execution context. After the command, the executor encodes the
 /// records as a frame, the unit of logging and replication, and closes the draft.
 import A2Base
 import A2CIntrinsics
@@ -14,7 +14,7 @@ public struct Partition: ~Copyable {
     /// One per logical database.
     let tables: UnsafeMutablePointer<Table>
     public let databaseCount: Int
-    /// Whether clients are blocked on, or tracking, keys of this partition. Core maintains both.
+    /// Whether clients are blocked on, or tracking, keys of this partition. The executor maintains both.
     public var hasWaiters = false
     public var hasTrackers = false
     public var phase = HoldingPhase.confirmed

@@ -67,7 +67,7 @@ extension Executor {
         return effect
     }
 
-    /// Runs an admitted command, and carries out those of its effects that Core can handle.
+    /// Runs an admitted command, and carries out those of its effects that the executor can handle.
     public mutating func run(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
