@@ -22,7 +22,7 @@ let modules: [Module] = [
 
     .swift("Data/CRDT", .pure, .hot, uses: ["Base"]),
     .swift("Protocols/RESP", .pure, .hot, uses: ["Base"]),
-    .swift("Protocols/RDB", .pure, .warm, uses: ["CRDT", "CLZF"]),
+    .swift("Protocols/RDB", .pure, .warm, uses: ["CRDT", "CLZF"], isOptimizedInTests: false),
     .swift("Protocols/PeerWire", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Protocols/GRPC", .system, .hot, uses: ["RESP", "CHTTP2"]),
     .swift("Protocols/RESPClient", .system, .warm, uses: ["RESP", "Options", "TLS"]),
@@ -36,12 +36,13 @@ let modules: [Module] = [
     .swift(
         "Node/NodeState", .pure, .hot,
         uses: ["Keyspace", "Backlog", "Membership", "Consensus", "RESP", "RDB", "Options", "CIntrinsics"]),
-    .swift("Node/Commands", .pure, .hot, uses: ["NodeState", "CIntrinsics", "CLua", "CXXHash"]),
+    .swift(
+        "Node/Commands", .pure, .hot, uses: ["NodeState", "CIntrinsics", "CLua", "CXXHash"], isOptimizedInTests: false),
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 
     .swift("Cluster/Replication", .pure, .hot, uses: ["Execution"]),
-    .swift("Cluster/Strong", .pure, .hot, uses: ["Execution"]),
-    .swift("Cluster/Remote", .pure, .hot, uses: ["Strong"]),
+    .swift("Cluster/Strong", .pure, .hot, uses: ["Execution"], isOptimizedInTests: false),
+    .swift("Cluster/Remote", .pure, .hot, uses: ["Strong"], isOptimizedInTests: false),
 
     .swift("Server/Migration", .system, .warm, uses: ["Execution", "RESPClient"]),
     .swift("Server/Server", .system, .hot, uses: ["Replication", "Remote", "Storage", "Migration", "GRPC", "CYAML"]),
@@ -67,7 +68,7 @@ let modules: [Module] = [
     .tests("Protocols/RDBTests", uses: ["RDB", "TestSupport"]),
     .tests("Protocols/GRPCTests", uses: ["GRPC", "TestSupport"]),
     .tests("Protocols/RESPClientTests", uses: ["RESPClient", "TestSupport"]),
-    .tests("Data/CRDTTests", uses: ["CRDT", "TestSupport"], isOptimized: true),
+    .tests("Data/CRDTTests", uses: ["CRDT", "TestSupport"], isOptimizedInTests: true),
     .tests("Data/KeyspaceTests", uses: ["Keyspace", "TestSupport"]),
     .tests("Data/StorageTests", uses: ["Simulator", "TestSupport", "CIntrinsics"]),
     .tests("Node/CommandsTests", uses: ["Replication", "Remote", "TestSupport"]),
@@ -131,10 +132,12 @@ struct Module {
         Module(path: "Sources/" + path, kind: .c(libraries: links), uses: uses)
     }
 
-    static func swift(_ path: String, _ layer: Layer, _ heat: Heat, uses: [String]) -> Module {
+    static func swift(_ path: String, _ layer: Layer, _ heat: Heat, uses: [String], isOptimizedInTests: Bool? = nil)
+        -> Module
+    {
         Module(
             path: "Sources/" + path, kind: .library(heat), uses: uses,
-            isOptimizedInTests: layer == .pure && heat != .cold)
+            isOptimizedInTests: isOptimizedInTests ?? (layer == .pure && heat != .cold))
     }
 
     static func executable(_ path: String, uses: [String]) -> Module {
@@ -145,8 +148,11 @@ struct Module {
         Module(path: "Tests/" + path, kind: .library(.cold), uses: uses, isOptimizedInTests: true)
     }
 
-    static func tests(_ path: String, uses: [String], excludes: [String] = [], isOptimized: Bool = false) -> Module {
-        Module(path: "Tests/" + path, kind: .tests(excluded: excludes), uses: uses, isOptimizedInTests: isOptimized)
+    static func tests(_ path: String, uses: [String], excludes: [String] = [], isOptimizedInTests: Bool = false)
+        -> Module
+    {
+        Module(
+            path: "Tests/" + path, kind: .tests(excluded: excludes), uses: uses, isOptimizedInTests: isOptimizedInTests)
     }
 
     var name: String { String(path.split(separator: "/").last ?? "") }
