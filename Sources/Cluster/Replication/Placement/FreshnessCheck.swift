@@ -27,6 +27,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private let replicator: Replicator<Locking>
     private var questions: [Replica: Question] = [:]
     private var caughtUpWith: Set<Replica> = []
+    /// The members that this node lost while it was on the smaller side of a network partition.
+    private var separatedFrom: Set<Replica> = []
     /// Quorum rounds use the same messages, and count from 1.
     private var lastRound: UInt64 = 1 << 62
     private var nextReviewMilliseconds = Int64.min
@@ -41,10 +43,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
 
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
-        case .wasAbsent where network.holdings.isSpread:
-            if !isBehind { network.counters.freshness = .behindSinceAbsence }
-            questions = [:]
-            caughtUpWith = []
+        case .wasAbsent where network.holdings.isSpread: fallBehind()
+        case .linkClosed(_, wasCurrent: true), .peerDied: noteSeparation()
         case .versionsAnswered(let answer, let link):
             guard let peer = link.peer?.replica, questions[peer]?.round == answer.round else { return }
             questions[peer]?.leads = answer.copies.map(\.contents)
@@ -52,11 +52,38 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
+    private func fallBehind() {
+        if !isBehind { network.counters.freshness = .behindSinceAbsence }
+        questions = [:]
+        caughtUpWith = []
+        network.notify(.statusChanged)
+    }
+
+    private func noteSeparation() {
+        guard network.holdings.isSpread else { return }
+        let others = network.members.present.filter { $0.replica.node != replica.node }
+        func isLinked(_ member: MemberEntry) -> Bool { network.downstream(from: member.replica) != nil }
+        let side = Seniority.Side(
+            region: others.filter { $0.region == settings.region }.map(isLinked),
+            elsewhere: others.filter { $0.region != settings.region }.map(isLinked))
+        if side == .smaller { separatedFrom = Set(others.filter { !isLinked($0) }.map(\.replica)) }
+    }
+
+    /// The larger side has served most clients. A peer that returns behind was stopped, and has served none.
+    private func noteReunion() {
+        for peer in separatedFrom.sorted() {
+            guard let holding = network.downstream(from: peer)?.receiving.question.theirs else { continue }
+            separatedFrom.remove(peer)
+            if !holding.isBehind { fallBehind() }
+        }
+    }
+
     func tick(_ now: Moment) {
+        if !separatedFrom.isEmpty { noteReunion() }
         guard isBehind, network.formation.isMember, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
         nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
         guard network.holdings.isSpread else { return network.counters.freshness = .current }
-        let awaited = awaitedHolders.filter { !caughtUpWith.contains($0.replica) }
+        let awaited = awaitedHolders(now).filter { !caughtUpWith.contains($0.replica) }
         for holder in awaited { compare(holder.partitions, with: holder.replica, now) }
         guard awaited.allSatisfy({ caughtUpWith.contains($0.replica) }) else { return }
         network.counters.freshness = .current
@@ -64,10 +91,13 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     }
 
     /// The members of this region that are not dead, and those of other regions for the partitions that none of these has.
-    private var awaitedHolders: [(replica: Replica, partitions: PartitionSet)] {
-        let others = network.members.present.filter {
-            $0.replica.node != replica.node && network.detector.condition(of: $0.replica) != .dead
+    private func awaitedHolders(_ now: Moment) -> [(replica: Replica, partitions: PartitionSet)] {
+        // The detector revives a peer only at its next tick, which may come after the peer's first messages.
+        func isDead(_ peer: Replica) -> Bool {
+            network.detector.condition(of: peer) == .dead
+                && network.detector.silentMilliseconds(of: peer, now) ?? .max > lagMillisecondsMax
         }
+        let others = network.members.present.filter { $0.replica.node != replica.node && !isDead($0.replica) }
         func served(by member: MemberEntry) -> PartitionSet { network.holdings[member.replica]?.takingClients ?? .all }
         let own = network.holdings.own.takingClients
         let onlyHere = others.filter { $0.region == settings.region }.reduce(own) { $0.subtracting(served(by: $1)) }
