@@ -86,6 +86,7 @@ struct PlacementReport {
         let counts: KeyValuePairs<String, Int> = [
             "a2_spread": isSpread ? 1 : 0, "a2_copies": copies, "a2_weight": Int(own.options.weight),
             "a2_draining": cluster.isDraining ? 1 : 0, "a2_plan_pending": isSpread && cluster.isPlanPending ? 1 : 0,
+            "a2_catching_up": isSpread && cluster.freshness != .current ? 1 : 0,
             "a2_partitions_planned": partitions.count { planned($0).contains(own.id) },
             "a2_partitions_home": partitions.count { home($0) == own.id },
             "a2_partitions_short": isSpread ? partitions.count { liveCopies($0) < copies } : 0,

@@ -121,6 +121,10 @@ struct ClusterHealth {
         } else if member.info?["a2_plan_pending"] == "1" {
             found.append(Problem(node: name, text: "\(name) is about to follow a new plan for the partitions."))
         }
+        if member.info?["a2_catching_up"] == "1" {
+            found.append(
+                Problem(node: name, text: "\(name) is fetching the writes that it missed, and is no home yet."))
+        }
         found += member.keyspacesWithoutQuorum.map {
             Problem(
                 node: name, text: "\(name) reaches no quorum of the strong keyspace \($0).",
@@ -133,9 +137,11 @@ struct ClusterHealth {
                     node: name, text: "\(name) has answered neither peers nor clients\(survey.silence(of: member)).",
                     next: "start it. If its machine or disk is lost: a2 cluster replace \(name)"))
         case .isolated:
+            let reason = member.peers.compactMap(\.reason).first.map { " (\($0))" } ?? ""
             found.append(
                 Problem(
-                    node: name, text: "\(name) is running but reaches no peer. It has \(survey.exposure(of: member)).",
+                    node: name,
+                    text: "\(name) is running but reaches no peer\(reason). It has \(survey.exposure(of: member)).",
                     next: "repair the network, and do not remove the node. See: a2 help partition"))
         case .joining: found.append(Problem(node: name, text: "\(name) is joining: not every member counts it yet."))
         case .up, .loading, .readOnly: break
