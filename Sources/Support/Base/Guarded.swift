@@ -18,6 +18,12 @@ public struct Guarded<Value: ~Copyable>: ~Copyable, Sendable {
     public borrowing func withLock<Result: ~Copyable, Failure: Error>(
         _ body: (inout sending Value) throws(Failure) -> sending Result
     ) throws(Failure) -> sending Result {
+        #if DEBUG
+            let simulation = SimulationHooks.current
+            let address = withUnsafePointer(to: mutex) { UnsafeRawPointer($0) }
+            simulation?.enter(lock: address)
+            defer { simulation?.leave(lock: address) }
+        #endif
         #if A2_THREAD_SANITIZER
             let token = token
             return try mutex.withLock { value throws(Failure) in

@@ -12,7 +12,7 @@ public struct Descriptor: ~Copyable {
         self.number = number
     }
 
-    deinit { _ = a2_close(number) }
+    deinit { _ = simulated?.close(number) ?? a2_close(number) }
 
     /// Releases ownership without closing the descriptor.
     public consuming func release() -> Int32 {
@@ -42,16 +42,22 @@ public enum Files {
     public static func open(
         _ path: String, for mode: Mode, permissions: UInt32 = 0o644
     ) throws(SystemError) -> Descriptor {
-        Descriptor(owning: try check(a2_open(path, mode.how, permissions), "open \(path)"))
+        Descriptor(
+            owning: try check(
+                simulated?.open(path, for: mode == .append ? .writingOrCreating : .replacing)
+                    ?? a2_open(path, mode.how, permissions), "open \(path)"))
     }
 
     public static func read(_ path: String) throws(SystemError) -> [UInt8] {
-        let opened = try check(a2_open(path, Int32(A2_OPEN_READ), 0), "read \(path)")
+        let opened = try check(
+            simulated?.open(path, for: .reading) ?? a2_open(path, Int32(A2_OPEN_READ), 0), "read \(path)")
         let file = Descriptor(owning: opened)
         var contents = ByteBuffer(capacity: 4096)
         while true {
             contents.reserve(4096)
-            let count = a2_read(file.number, contents.writable, contents.writableCount)
+            let count =
+                simulated?.read(file.number, at: contents.count, into: contents.writable, count: contents.writableCount)
+                ?? a2_read(file.number, contents.writable, contents.writableCount)
             try check(Int32(clamping: count), "read \(path)")
             if count == 0 { return contents.array }
             contents.commit(count)
@@ -76,15 +82,18 @@ public enum Files {
         _ = RawFile.remove(beside)
         let file = try open(beside, for: .replace, permissions: permissions)
         try write(contents, to: file.number, named: beside)
-        try check(a2_sync(file.number), "sync \(beside)")
-        try check(a2_rename(beside, path), "rename \(beside) to \(path)")
+        try check(simulated?.sync(file.number) ?? a2_sync(file.number), "sync \(beside)")
+        try check(RawFile.rename(beside, to: path), "rename \(beside) to \(path)")
     }
 
     /// Writes all of `contents`, retrying after short writes.
     public static func write(_ contents: [UInt8], to descriptor: Int32, named name: String) throws(SystemError) {
         var written = 0
         while written < contents.count {
-            let count = contents.withView { a2_write(descriptor, $0.start + written, $0.count - written) }
+            let count = contents.withView {
+                simulated?.write(descriptor, $0.dropFirst(written), at: nil)
+                    ?? a2_write(descriptor, $0.start + written, $0.count - written)
+            }
             try check(Int32(clamping: count), "write \(name)")
             written += count
         }

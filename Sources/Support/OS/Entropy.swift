@@ -4,7 +4,8 @@ import A2CLinux
 public enum Entropy {
     /// Traps on failure, because a predictable seed or identity would be worse.
     public static func bytes(_ count: Int) -> [UInt8] {
-        [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
+        if let simulated { return simulated.randomBytes(count) }
+        return [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
             if let base = buffer.baseAddress {
                 let result = a2_random(base, count)
                 precondition(result == 0, "getrandom failed with errno \(-result)")

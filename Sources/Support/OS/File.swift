@@ -19,12 +19,12 @@ public enum RawFile {
     }
 
     public static func open(_ path: String, for opening: Opening, permissions: UInt32) -> Int32 {
-        a2_file_open(path, opening.rawValue, permissions)
+        simulated?.open(path, for: opening) ?? a2_file_open(path, opening.rawValue, permissions)
     }
 
-    public static func close(_ file: Int32) { _ = a2_close(file) }
+    public static func close(_ file: Int32) { _ = simulated?.close(file) ?? a2_close(file) }
 
-    public static func length(_ file: Int32) -> Int { Int(a2_file_length(file)) }
+    public static func length(_ file: Int32) -> Int { simulated?.length(file) ?? Int(a2_file_length(file)) }
 
     /// Identifies the file by inode and creation time, so a copy differs. 0 if unknown.
     public static func home(_ file: Int32) -> UInt64 { a2_file_home(file) }
@@ -33,38 +33,49 @@ public enum RawFile {
     public static func read(
         _ file: Int32, at offset: Int, into bytes: UnsafeMutablePointer<UInt8>, count: Int
     ) -> Int {
-        a2_read_at(file, bytes, count, Int64(offset))
+        simulated?.read(file, at: offset, into: bytes, count: count) ?? a2_read_at(file, bytes, count, Int64(offset))
     }
 
     /// Bytes written, which may be fewer than asked.
     public static func write(_ file: Int32, _ bytes: ByteView, at offset: Int) -> Int {
-        a2_write_at(file, bytes.start, bytes.count, Int64(offset))
+        simulated?.write(file, bytes, at: offset) ?? a2_write_at(file, bytes.start, bytes.count, Int64(offset))
     }
 
     /// Allocates disk space for the first `length` bytes; new bytes read as zero.
-    public static func allocate(_ file: Int32, length: Int) -> Int32 { a2_file_allocate(file, Int64(length)) }
+    public static func allocate(_ file: Int32, length: Int) -> Int32 {
+        simulated?.resize(file, to: length, mayShrink: false) ?? a2_file_allocate(file, Int64(length))
+    }
 
-    public static func truncate(_ file: Int32, to length: Int) -> Int32 { a2_file_truncate(file, Int64(length)) }
+    public static func truncate(_ file: Int32, to length: Int) -> Int32 {
+        simulated?.resize(file, to: length, mayShrink: true) ?? a2_file_truncate(file, Int64(length))
+    }
 
-    public static func sync(_ file: Int32) -> Int32 { a2_data_sync(file) }
+    public static func sync(_ file: Int32) -> Int32 { simulated?.sync(file) ?? a2_data_sync(file) }
 
     /// Non-blocking: EWOULDBLOCK if the lock is held.
-    public static func lock(_ file: Int32, exclusively: Bool) -> Int32 { a2_file_lock(file, exclusively ? 1 : 0) }
+    public static func lock(_ file: Int32, exclusively: Bool) -> Int32 {
+        simulated?.lock(file, exclusively: exclusively) ?? a2_file_lock(file, exclusively ? 1 : 0)
+    }
 
     public static func unlock(_ file: Int32) { a2_file_unlock(file) }
 
-    public static func rename(_ old: String, to new: String) -> Int32 { a2_rename(old, new) }
-
-    public static func remove(_ path: String) -> Int32 { a2_remove_file(path) }
-
-    public static func makeDirectory(_ path: String, permissions: UInt32) -> Int32 {
-        a2_make_directory(path, permissions)
+    public static func rename(_ old: String, to new: String) -> Int32 {
+        simulated?.rename(old, to: new) ?? a2_rename(old, new)
     }
 
-    public static func syncDirectory(_ path: String) -> Int32 { a2_sync_directory(path) }
+    public static func remove(_ path: String) -> Int32 { simulated?.remove(path) ?? a2_remove_file(path) }
+
+    public static func makeDirectory(_ path: String, permissions: UInt32) -> Int32 {
+        simulated?.makeDirectory(path) ?? a2_make_directory(path, permissions)
+    }
+
+    public static func syncDirectory(_ path: String) -> Int32 {
+        simulated?.syncDirectory(path) ?? a2_sync_directory(path)
+    }
 
     /// The names in a directory, in no order; nil with the negated errno in `error`.
     public static func list(_ path: String, error: inout Int32) -> [String]? {
+        if let simulated { return simulated.list(path, error: &error) }
         var names: UnsafeMutablePointer<CChar>?
         let count = a2_list_directory(path, &names)
         defer { a2_free_names(names) }
@@ -84,11 +95,12 @@ public enum RawFile {
 
     /// A read-only mapping of the first `length` bytes, to be given to `unmap`; nil with the negated errno in `error`.
     public static func map(_ file: Int32, length: Int, error: inout Int32) -> UnsafePointer<UInt8>? {
-        guard let base = a2_file_map(file, length, &error) else { return nil }
+        guard let base = simulated?.map(file, length: length) ?? a2_file_map(file, length, &error) else { return nil }
         return UnsafePointer(base.assumingMemoryBound(to: UInt8.self))
     }
 
     public static func unmap(_ base: UnsafePointer<UInt8>, length: Int) {
+        simulated?.noteMapping(at: UnsafeMutableRawPointer(mutating: base), bytes: nil)
         _ = a2_unmap(UnsafeMutableRawPointer(mutating: base), length)
     }
 

@@ -78,6 +78,7 @@ public final class HugePages: @unchecked Sendable {
         counts.inUseBytes -= length
         if length > Self.spanBytesMax {
             counts.reservedBytes -= length
+            simulated?.noteMapping(at: base, bytes: nil)
             _ = a2_unmap(base, length)
             return
         }
@@ -160,7 +161,7 @@ public final class HugePages: @unchecked Sendable {
         let next = frontier.nextToPopulate()
         lock.unlock()
         guard let next, let base = UnsafeMutableRawPointer(bitPattern: next) else { return false }
-        return a2_populate(base, Self.hugePageBytes) == 0
+        return simulated != nil || a2_populate(base, Self.hugePageBytes) == 0
     }
 
     /// Whether `populateAhead` has work. Becomes true once per 2 MB, not for every span.
@@ -169,7 +170,9 @@ public final class HugePages: @unchecked Sendable {
     /// Prefaults memory that is already allocated.
     public static func populate(_ base: UnsafeMutableRawPointer, _ bytes: Int) {
         var done = 0
-        while done < bytes, a2_populate(base + done, min(hugePageBytes, bytes - done)) == 0 { done += hugePageBytes }
+        while done < bytes, simulated == nil, a2_populate(base + done, min(hugePageBytes, bytes - done)) == 0 {
+            done += hugePageBytes
+        }
     }
 
     private func addChunk() -> Span {
@@ -179,8 +182,9 @@ public final class HugePages: @unchecked Sendable {
 
     private static func map(_ bytes: Int, alignment: Int) -> UnsafeMutableRawPointer {
         guard let base = a2_map(bytes, alignment) else { fatalError("out of memory: cannot map \(bytes) bytes") }
+        simulated?.noteMapping(at: base, bytes: bytes)
         // Fails on kernels without huge pages, which only costs speed.
-        _ = a2_advise_huge(base, bytes)
+        if simulated == nil { _ = a2_advise_huge(base, bytes) }
         return base
     }
 

@@ -67,7 +67,7 @@ import Synchronization
         public borrowing func handOver() {
             guard word.exchange(Self.free, ordering: .releasing) == Self.contended else { return }
             wakeOne()
-            usleep(50)
+            if let simulated { simulated.sleep(microseconds: 50) } else { usleep(50) }
         }
 
         @inline(never)
@@ -78,13 +78,13 @@ import Synchronization
             }
             // From here on this thread cannot know whether others sleep, so it holds the lock as contended.
             while word.exchange(Self.contended, ordering: .acquiring) != Self.free {
-                withUnsafePointer(to: word) { a2_futex_wait($0, Self.contended) }
+                withUnsafePointer(to: word) { simulated?.sleep(on: $0) ?? a2_futex_wait($0, Self.contended) }
             }
         }
 
         @inline(never)
         private borrowing func wakeOne() {
-            withUnsafePointer(to: word) { a2_futex_wake_one($0) }
+            withUnsafePointer(to: word) { simulated?.wakeOne(on: $0) ?? a2_futex_wake_one($0) }
         }
     }
 #endif

@@ -4,6 +4,7 @@ import Glibc
 public enum MachineFacts {
     /// The space available to this user on the file system of `path`; nil if statvfs fails.
     public static func diskSpace(_ path: String) -> (freeBytes: Int, totalBytes: Int)? {
+        if let simulated { return simulated.diskSpace }
         var facts = statvfs()
         guard statvfs(path, &facts) == 0 else { return nil }
         return (Int(facts.f_bavail) * Int(facts.f_frsize), Int(facts.f_blocks) * Int(facts.f_frsize))
@@ -11,6 +12,7 @@ public enum MachineFacts {
 
     /// As df prints it: blocks that are reserved for other users count as neither used nor free.
     public static func diskUsedPercent(_ path: String) -> Int? {
+        if let (free, total) = simulated?.diskSpace { return 100 - free * 100 / total }
         var facts = statvfs()
         guard statvfs(path, &facts) == 0 else { return nil }
         let used = Int(facts.f_blocks) - Int(facts.f_bfree)
@@ -29,5 +31,11 @@ public enum MachineFacts {
     }
 
     /// For tools that poll. Code that serves clients never sleeps.
-    public static func pause(milliseconds: UInt32) { usleep(milliseconds * 1000) }
+    public static func pause(milliseconds: UInt32) {
+        if let simulated {
+            simulated.sleep(microseconds: Int(milliseconds) * 1000)
+        } else {
+            usleep(milliseconds * 1000)
+        }
+    }
 }

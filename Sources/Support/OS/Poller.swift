@@ -47,7 +47,7 @@ public struct Poller: ~Copyable {
     public let capacity: Int
 
     public init(capacity: Int = 1024) throws(SystemError) {
-        epoll = Descriptor(owning: try check(a2_epoll_create(), "make an epoll"))
+        epoll = Descriptor(owning: try check(simulated?.makePoller() ?? a2_epoll_create(), "make an epoll"))
         self.capacity = capacity
         events = .allocate(byteCount: capacity * Int(A2_EVENT_BYTES), alignment: 16)
     }
@@ -59,26 +59,40 @@ public struct Poller: ~Copyable {
         _ descriptor: Int32, token: UInt64, for interest: Interest = [.read, .write]
     ) throws(SystemError) {
         let flags = interest.rawValue | Self.edgeTriggered
-        try check(a2_epoll_add(epoll.number, descriptor, flags, token), "poll descriptor \(descriptor)")
+        try add(descriptor, PollEvent(token: token, flags: flags))
     }
 
     /// Level-triggered, for listeners, which may leave connections unaccepted.
     public func addLevelTriggered(_ descriptor: Int32, token: UInt64) throws(SystemError) {
         let flags = Interest.read.rawValue
-        try check(a2_epoll_add(epoll.number, descriptor, flags, token), "poll descriptor \(descriptor)")
+        try add(descriptor, PollEvent(token: token, flags: flags))
+    }
+
+    private func add(_ descriptor: Int32, _ interest: PollEvent) throws(SystemError) {
+        let result =
+            simulated?.watch(descriptor, in: epoll.number, for: interest)
+            ?? a2_epoll_add(epoll.number, descriptor, interest.flags, interest.token)
+        try check(result, "poll descriptor \(descriptor)")
     }
 
     public func change(_ descriptor: Int32, token: UInt64, for interest: Interest) throws(SystemError) {
         let flags = interest.rawValue | Self.edgeTriggered
-        try check(a2_epoll_change(epoll.number, descriptor, flags, token), "poll descriptor \(descriptor)")
+        try check(
+            simulated?.watch(descriptor, in: epoll.number, for: PollEvent(token: token, flags: flags))
+                ?? a2_epoll_change(epoll.number, descriptor, flags, token), "poll descriptor \(descriptor)")
     }
 
-    public func remove(_ descriptor: Int32) { _ = a2_epoll_remove(epoll.number, descriptor) }
+    public func remove(_ descriptor: Int32) {
+        _ = simulated?.watch(descriptor, in: epoll.number, for: nil) ?? a2_epoll_remove(epoll.number, descriptor)
+    }
 
     /// Waits for events or the timeout (0 polls, −1 never expires) and returns the number of events. The next wait
     /// overwrites them. A failure is a bug, since we own the epoll instance.
     @inline(__always)
     public func wait(timeoutMilliseconds: Int) -> Int {
+        if let simulated {
+            return wait(on: simulated, nanoseconds: Int64(Int32(clamping: timeoutMilliseconds)) * 1_000_000)
+        }
         let count = a2_epoll_wait(
             epoll.number, events, Int32(truncatingIfNeeded: capacity), Int32(clamping: timeoutMilliseconds))
         precondition(count >= 0, "epoll_wait failed with errno \(-count)")
@@ -88,10 +102,17 @@ public struct Poller: ~Copyable {
     /// The same with microsecond precision, if the thread has called `Thread.keepTimersPrecise`.
     @inline(__always)
     public func wait(timeoutNanoseconds: Int64) -> Int {
+        if let simulated { return wait(on: simulated, nanoseconds: max(timeoutNanoseconds, 0)) }
         let count = a2_epoll_wait_precisely(
             epoll.number, events, Int32(truncatingIfNeeded: capacity), max(timeoutNanoseconds, 0))
         precondition(count >= 0, "epoll_wait failed with errno \(-count)")
         return Int(count)
+    }
+
+    private func wait(on system: any SystemCalls, nanoseconds: Int64) -> Int {
+        let ready = system.wait(in: epoll.number, countMax: capacity, timeoutNanoseconds: nanoseconds)
+        for (index, event) in ready.enumerated() { a2_event_store(events, Int32(index), event.flags, event.token) }
+        return ready.count
     }
 
     @inline(__always)

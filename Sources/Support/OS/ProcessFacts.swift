@@ -8,11 +8,11 @@ public enum ProcessFacts {
         public let systemMicroseconds: Int64
     }
 
-    public static var id: Int32 { getpid() }
+    public static var id: Int32 { simulated == nil ? getpid() : 1 }
 
-    public static var residentBytes: Int { Int(a2_resident_bytes()) }
+    public static var residentBytes: Int { simulated == nil ? Int(a2_resident_bytes()) : 0 }
 
-    public static var physicalMemoryBytes: Int { Int(a2_physical_memory_bytes()) }
+    public static var physicalMemoryBytes: Int { simulated == nil ? Int(a2_physical_memory_bytes()) : 1 << 32 }
 
     /// Physical memory, or the lowest `memory.max` of the process' control group and its ancestors.
     public static var usableMemoryBytes: Int {
@@ -48,12 +48,14 @@ public enum ProcessFacts {
 
     private static func readTimes() -> a2_cpu_times {
         var times = a2_cpu_times()
-        a2_read_cpu_times(&times)
+        if simulated == nil { a2_read_cpu_times(&times) }
         return times
     }
 
     /// Raises the limit of open descriptors to `wanted` or as near as is allowed, and returns it.
-    public static func raiseDescriptorLimit(to wanted: Int) -> Int { Int(a2_raise_descriptor_limit(Int64(wanted))) }
+    public static func raiseDescriptorLimit(to wanted: Int) -> Int {
+        simulated != nil ? wanted : Int(a2_raise_descriptor_limit(Int64(wanted)))
+    }
 
     /// "Linux 6.1.0 x86_64".
     public static var systemName: String {

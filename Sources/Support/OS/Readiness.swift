@@ -35,7 +35,9 @@ public struct Readiness: Sendable {
                 revents: 0)
         }
         // An empty list still waits.
-        let ready = a2_poll(&list, Int32(all.count), Int32(clamping: timeoutMilliseconds))
+        let ready =
+            simulated.map { poll(&list, on: $0, timeoutMilliseconds: timeoutMilliseconds) }
+            ?? a2_poll(&list, Int32(all.count), Int32(clamping: timeoutMilliseconds))
         let ended = Int32(POLLHUP | POLLERR | POLLNVAL)
         for (index, entry) in list.enumerated() {
             let flags = ready > 0 ? Int32(entry.revents) : 0
@@ -45,6 +47,13 @@ public struct Readiness: Sendable {
         if ready == -EINTR { return .interrupted }
         precondition(ready >= 0, "poll failed with errno \(-ready)")
         return ready == 0 ? .timedOut : .ready
+    }
+
+    private static func poll(_ list: inout [pollfd], on system: any SystemCalls, timeoutMilliseconds: Int) -> Int32 {
+        let interests = list.map { PollEvent(token: UInt64(clamping: $0.fd), flags: UInt32($0.events)) }
+        let ready = system.poll(interests, timeoutMilliseconds: timeoutMilliseconds)
+        for index in list.indices { list[index].revents = Int16(ready[index]) }
+        return Int32(ready.count { $0 != 0 })
     }
 
     /// The same for one descriptor.

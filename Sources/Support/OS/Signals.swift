@@ -16,7 +16,7 @@ public struct Signals: ~Copyable {
 
     /// Blocks the signals and ignores SIGPIPE, so that a write to a closed connection is an error result.
     public init() throws(SystemError) {
-        source = Descriptor(owning: try check(a2_signals_open(), "receive signals"))
+        source = Descriptor(owning: try check(simulated?.openSignals() ?? a2_signals_open(), "receive signals"))
     }
 
     /// To poll for reading.
@@ -26,7 +26,9 @@ public struct Signals: ~Copyable {
     public func next() -> Signal? { Self.read(descriptor) }
 
     /// The same after `takeDescriptor`.
-    public static func read(_ descriptor: Int32) -> Signal? { Signal(rawValue: a2_signals_read(descriptor)) }
+    public static func read(_ descriptor: Int32) -> Signal? {
+        Signal(rawValue: simulated?.nextSignal() ?? a2_signals_read(descriptor))
+    }
 
     /// Transfers the descriptor to a caller that keeps it until exit.
     public consuming func takeDescriptor() -> Int32 { source.release() }

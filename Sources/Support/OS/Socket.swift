@@ -15,7 +15,8 @@ public enum Socket {
     public static func listen(
         address: String, port: UInt16, backlog: Int = 511, sharingPort: Bool = false
     ) throws(SystemError) -> Descriptor {
-        let listener = a2_listen(address, port, Int32(clamping: backlog), sharingPort ? 1 : 0)
+        let listener =
+            simulated?.listen(port: port) ?? a2_listen(address, port, Int32(clamping: backlog), sharingPort ? 1 : 0)
         let name = address.contains(":") ? "[\(address)]" : address
         return Descriptor(owning: try check(listener, "listen on \(name):\(port)"))
     }
@@ -56,6 +57,7 @@ public enum Socket {
 
     /// Two connected Unix sockets, which the caller owns.
     public static func pair() throws(SystemError) -> (Int32, Int32) {
+        if let simulated { return simulated.makeSocketPair() }
         var ends: [Int32] = [-1, -1]
         let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
         guard socketpair(AF_UNIX, type, 0, &ends) == 0 else { throw SystemError(operation: "socketpair", errno: errno) }
@@ -71,23 +73,24 @@ public enum Socket {
 
     /// The next connection's descriptor, or a negated errno; the caller owns it.
     @inline(__always)
-    public static func accept(_ listener: Int32) -> Int32 { a2_accept(listener) }
+    public static func accept(_ listener: Int32) -> Int32 { simulated?.accept(listener) ?? a2_accept(listener) }
 
     /// Bytes read, 0 at the end of the stream, or a negated errno.
     @inline(__always)
     public static func receive(_ socket: Int32, into bytes: UnsafeMutableRawPointer, count: Int) -> Int {
-        a2_receive(socket, bytes, count)
+        simulated?.receive(socket, into: bytes, count: count, consumes: true) ?? a2_receive(socket, bytes, count)
     }
 
     /// Bytes sent, or a negated errno. Never raises SIGPIPE.
     @inline(__always)
     public static func send(_ socket: Int32, _ bytes: UnsafeRawPointer, count: Int) -> Int {
-        a2_send(socket, bytes, count)
+        simulated?.send(socket, parts: [Part(iov_base: .init(mutating: bytes), iov_len: count)])
+            ?? a2_send(socket, bytes, count)
     }
 
     @inline(__always)
     public static func send(_ socket: Int32, _ bytes: ByteView) -> Int {
-        a2_send(socket, bytes.start, bytes.count)
+        send(socket, bytes.start, count: bytes.count)
     }
 
     /// A pointer and a length, for a vectored send.
@@ -96,23 +99,29 @@ public enum Socket {
     /// A vectored send.
     @inline(__always)
     public static func send(_ socket: Int32, parts: UnsafePointer<Part>, count: Int) -> Int {
-        a2_send_vector(socket, parts, Int32(truncatingIfNeeded: count))
+        simulated?.send(socket, parts: Array(UnsafeBufferPointer(start: parts, count: count)))
+            ?? a2_send_vector(socket, parts, Int32(truncatingIfNeeded: count))
     }
 
     /// Copies pending input without consuming it.
     public static func peek(_ socket: Int32, into bytes: inout [UInt8]) -> Int {
+        if let simulated { return simulated.receive(socket, into: &bytes, count: bytes.count, consumes: false) }
         let count = recv(socket, &bytes, bytes.count, Int32(MSG_PEEK))
         return count < 0 ? -Int(errno) : count
     }
 
     @inline(__always)
-    public static func close(_ socket: Int32) { _ = a2_close(socket) }
+    public static func close(_ socket: Int32) { _ = simulated?.close(socket) ?? a2_close(socket) }
 
     /// Shuts down both directions, which wakes a polling thread. The owner must still close it.
-    public static func shutdown(_ socket: Int32) { _ = a2_shutdown(socket) }
+    public static func shutdown(_ socket: Int32) {
+        _ = simulated?.shutdown(socket, includesInput: true) ?? a2_shutdown(socket)
+    }
 
     /// Half-closes the socket: the peer reads the pending data, then end of stream.
-    public static func endOutput(_ socket: Int32) { _ = a2_end_output(socket) }
+    public static func endOutput(_ socket: Int32) {
+        _ = simulated?.shutdown(socket, includesInput: false) ?? a2_end_output(socket)
+    }
 
     @discardableResult
     public static func setNoDelay(_ socket: Int32, _ on: Bool = true) -> Int32 { a2_set_no_delay(socket, on ? 1 : 0) }
@@ -141,15 +150,21 @@ public enum Socket {
     }
 
     /// The error that ended a connection, negated, or 0; reading clears it.
-    public static func pendingError(_ socket: Int32) -> Int32 { a2_socket_error(socket) }
+    public static func pendingError(_ socket: Int32) -> Int32 {
+        simulated?.pendingError(socket) ?? a2_socket_error(socket)
+    }
 
     /// "ip:port", IPv6 in brackets, or "/path:0", as CLIENT LIST prints it; empty when the socket has none.
-    public static func peerAddress(_ socket: Int32) -> String { addressText { a2_peer_address(socket, $0, $1) } }
+    public static func peerAddress(_ socket: Int32) -> String {
+        simulated?.address(of: socket, isLocal: false) ?? addressText { a2_peer_address(socket, $0, $1) }
+    }
 
-    public static func localAddress(_ socket: Int32) -> String { addressText { a2_local_address(socket, $0, $1) } }
+    public static func localAddress(_ socket: Int32) -> String {
+        simulated?.address(of: socket, isLocal: true) ?? addressText { a2_local_address(socket, $0, $1) }
+    }
 
     /// Whether the peer is on this machine, as protected mode requires.
-    public static func peerIsLoopback(_ socket: Int32) -> Bool { a2_peer_is_loopback(socket) != 0 }
+    public static func peerIsLoopback(_ socket: Int32) -> Bool { simulated != nil || a2_peer_is_loopback(socket) != 0 }
 
     private static func addressText(_ fill: (UnsafeMutablePointer<CChar>, Int) -> Int32) -> String {
         withUnsafeTemporaryAllocation(of: CChar.self, capacity: 128) { text in

@@ -38,7 +38,9 @@ public struct SocketAddress: Sendable, CustomStringConvertible {
     /// Starts a non-blocking connect. The socket becomes writable on success or failure; check `Socket.pendingError`.
     /// The caller owns it.
     public func beginConnecting() throws(SystemError) -> Int32 {
-        try check(withUnsafePointer(to: address) { a2_connect_begin($0) }, "connect to \(self)")
+        try check(
+            simulated?.beginConnecting(to: description) ?? withUnsafePointer(to: address) { a2_connect_begin($0) },
+            "connect to \(self)")
     }
 
     /// The IP address of a non-loopback interface, or nil.

@@ -5,10 +5,13 @@ import Glibc
 public enum SystemClock {
     /// Unix time.
     @inline(__always)
-    public static var wallMilliseconds: Int64 { a2_wall_nanoseconds() / 1_000_000 }
+    public static var wallMilliseconds: Int64 { wallNanoseconds / 1_000_000 }
 
     @inline(__always)
-    public static var wallMicroseconds: Int64 { a2_wall_nanoseconds() / 1_000 }
+    public static var wallMicroseconds: Int64 { wallNanoseconds / 1_000 }
+
+    @inline(__always)
+    private static var wallNanoseconds: Int64 { simulated?.wallNanoseconds ?? a2_wall_nanoseconds() }
 
     /// The date of RFC 5322, in UTC: "Thu, 01 Jan 1970 00:00:00 +0000".
     public static func mailDate(unixSeconds: Int) -> String {
@@ -22,14 +25,14 @@ public enum SystemClock {
 
     /// Never goes back, counts from an arbitrary point.
     @inline(__always)
-    public static var monotonicNanoseconds: Int64 { a2_monotonic_nanoseconds() }
+    public static var monotonicNanoseconds: Int64 { simulated?.monotonicNanoseconds ?? a2_monotonic_nanoseconds() }
 
     @inline(__always)
-    public static var monotonicMilliseconds: Int64 { a2_monotonic_nanoseconds() / 1_000_000 }
+    public static var monotonicMilliseconds: Int64 { monotonicNanoseconds / 1_000_000 }
 
     /// The processor's counter: a third of the cost of a clock, for timing single commands. See `TickScale`.
     @inline(__always)
-    public static var ticks: UInt64 { a2_ticks() }
+    public static var ticks: UInt64 { simulated.map { UInt64($0.monotonicNanoseconds) } ?? a2_ticks() }
 }
 
 /// The duration of a tick, measured once and copied to each thread that needs it.
@@ -39,11 +42,11 @@ public struct TickScale: Sendable {
 
     /// Calibrates by spinning for `milliseconds`; 5 ms gives an error below 0.01%.
     public init(measuringForMilliseconds milliseconds: Int64 = 5) {
-        let firstTime = a2_monotonic_nanoseconds()
-        let firstTick = a2_ticks()
+        let firstTime = SystemClock.monotonicNanoseconds
+        let firstTick = SystemClock.ticks
         var lastTime = firstTime
-        while lastTime - firstTime < milliseconds * 1_000_000 { lastTime = a2_monotonic_nanoseconds() }
-        let ticks = max(a2_ticks() - firstTick, 1)
+        while lastTime - firstTime < milliseconds * 1_000_000 { lastTime = SystemClock.monotonicNanoseconds }
+        let ticks = max(SystemClock.ticks - firstTick, 1)
         nanosecondsPerTick = UInt64((Double(lastTime - firstTime) / Double(ticks) * 4_294_967_296).rounded())
     }
 

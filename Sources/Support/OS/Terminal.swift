@@ -17,7 +17,9 @@ public enum Terminal {
         bytes.withView { view in
             var written = 0
             while written < view.count {
-                let count = a2_write(descriptor, view.start + written, view.count - written)
+                let count =
+                    simulated?.write(descriptor, view.dropFirst(written), at: nil)
+                    ?? a2_write(descriptor, view.start + written, view.count - written)
                 if count <= 0 { return }
                 written += count
             }
@@ -32,7 +34,7 @@ public enum Terminal {
     /// For text with this program's own escape sequences. The caller has escaped all other parts of it.
     public static func draw(_ text: String, to descriptor: Int32 = 1) { write(Array(text.utf8), to: descriptor) }
 
-    public static func close(_ descriptor: Int32) { _ = a2_close(descriptor) }
+    public static func close(_ descriptor: Int32) { _ = simulated?.close(descriptor) ?? a2_close(descriptor) }
 }
 
 extension Terminal {

@@ -6,11 +6,12 @@ import Synchronization
 public final class Thread: Sendable {
     private let handle: pthread_t
     private let joined = Atomic<Bool>(false)
+    private let isSimulated = simulated != nil
 
     private init(handle: pthread_t) { self.handle = handle }
 
     /// A thread that is never joined would keep its stack for ever.
-    deinit { if !joined.load(ordering: .acquiring) { pthread_detach(handle) } }
+    deinit { if !isSimulated, !joined.load(ordering: .acquiring) { pthread_detach(handle) } }
 
     /// The arguments passed to the new thread.
     private final class Start {
@@ -30,6 +31,9 @@ public final class Thread: Sendable {
     public static func start(
         name: String, core: Int? = nil, stackBytes: Int = 1 << 20, _ body: @escaping @Sendable () -> Void
     ) throws(SystemError) -> Thread {
+        if let simulated {
+            return Thread(handle: pthread_t(simulated.startThread(name: name, stackBytes: stackBytes, body)))
+        }
         var attributes = pthread_attr_t()
         pthread_attr_init(&attributes)
         defer { pthread_attr_destroy(&attributes) }
@@ -54,7 +58,7 @@ public final class Thread: Sendable {
     /// Waits for the thread to end. Call it only once.
     public func join() {
         precondition(!joined.exchange(true, ordering: .acquiringAndReleasing), "a thread joined twice")
-        pthread_join(handle, nil)
+        if let simulated { simulated.join(thread: Int(handle)) } else { pthread_join(handle, nil) }
     }
 
     public static func nameCurrent(_ name: String) { _ = a2_thread_set_name(name) }
@@ -63,11 +67,13 @@ public final class Thread: Sendable {
     public static func keepTimersPrecise() { _ = a2_thread_set_precise_timers() }
 
     /// Lowers the calling thread's priority, so that background work does not delay other threads. Best effort.
-    public static func giveWay() { _ = a2_thread_give_way() }
+    public static func giveWay() { if simulated == nil { _ = a2_thread_give_way() } }
 
     /// Yields the core. Calling this before taking a contended lock makes preemption while holding it less likely.
-    public static func yield() { _ = a2_thread_yield() }
+    public static func yield() {
+        if let simulated { simulated.sleep(microseconds: 200) } else { _ = a2_thread_yield() }
+    }
 
     /// The cores this process may run on.
-    public static var coreCount: Int { Int(a2_core_count()) }
+    public static var coreCount: Int { simulated?.coreCount ?? Int(a2_core_count()) }
 }

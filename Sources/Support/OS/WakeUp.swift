@@ -13,15 +13,15 @@ public final class WakeUp: Sendable {
     private let pending = Atomic<Bool>(false)
 
     public init() throws(SystemError) {
-        descriptor = try check(a2_eventfd(), "make an eventfd")
+        descriptor = try check(simulated?.makeEvent() ?? a2_eventfd(), "make an eventfd")
     }
 
-    deinit { _ = a2_close(descriptor) }
+    deinit { _ = simulated?.close(descriptor) ?? a2_close(descriptor) }
 
     @inline(__always)
     public func signal() {
         if pending.exchange(true, ordering: .acquiringAndReleasing) { return }
-        _ = a2_eventfd_signal(descriptor)
+        _ = simulated?.setEvent(descriptor, isSignalled: true) ?? a2_eventfd_signal(descriptor)
     }
 
     /// Whether a signal is pending. A busy loop can check this without a system call.
@@ -30,13 +30,17 @@ public final class WakeUp: Sendable {
 
     /// Waits for this signal only, and leaves it for `clear`.
     public func wait(timeoutMilliseconds: Int) {
-        _ = a2_eventfd_await(descriptor, Int32(clamping: timeoutMilliseconds))
+        if simulated == nil {
+            _ = a2_eventfd_await(descriptor, Int32(clamping: timeoutMilliseconds))
+        } else {
+            _ = Readiness.wait(descriptor, timeoutMilliseconds: timeoutMilliseconds)
+        }
     }
 
     /// Called by the loop before it looks for messages.
     @inline(__always)
     public func clear() {
-        _ = a2_eventfd_drain(descriptor)
+        _ = simulated?.setEvent(descriptor, isSignalled: false) ?? a2_eventfd_drain(descriptor)
         _ = pending.exchange(false, ordering: .acquiringAndReleasing)
     }
 }

@@ -126,7 +126,11 @@ final class Runtime {
     private static func makeLog(_ keeper: IdentityKeeper, _ logger: Logger) throws(SystemError) -> LogControl {
         let notifier = try BacklogNotifier()
         let buffer = LogBuffer(
-            hastenReader: { notifier.wakeUp.signal() },
+            hastenReader: {
+                notifier.wakeUp.signal()
+                // The caller spins until the log has made room, and the log thread may need this core.
+                Thread.yield()
+            },
             extendLease: { moment, buffer in
                 do throws(StorageError) {
                     try keeper.renewLease(of: buffer, latestMilliseconds: moment, logPosition: 0)

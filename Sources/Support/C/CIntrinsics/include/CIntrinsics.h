@@ -80,6 +80,9 @@ uint32_t a2_crc32c_portable(uint32_t crc, const void *_Nonnull bytes, size_t cou
 // CRC16-CCITT (XMODEM) of `count` bytes.
 uint16_t a2_crc16(const void *_Nonnull bytes, size_t count);
 
+// The simulated process that the calling thread is running, if any.
+void *_Nullable *_Nonnull a2_simulation_hooks(void);
+
 // ThreadSanitizer annotations for locks that it cannot see. Linked only in its build.
 extern void __tsan_acquire(void *_Nonnull address);
 extern void __tsan_release(void *_Nonnull address);

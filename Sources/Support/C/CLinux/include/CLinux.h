@@ -117,6 +117,10 @@ static inline uint32_t a2_event_flags(const void *_Nonnull events, int index) {
     return ((const struct epoll_event *)events)[index].events;
 }
 
+static inline void a2_event_store(void *_Nonnull events, int index, uint32_t flags, uint64_t token) {
+    ((struct epoll_event *)events)[index] = (struct epoll_event){.events = flags, .data.u64 = token};
+}
+
 int a2_eventfd(void);
 int a2_eventfd_signal(int eventfd);
 int a2_eventfd_drain(int eventfd);

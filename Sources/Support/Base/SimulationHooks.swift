@@ -1,0 +1,57 @@
+/// The simulated process in which the calling code runs. A release build never has one.
+import A2CIntrinsics
+
+open class SimulationHooks {
+    private let mutations: Mutations
+    private let letOthersRun: () -> Void
+    private var heldLocks: [UnsafeRawPointer] = []
+
+    public init(mutations: Mutations, letOthersRun: @escaping () -> Void) {
+        self.mutations = mutations
+        self.letOthersRun = letOthersRun
+    }
+
+    /// The simulator keeps the object alive while it is set.
+    @inline(__always)
+    public static var current: SimulationHooks? {
+        get {
+            #if DEBUG
+                a2_simulation_hooks().pointee.map { Unmanaged.fromOpaque($0).takeUnretainedValue() }
+            #else
+                nil
+            #endif
+        }
+        set { a2_simulation_hooks().pointee = newValue.map { Unmanaged.passUnretained($0).toOpaque() } }
+    }
+
+    /// All simulated threads share one real thread, so none may block on a mutex that another holds.
+    func enter(lock: UnsafeRawPointer) {
+        while heldLocks.contains(lock) { letOthersRun() }
+        heldLocks.append(lock)
+    }
+
+    func leave(lock: UnsafeRawPointer) { heldLocks.removeAll { $0 == lock } }
+
+    fileprivate func flags(of type: ObjectIdentifier) -> UInt64 { mutations.flags[type] ?? 0 }
+}
+
+/// The rules that a simulated process leaves out, so that a test can show that each is needed.
+public struct Mutations: Sendable {
+    fileprivate var flags: [ObjectIdentifier: UInt64] = [:]
+
+    public init() {}
+
+    public func adding<Rules: OptionSet>(_ rules: Rules) -> Mutations where Rules.RawValue: BinaryInteger {
+        var sum = self
+        sum.flags[ObjectIdentifier(Rules.self), default: 0] |= UInt64(rules.rawValue)
+        return sum
+    }
+}
+
+extension OptionSet where RawValue: BinaryInteger {
+    /// Empty outside a mutation test.
+    @inline(__always)
+    public static var injected: Self {
+        Self(rawValue: RawValue(SimulationHooks.current?.flags(of: ObjectIdentifier(Self.self)) ?? 0))
+    }
+}
