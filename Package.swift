@@ -60,7 +60,8 @@ let modules: [Module] = [
     .executable("a2", uses: ["Server", "Admin", "Bench", "Console", "Manual"]),
 
     .testLibrary("TestSupport"),
-    .testLibrary("Simulator", uses: ["Replication", "Remote", "Storage"]),
+    .testC("CFibers"),
+    .testLibrary("Simulator", uses: ["Replication", "Remote", "Storage", "CFibers"]),
     .tests("Support/BaseTests", uses: ["Base", "CIntrinsics"]),
     .tests("Support/OptionsTests", uses: ["Options", "TestSupport"]),
     .tests("Support/OSTests", uses: ["OS", "TestSupport"]),
@@ -77,6 +78,7 @@ let modules: [Module] = [
     .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"]),
     .tests("Server/MigrationTests", uses: ["Migration", "TestSupport"]),
     .tests("Server/ServerTests", uses: ["Server", "TestSupport"]),
+    .tests("Server/WholeNodeTests", uses: ["Server", "Bench", "Simulator", "TestSupport"]),
     .tests("Tools/ClientTests", uses: ["Client", "TestSupport"]),
     .tests("Tools/DataToolsTests", uses: ["Admin", "TestSupport"]),
     .tests("Tools/BenchTests", uses: ["Bench", "TestSupport"]),
@@ -143,6 +145,8 @@ struct Module {
     static func executable(_ path: String, uses: [String]) -> Module {
         Module(path: "Sources/" + path, kind: .executable, uses: uses)
     }
+
+    static func testC(_ path: String) -> Module { Module(path: "Tests/" + path, kind: .c(libraries: []), uses: []) }
 
     static func testLibrary(_ path: String, uses: [String] = []) -> Module {
         Module(path: "Tests/" + path, kind: .library(.cold), uses: uses, isOptimizedInTests: true)

@@ -187,3 +187,15 @@ func text(_ reply: ReplyValue) -> String {
     default: "\(reply)"
     }
 }
+
+extension ReplyValue {
+    /// All texts and numbers in the reply, in their order.
+    public var leaves: [String] {
+        switch self {
+        case .bulk(let bytes), .simple(let bytes), .error(let bytes): [String(decoding: bytes, as: UTF8.self)]
+        case .integer(let number): ["\(number)"]
+        case .array(let elements), .push(let elements): elements.flatMap(\.leaves)
+        default: []
+        }
+    }
+}

@@ -90,6 +90,28 @@ public final class Cluster {
         }
     }
 
+    enum Event {
+        /// A node's replication wants to be called.
+        case turn(node: Int, life: Int)
+        /// Bytes arrive at one end of a connection.
+        case arrive(connection: Int, end: Int)
+        /// A dial comes to its end.
+        case connect(node: Int, life: Int, target: Int, to: Int?)
+        /// A node learns that a connection of its is gone.
+        case lose(connection: Int, end: Int, reason: String)
+        case client
+        /// A log is synced; a snapshot is written on.
+        case sync(node: Int, life: Int)
+        /// The node has asked for it.
+        case syncOnce(node: Int, life: Int)
+        case walk(node: Int, life: Int)
+        case disturb
+        case check
+        case start(node: Int)
+        case stop(node: Int)
+        case heal(from: Int, to: Int)
+    }
+
     /// A place for a process: its address and its clock outlive it.
     struct Slot {
         /// The node id; 0 until the cluster has assigned one.
@@ -122,7 +144,7 @@ public final class Cluster {
     var random: SeededRandom
     var workload: Workload
     var now: Int64 = 1_750_000_000_000
-    var queue = EventQueue()
+    var queue = EventQueue<Event>()
     var slots: [Slot] = []
     var connections: [SimConnection] = []
     /// Nothing gets from one to the other.
@@ -206,7 +228,7 @@ public final class Cluster {
         now = max(now, end)
     }
 
-    private func happen(_ event: EventQueue.Event) {
+    private func happen(_ event: Event) {
         switch event {
         case .turn(let index, let life):
             if let node = running(index, life), node.nextTurn <= now { turn(index) }

@@ -1,27 +1,5 @@
-/// The future events of a cluster, by time, and at equal times in order of insertion.
-struct EventQueue {
-    enum Event {
-        /// A node's replication wants to be called.
-        case turn(node: Int, life: Int)
-        /// Bytes arrive at one end of a connection.
-        case arrive(connection: Int, end: Int)
-        /// A dial comes to its end.
-        case connect(node: Int, life: Int, target: Int, to: Int?)
-        /// A node learns that a connection of its is gone.
-        case lose(connection: Int, end: Int, reason: String)
-        case client
-        /// A log is synced; a snapshot is written on.
-        case sync(node: Int, life: Int)
-        /// The node has asked for it.
-        case syncOnce(node: Int, life: Int)
-        case walk(node: Int, life: Int)
-        case disturb
-        case check
-        case start(node: Int)
-        case stop(node: Int)
-        case heal(from: Int, to: Int)
-    }
-
+/// The future events of a simulation, by time, and at equal times in order of insertion.
+struct EventQueue<Event> {
     private struct Entry {
         let time: Int64
         let order: UInt64

@@ -18,7 +18,8 @@ struct PackageLayout {
     init(_ file: SourceFile) {
         self.file = file
         let roots = [
-            "c": "Sources", "swift": "Sources", "executable": "Sources", "testLibrary": "Tests", "tests": "Tests",
+            "c": "Sources", "swift": "Sources", "executable": "Sources", "testC": "Tests", "testLibrary": "Tests",
+            "tests": "Tests",
         ]
         let tokens = file.tokens
         for index in tokens.indices.dropLast(2) where tokens[index + 1].isSign("(") {
@@ -28,7 +29,8 @@ struct PackageLayout {
             let uses = row.drop { !$0.isWord("uses") }.prefix { !$0.isSign("]") }.filter { $0.kind == .literal }
             modules.append(
                 Module(
-                    name: String(path.split(separator: "/").last ?? ""), path: path, isC: tokens[index].isWord("c"),
+                    name: String(path.split(separator: "/").last ?? ""), path: path,
+                    isC: ["c", "testC"].contains(tokens[index].text),
                     isPure: row.contains { $0.isWord("pure") }, uses: uses.map(\.text), line: tokens[index].line))
         }
     }

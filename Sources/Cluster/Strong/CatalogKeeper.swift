@@ -38,7 +38,7 @@ public final class CatalogKeeper {
         }
     }
 
-    public var faults: StrongFaults = []
+    public var faults = StrongFaults.injected
     public var inputs: [ConsensusInput] = []
     public var answers: [Answer] = []
     /// The node's log has to be synced.

@@ -17,7 +17,7 @@ final class RequestExecutor {
     var executor: Executor<KeyspaceLocking>
     /// The frames written since the last entry.
     let frames = FrameBatch()
-    var faults: StrongFaults = []
+    var faults = StrongFaults.injected
     private let client: ScratchClient
     private var body = BodyReader()
     private var replies = ByteBuffer()

@@ -38,7 +38,7 @@ final class RequestTracker {
         }
     }
 
-    var faults: StrongFaults = []
+    var faults = StrongFaults.injected
     var messages: [AddressedMessage] = []
     var progress: [(requestSlot: Int, keyspace: KeyspaceID, progress: Progress)] = []
     /// A lower bound on the monotonic time at which `tick` has work.

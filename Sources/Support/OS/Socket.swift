@@ -84,7 +84,7 @@ public enum Socket {
     /// Bytes sent, or a negated errno. Never raises SIGPIPE.
     @inline(__always)
     public static func send(_ socket: Int32, _ bytes: UnsafeRawPointer, count: Int) -> Int {
-        simulated?.send(socket, parts: [Part(iov_base: .init(mutating: bytes), iov_len: count)])
+        simulated?.send(socket, parts: [.init(start: bytes, count: count)])
             ?? a2_send(socket, bytes, count)
     }
 
@@ -99,7 +99,7 @@ public enum Socket {
     /// A vectored send.
     @inline(__always)
     public static func send(_ socket: Int32, parts: UnsafePointer<Part>, count: Int) -> Int {
-        simulated?.send(socket, parts: Array(UnsafeBufferPointer(start: parts, count: count)))
+        simulated?.send(socket, parts: (0..<count).map { .init(start: parts[$0].iov_base, count: parts[$0].iov_len) })
             ?? a2_send_vector(socket, parts, Int32(truncatingIfNeeded: count))
     }
 

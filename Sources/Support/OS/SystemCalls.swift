@@ -38,7 +38,7 @@ public protocol SystemCalls: AnyObject {
     func beginConnecting(to address: String) -> Int32
     func makeSocketPair() -> (Int32, Int32)
     func receive(_ socket: Int32, into bytes: UnsafeMutableRawPointer, count: Int, consumes: Bool) -> Int
-    func send(_ socket: Int32, parts: [Socket.Part]) -> Int
+    func send(_ socket: Int32, parts: [UnsafeRawBufferPointer]) -> Int
     func shutdown(_ socket: Int32, includesInput: Bool) -> Int32
     func pendingError(_ socket: Int32) -> Int32
     func address(of socket: Int32, isLocal: Bool) -> String

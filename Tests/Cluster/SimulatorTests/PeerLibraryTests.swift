@@ -13,7 +13,7 @@ import Testing
 
     private func load(_ name: String, _ code: String = "") {
         let text = "#!lua name=\(name)\n\(code) server.register_function('\(name)', function() return 1 end)"
-        #expect(SimulatedLoop(scenario, 0).call("FUNCTION", "LOAD", text).leaves == [name])
+        #expect(scenario.call(0, ["FUNCTION", "LOAD", text])?.leaves == [name])
         scenario.pass(200)
     }
 
@@ -49,15 +49,15 @@ import Testing
         func text(_ name: String, result: Int) -> String {
             "#!lua name=\(name)\nserver.register_function('\(name)', function() return \(result) end)"
         }
-        let loop = SimulatedLoop(scenario, 0)
+        func call(_ words: String...) { scenario.call(0, words) }
         let libraryCount = 200
-        for number in 0..<libraryCount { _ = loop.call("FUNCTION", "LOAD", text("l\(number)", result: 1)) }
+        for number in 0..<libraryCount { call("FUNCTION", "LOAD", text("l\(number)", result: 1)) }
         scenario.pass(200)
         #expect(scenario.run(1, "FCALL l0 0") == .integer(1))
         let changes = [
-            { _ = loop.call("FUNCTION", "LOAD", text("new", result: 3)) },
-            { _ = loop.call("FUNCTION", "LOAD", "REPLACE", text("l0", result: 2)) },
-            { _ = loop.call("FUNCTION", "DELETE", "l1") }, { _ = loop.call("SCRIPT", "LOAD", "return 1") },
+            { call("FUNCTION", "LOAD", text("new", result: 3)) },
+            { call("FUNCTION", "LOAD", "REPLACE", text("l0", result: 2)) },
+            { call("FUNCTION", "DELETE", "l1") }, { call("SCRIPT", "LOAD", "return 1") },
         ]
         for change in changes {
             #expect(visits(of: change) < libraryCount / 2)

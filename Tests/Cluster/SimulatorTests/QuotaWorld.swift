@@ -110,14 +110,13 @@ final class QuotaWorld {
     @discardableResult
     func call(_ index: Int, _ line: String, _ attempt: QuotaContext.Attempt = .only) -> [String]? {
         guard let node = cluster.slots[index].node, !node.isGivenUp else { return [] }
-        let loop = SimulatedLoop(scenario, index)
         let context = node.core.executor.context
         cluster.renewLease(index)
         context.pointee.quotas.attempt = attempt
-        loop.send(line.split(separator: " ").map(String.init), as: 0)
+        let reply = scenario.call(index, line.split(separator: " ").map(String.init))
         context.pointee.quotas.attempt = .only
         if exchange(&context.pointee.quotas.needsDisk, with: false) { cluster.syncNow(index, node) }
-        return loop.replies[0]?.leaves
+        return reply?.leaves
     }
 
     /// Returns whether it was admitted at once.

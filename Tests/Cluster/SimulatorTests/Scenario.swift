@@ -60,6 +60,26 @@ struct Scenario {
         return reply
     }
 
+    /// Runs a command on a new connection, without passing time. Nil if the client has to wait.
+    @discardableResult
+    func call(_ index: Int, _ words: [String]) -> ReplyValue? {
+        let core = node(index).core
+        let client = ScratchClient()
+        core.setClock(cluster.moment(index).unixMilliseconds)
+        core.steadyMilliseconds = cluster.moment(index).monotonicMilliseconds
+        client.session.pointee.place = ClientAddress(loop: 0, slot: 0, client: 0)
+        Transaction(words: words.map { Array($0.utf8) }).forEach {
+            _ = core.executor.dispatch($0, $1, reply: client.reply, session: client.session)
+        }
+        core.drainBacklog()
+        cluster.readOwnFrames(index, node(index))
+        cluster.planTurn(index, in: 1)
+        var output = ByteBuffer()
+        var parser = ReplyParser()
+        output.append(client.reply.pointee.takeAll())
+        return if case .reply(let value) = parser.next(&output) { value } else { nil }
+    }
+
     /// Runs a command whose frame, if it is a large one, is dropped before it is sent: peers get the write by state transfer.
     func runAndDropLargeFrame(_ index: Int, _ command: String) {
         run(index, command)

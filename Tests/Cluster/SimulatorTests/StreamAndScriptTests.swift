@@ -11,10 +11,8 @@ import Testing
     @Test("The table of conflicts holds", arguments: [2, 3]) func conflicts(nodes: Int) {
         let scenario = Scenario.mesh(nodes)
         let failures = GroupOrLibraryConflict.failures(nodes: nodes) { node, command in
-            let loop = SimulatedLoop(scenario, node)
             scenario.pass(1)
-            loop.send(command, as: 0)
-            return loop.replies[0]?.leaves ?? []
+            return scenario.call(node, command)?.leaves ?? []
         } setLinks: { areUp in
             for other in 1..<nodes { if areUp { scenario.join(0, other) } else { scenario.part(0, other) } }
             if areUp { scenario.pass(1500) }
@@ -25,7 +23,6 @@ import Testing
     /// The node takes every tenth draft back, and stops where state, digest or memory differ from before.
     @Test("Scripts over all types can be rolled back, and their regions converge") func undo() {
         let scenario = Scenario.mesh(2)
-        let loops = (0..<2).map { SimulatedLoop(scenario, $0) }
         let calls = [
             "'incr',k", "'rpush',k,'a'", "'lpop',k", "'hset',k,'f',1", "'del',k", "'rename',k,'{t}0'", "'zadd',k,1,'m'",
             "'xadd',k,'maxlen',3,'*','f','v'", "'xadd',k,'*','f','v'", "'xgroup','create',k,'g',0,'mkstream'",
@@ -37,8 +34,9 @@ import Testing
         var random = SeededRandom(seed: 5)
         for _ in 0..<600 {
             let body = (0...random.below(5)).map { _ in "redis.pcall(\(calls[random.below(calls.count)]))" }
-            let reply = loops[random.below(2)].call(
-                "EVAL", "local k = KEYS[1] " + body.joined(separator: " "), "1", "{t}\(random.below(4))")
+            let reply = scenario.call(
+                random.below(2),
+                ["EVAL", "local k = KEYS[1] " + body.joined(separator: " "), "1", "{t}\(random.below(4))"])
             #expect(reply == .null)
             scenario.pass(Int64(random.below(4)))
         }

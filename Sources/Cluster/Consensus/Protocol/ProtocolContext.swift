@@ -38,7 +38,7 @@ final class ProtocolContext {
     var isClockAhead = false
 
     #if DEBUG
-        var faults: ConsensusFaults = []
+        var faults = ConsensusFaults.injected
     #else
         var faults: ConsensusFaults { [] }
     #endif

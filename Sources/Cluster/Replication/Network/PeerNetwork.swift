@@ -65,7 +65,7 @@ public final class PeerNetwork {
     var latestStamp: (Replica) -> Stamp = { _ in .zero }
 
     #if DEBUG
-        var faults: ReplicatorFaults = []
+        var faults = ReplicatorFaults.injected
     #else
         var faults: ReplicatorFaults { [] }
     #endif

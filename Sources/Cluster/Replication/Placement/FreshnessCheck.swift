@@ -82,7 +82,9 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         if !separatedFrom.isEmpty { noteReunion() }
         guard isBehind, network.formation.isMember, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
         nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
-        guard network.holdings.isSpread else { return network.counters.freshness = .current }
+        guard network.holdings.isSpread, !faults.contains(.servesBeforeCatchingUp) else {
+            return network.counters.freshness = .current
+        }
         let awaited = awaitedHolders(now).filter { !caughtUpWith.contains($0.replica) }
         for holder in awaited { compare(holder.partitions, with: holder.replica, now) }
         guard awaited.allSatisfy({ caughtUpWith.contains($0.replica) }) else { return }

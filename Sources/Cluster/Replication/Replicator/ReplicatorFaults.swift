@@ -81,6 +81,8 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let keepsNameAfterLoss = ReplicatorFaults(rawValue: 1 << 44)
     /// The fences in a version report are adopted for partitions that the peer has confirmed only after the report.
     public static let takesEarlierFences = ReplicatorFaults(rawValue: 1 << 45)
+    /// A holder that returns is a home at once.
+    public static let servesBeforeCatchingUp = ReplicatorFaults(rawValue: 1 << 46)
     /// A quorum write counts holders that are not confirmed yet.
     public static let countsUnconfirmedCopies = ReplicatorFaults(rawValue: 1 << 60)
     /// A quorum command does not wait for the writes that its answers have.

@@ -52,7 +52,7 @@ public struct QuotaRoster: Equatable, Sendable {
     public var unbookedRest: QuotaRest?
     /// The process start on the monotonic clock. Bookings of earlier processes record no later use.
     public var startMilliseconds = Int64.max
-    public var faults: QuotaFaults = []
+    public var faults = QuotaFaults.injected
 
     public init(alone node: UInt8, isAdmitted: Bool) {
         own = QuotaOwner(node)

@@ -45,7 +45,7 @@ public final class RouteTable {
     /// The homes after all handovers; empty unless `isActive`.
     public private(set) var wanted: [UInt8] = []
     public private(set) var view = RoutingView(own: 0, isSpread: false, holders: [], plan: nil)
-    public var faults: RoutingFaults = []
+    public var faults = RoutingFaults.injected
     /// The partitions that have had no holder in reach for too long.
     public private(set) var down = PartitionSet()
     private(set) var moving = PartitionSet()

@@ -86,13 +86,17 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    #if DEBUG
-        /// So that a test can show that the pause is needed.
-        public let leavesPauseOut = Atomic<Bool>(false)
-        private var pauses: Bool { !leavesPauseOut.load(ordering: .relaxed) }
-    #else
-        private var pauses: Bool { true }
-    #endif
+    /// See `Mutations`.
+    public struct Faults: OptionSet, Sendable {
+        public let rawValue: UInt8
+
+        public init(rawValue: UInt8) { self.rawValue = rawValue }
+
+        /// One node's turn begins as soon as that of another has ended.
+        public static let omitsPause = Faults(rawValue: 1)
+    }
+
+    private var pauses: Bool { !Faults.injected.contains(.omitsPause) }
 
     /// Nil if no peer consumes the queue.
     public func turns(of queue: Topic, own: UInt8) -> Turns? {

@@ -119,6 +119,7 @@ final class IdentityKeeper: @unchecked Sendable {
     private func readClock(_ buffer: LogBuffer) -> Int64 {
         let monotonic = SystemClock.monotonicMilliseconds
         let offset = SystemClock.wallMilliseconds - monotonic
+        if ServerFaults.leaseFollowsAnyClock.isInjected { clockOffsetMilliseconds = offset }
         if offset <= buffer.trustedOffsetMillisecondsMax.load(ordering: .relaxed) { clockOffsetMilliseconds = offset }
         return monotonic + clockOffsetMilliseconds
     }

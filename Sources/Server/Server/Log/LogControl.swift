@@ -151,7 +151,9 @@ final class LogControl: Sendable {
             shared.locks.release(partition)
         }
         let wasAlways = isAlways.withLock { $0 }
-        if hasSeenAll { try keeper.lowerLease(of: buffer, latestMilliseconds: latest) }
+        if hasSeenAll, !ServerFaults.leaseFollowsAnyClock.isInjected {
+            try keeper.lowerLease(of: buffer, latestMilliseconds: latest)
+        }
         try keeper.renewLease(
             of: buffer, latestMilliseconds: latest, logPosition: logPosition,
             ending: ending(wasAlways, shared.node.backlog))

@@ -182,7 +182,11 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             switch message {
             case .request(let request, let reply):
                 machine.request(request, now)
-                if let reply { requestReplies.append(reply) }
+                if ServerFaults.repliesBeforeMembersAreDurable.isInjected {
+                    reply?.complete(failure: nil)
+                } else if let reply {
+                    requestReplies.append(reply)
+                }
             case .relay(let node, let request, let pending):
                 machine.relay(to: node, request) { pending.mailbox.post(.reply(pending, bytes: $0, closes: false)) }
             case .quorum(let request, let client):

@@ -5,29 +5,27 @@ import A2RESP
 import A2RESPClient
 
 struct ChaosAudit {
-    let cluster: ChaosCluster
+    /// The node ids in each region.
+    let regions: [[Int]]
     let ledger: ChaosLedger
     let copies: Int
+    /// Runs commands on a node until they succeed.
+    let ask: (Int, [[String]]) throws(BenchFailure) -> [ReplyValue]
 
-    /// Waits until every region has its copies of every partition, and all of them show the same data.
-    func waitForAgreement() throws(BenchFailure) {
-        try cluster.wait { () throws(BenchFailure) in try disagreement() }
-    }
-
-    private func disagreement() throws(BenchFailure) -> String? {
-        var holders = [[(member: ChaosCluster.Member, digest: String)]](repeating: [], count: Slots.partitionCount)
-        for member in cluster.members {
-            let digests = try cluster.ask(member, [["A2.DIGEST", "PARTITIONS"]])[0].elements ?? []
+    /// Nil once every region has its copies of every partition, and all of them show the same data.
+    func disagreement() throws(BenchFailure) -> String? {
+        var holders = [[(member: Int, digest: String)]](repeating: [], count: Slots.partitionCount)
+        for member in regions.joined() {
+            let digests = try ask(member, [["A2.DIGEST", "PARTITIONS"]])[0].elements ?? []
             for (partition, digest) in zip(holders.indices, digests) {
                 if let text = digest.text { holders[partition].append((member, text)) }
             }
         }
         for (partition, found) in holders.enumerated() {
             if let other = found.first(where: { $0.digest != found[0].digest }) {
-                return "nodes \(found[0].member.id) and \(other.member.id) differ in partition \(partition)"
+                return "nodes \(found[0].member) and \(other.member) differ in partition \(partition)"
             }
-            for region in 0..<cluster.layout.regions {
-                let members = cluster.members(inRegion: region)
+            for (region, members) in regions.enumerated() {
                 let count = found.count { members.contains($0.member) }
                 if count < min(copies, members.count) {
                     return "region \(region + 1) has \(count) copies of partition \(partition)"
@@ -40,17 +38,16 @@ struct ChaosAudit {
     /// Reads every key in every region. Returns the discrepancies by kind.
     func accountForWrites() throws(BenchFailure) -> [WriteKind: [String]] {
         var found: [WriteKind: [String]] = [:]
-        for (key, entries) in ledger.entries.sorted(by: { $0.key.group < $1.key.group }) {
-            let expected = entries.filter { $0.value == .present }.map(\.key)
-            let reads = key.reads(attempted: Array(entries.keys), expected: expected)
+        for (key, entries) in ledger.entries.sorted(by: { ($0.key.group, $0.key.name) < ($1.key.group, $1.key.name) }) {
+            let expected = entries.filter { $0.value == .present }.keys.sorted()
+            let reads = key.reads(attempted: entries.keys.sorted(), expected: expected)
             var seen: Set<String> = []
-            for region in 0..<cluster.layout.regions where !reads.isEmpty {
-                let members = cluster.members(inRegion: region)
+            for members in regions where !reads.isEmpty {
                 // Each node answers from its own copy of the users.
                 for member in key.kind == .user ? members : [members[key.group % members.count]] {
-                    let reading = key.reading(of: try cluster.ask(member, reads), expected: expected)
+                    let reading = key.reading(of: try ask(member, reads), expected: expected)
                     for text in ChaosLedger.discrepancies(entries, reading) where seen.insert(text).inserted {
-                        found[key.kind, default: []].append("\(text) (\(key.name) through node \(member.id))")
+                        found[key.kind, default: []].append("\(text) (\(key.name) through node \(member))")
                     }
                 }
             }
@@ -65,7 +62,7 @@ struct ChaosAudit {
         }
         for (number, granted) in ledger.budgetGrants.sorted(by: { $0.key < $1.key }) {
             let key = ChaosClient.budgetKey(number)
-            guard let left = try cluster.ask(cluster.members[0], [["GET", key]])[0].integer else {
+            guard let left = try ask(regions[0][0], [["GET", key]])[0].integer else {
                 found.append("lost write: the budget \(key) is gone")
                 continue
             }

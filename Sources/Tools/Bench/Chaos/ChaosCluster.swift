@@ -148,6 +148,11 @@ final class ChaosCluster {
         return replies
     }
 
+    func ask(node id: Int, _ commands: [[String]]) throws(BenchFailure) -> [ReplyValue] {
+        guard let member = members.first(where: { $0.id == id }) else { preconditionFailure("node \(id) is no member") }
+        return try ask(member, commands)
+    }
+
     private func readInfo(of member: Member) throws(BenchFailure) -> InfoText {
         InfoText(try ask(member, [["INFO", "everything"]])[0].text ?? "")
     }

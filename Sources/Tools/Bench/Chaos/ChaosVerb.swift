@@ -171,9 +171,11 @@ struct ChaosVerb {
     private func audit(_ cluster: ChaosCluster, startNanoseconds: Int64, into report: inout ChaosReport)
         throws(BenchFailure)
     {
-        let audit = ChaosAudit(cluster: cluster, ledger: board.ledger.withLock { $0 }, copies: options.chaos.copies)
+        let audit = ChaosAudit(
+            regions: (0..<cluster.layout.regions).map { cluster.members(inRegion: $0).map(\.id) },
+            ledger: board.ledger.withLock { $0 }, copies: options.chaos.copies, ask: cluster.ask(node:_:))
         try cluster.waitUntilReady()
-        try audit.waitForAgreement()
+        try cluster.wait(audit.disagreement)
         for member in cluster.members { try cluster.checkCounters(of: member) }
         report.discrepancies = try audit.accountForWrites()
         report.otherFailures += try audit.checkQuotas()

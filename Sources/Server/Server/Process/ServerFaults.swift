@@ -1,0 +1,13 @@
+/// Rules of the server's threads that a mutation test leaves out. See `Mutations`.
+import A2Base
+
+struct ServerFaults: OptionSet, Sendable {
+    let rawValue: UInt8
+
+    /// A2.LEAVE, A2.EXPEL and A2.UPGRADE reply before the member table is on disk.
+    static let repliesBeforeMembersAreDurable = ServerFaults(rawValue: 1 << 0)
+    /// The lease follows a jump of the clock that the node refuses, and never falls.
+    static let leaseFollowsAnyClock = ServerFaults(rawValue: 1 << 1)
+
+    var isInjected: Bool { Self.injected.contains(self) }
+}

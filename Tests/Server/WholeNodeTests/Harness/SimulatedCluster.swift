@@ -1,0 +1,264 @@
+/// Whole nodes on simulated machines. Each runs `ServerMain` with all its threads, and is reached only through RESP.
+///
+/// A test's body is the main thread of one more process, that of the operator and the clients. It waits in simulated
+/// time. A2_SIM_TRACE prints the faults and the nodes' logs, and with the value 2 also the tests' commands.
+import A2Base
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Server
+import A2Simulator
+import A2Storage
+import A2TestSupport
+
+struct Layout: Sendable {
+    /// The number of nodes in each region.
+    var regions = [3]
+    var copies: Int?
+    var fsync = "always"
+    /// Keys with `strongPrefix` are in a keyspace with the name "s".
+    var hasKeyspace = false
+    var options: [String] = []
+
+    static let strongPrefix = "s:"
+}
+
+final class SimulatedNode {
+    let machine: SimMachine
+    let region: Int
+    var process: SimProcess?
+    var isAskedToStop = false
+    /// False once the node has left or was expelled.
+    var isMember = true
+    /// A fault is working on the node, so no other picks it.
+    var isBusy = false
+
+    init(_ machine: SimMachine, region: Int) {
+        self.machine = machine
+        self.region = region
+    }
+
+    var id: Int { machine.number }
+    var endpoint: Endpoint { Endpoint(host: machine.host, port: 6379) }
+}
+
+final class SimulatedCluster {
+    struct Outcome: Equatable {
+        /// The first failed check, which ends the run.
+        let failure: String?
+        let trace: UInt64
+    }
+
+    let layout: Layout
+    let network: SimNetwork
+    var guarantees = Guarantees()
+    /// Parts of the lines that the nodes may log as errors.
+    var expectedErrors: [String] = []
+    private(set) var nodes: [SimulatedNode] = []
+    private let scheduler: Scheduler
+    private let mutations: Mutations
+    private let hasSecret: Bool
+    private var clients: SimProcess?
+    private var failure: String?
+
+    private static let traceLevel = TestEnvironment.integer("A2_SIM_TRACE") ?? 0
+    private static let regionDelayMicroseconds = 15_000
+
+    /// Starts the nodes, waits until they are ready, and runs `body`.
+    static func run(
+        _ layout: Layout, seed: UInt64, mutations: Mutations = Mutations(), _ body: @escaping (SimulatedCluster) -> Void
+    ) -> Outcome {
+        let cluster = SimulatedCluster(layout, seed: seed, mutations: mutations)
+        cluster.clients = SimProcess(on: SimMachine(number: 0, cluster.network)) {
+            cluster.found()
+            body(cluster)
+            cluster.scheduler.isStopped = true
+            return 0
+        }
+        cluster.scheduler.run()
+        cluster.clients?.kill()
+        for node in cluster.nodes {
+            node.process?.kill()
+            node.machine.disk = SimDisk(seed: 0)
+        }
+        return Outcome(failure: cluster.failure, trace: cluster.scheduler.trace)
+    }
+
+    private init(_ layout: Layout, seed: UInt64, mutations: Mutations) {
+        self.layout = layout
+        self.mutations = mutations
+        scheduler = Scheduler(seed: seed)
+        network = SimNetwork(scheduler)
+        hasSecret = seed % 4 == 3
+        network.windowBytes = pick([16 << 10, 256 << 10])
+    }
+
+    private func found() {
+        for (region, count) in layout.regions.enumerated() {
+            for _ in 0..<count { addNode(inRegion: region) }
+        }
+        for node in nodes { start(node) }
+        awaitReady(nodes)
+        awaitPlacement()
+        guard layout.hasKeyspace else { return }
+        ask(self[1], "A2.KEYSPACE CREATE s PREFIX \(Layout.strongPrefix)")
+        for node in nodes { ask(node, "A2.GET \(Layout.strongPrefix)") }
+    }
+
+    // MARK: Time, chance and checks
+
+    var nowMilliseconds: Int64 { scheduler.nowNanoseconds / 1_000_000 }
+
+    func pass(milliseconds: Int) { clients?.sleep(microseconds: milliseconds * 1000) }
+
+    /// Runs `body` on a thread of its own. The result waits for its end.
+    @discardableResult
+    func concurrently(_ body: @escaping () -> Void) -> () -> Void {
+        let thread = clients?.startThread(name: "client", stackBytes: 1 << 20, body) ?? 0
+        return { self.clients?.join(thread: thread) }
+    }
+
+    func random(below bound: Int) -> Int { scheduler.random.below(bound) }
+
+    func newSeed() -> UInt64 { scheduler.random.next() }
+
+    func pick<Choice>(_ choices: [Choice]) -> Choice { choices[random(below: choices.count)] }
+
+    func note(_ text: @autoclosure () -> String, level: Int = 1) {
+        if Self.traceLevel >= level { print("\(nowMilliseconds) \(text())") }
+    }
+
+    /// Ends the run as soon as the calling thread waits.
+    func fail(_ text: String) {
+        note("FAILED: \(text)")
+        failure = failure ?? "at \(nowMilliseconds) ms: \(text)"
+        scheduler.isStopped = true
+    }
+
+    func expect(_ condition: Bool, _ text: @autoclosure () -> String) { if !condition { fail(text()) } }
+
+    /// Polls until `obstacle` returns nil.
+    func wait(milliseconds: Int64 = 60_000, _ obstacle: () -> String?) {
+        let start = nowMilliseconds
+        while let text = obstacle() {
+            expect(nowMilliseconds < start + milliseconds, "after \(milliseconds) ms, \(text)")
+            pass(milliseconds: min(20 + Int(nowMilliseconds - start) / 4, 500))
+        }
+    }
+
+    // MARK: Nodes
+
+    subscript(id: Int) -> SimulatedNode { nodes[id - 1] }
+
+    var members: [SimulatedNode] { nodes.filter(\.isMember) }
+
+    @discardableResult
+    func addNode(inRegion region: Int) -> SimulatedNode {
+        let node = SimulatedNode(SimMachine(number: nodes.count + 1, network), region: region)
+        node.machine.coreCount = pick([1, 2])
+        node.machine.syncMicroseconds = pick([300, 300, 3000])
+        node.machine.wallOffsetMilliseconds = Int64(random(below: 5))
+        node.machine.disk.setBytes(Array("the secret of a simulated cluster".utf8), of: "/secret")
+        for other in nodes where other.region != region {
+            for path in paths(node, other) { path.delayMicroseconds = Self.regionDelayMicroseconds }
+        }
+        // The memory figures of INFO depend on the block sizes that malloc happens to return.
+        network.path(from: node.id, to: 0).isTraced = false
+        nodes.append(node)
+        return node
+    }
+
+    /// The log and the backlog are small, so that a short run fills them. OpenSSL has its own entropy, so TLS is off.
+    private func arguments(of node: SimulatedNode) -> [String] {
+        var options = [
+            "node-id=\(node.id)", "region=r\(node.region)", "bind=\(node.machine.host)", "peer-port=16379",
+            "data-dir=/data", "fsync=\(layout.fsync)", "window-bytes=1mb", "log-segment-bytes=1mb",
+            "snapshot-after-bytes=1mb", "snapshot-keep-hours=0", "log-format=plain", "enable-debug-command=yes",
+        ]
+        options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" }
+        if let copies = layout.copies { options.append("copies=\(copies)") }
+        if hasSecret { options += ["peer-secret-file=/secret", "peer-plaintext"] }
+        return ["serve"] + (options + layout.options).map { "--" + $0 }
+    }
+
+    func start(_ node: SimulatedNode) {
+        note("node \(node.id) starts")
+        let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
+            do {
+                return ServerMain.run(try Launch(flags: ParsedArguments(arguments(of: node)).options, environment: [:]))
+            } catch {
+                fail("\(error)")
+                return 1
+            }
+        }
+        process.onOutput = { [self] line in
+            note("[\(node.id)] \(line.dropLast())")
+            expect(
+                !line.hasPrefix("<3>") || expectedErrors.contains(where: line.contains), "node \(node.id) logs \(line)")
+        }
+        process.onExit = { [self] in expect(node.isAskedToStop && $0 == 0, "node \(node.id) exits with \($0)") }
+        node.process = process
+        node.isAskedToStop = false
+    }
+
+    func stop(_ node: SimulatedNode) {
+        node.isAskedToStop = true
+        node.process?.send(.terminate)
+        wait { node.process?.state == .running ? "node \(node.id) does not stop" : nil }
+    }
+
+    /// Both directions.
+    func paths(_ one: SimulatedNode, _ other: SimulatedNode) -> [SimNetwork.Path] {
+        [network.path(from: one.id, to: other.id), network.path(from: other.id, to: one.id)]
+    }
+
+    /// To and from all other nodes.
+    func paths(_ node: SimulatedNode) -> [SimNetwork.Path] { nodes.filter { $0 !== node }.flatMap { paths(node, $0) } }
+
+    func cutting(_ paths: [SimNetwork.Path], _ body: () -> Void) {
+        for path in paths { path.cuts += 1 }
+        body()
+        for path in paths { path.cuts -= 1 }
+    }
+
+    // MARK: Asking
+
+    func client(_ id: Int) -> SimulatedClient {
+        SimulatedClient(self[id].endpoint, trace: Self.traceLevel < 2 ? nil : { self.note("(\(id)) \($0)") })
+    }
+
+    /// Repeats the commands until none fails.
+    func ask(_ node: SimulatedNode, _ commands: [[String]]) -> [ReplyValue] {
+        let client = client(node.id)
+        var replies: [ReplyValue] = []
+        wait {
+            replies = client.run(commands)
+            return replies.compactMap(\.errorText).first.map { "node \(node.id) fails \(commands[0]): \($0)" }
+        }
+        return replies
+    }
+
+    @discardableResult
+    func ask(_ node: SimulatedNode, _ line: String) -> ReplyValue { ask(node, [line.words])[0] }
+
+    func info(_ node: SimulatedNode, _ sections: String = "a2 replication placement") -> InfoText {
+        InfoText(ask(node, "INFO " + sections).text ?? "")
+    }
+
+    func awaitReady(_ nodes: [SimulatedNode]) { for node in nodes { ask(node, "A2.READY") } }
+
+    /// Waits until all members are linked, and hold their planned partitions.
+    func awaitPlacement() {
+        for node in members {
+            wait(milliseconds: 120_000) {
+                let info = info(node)
+                let wanted = [
+                    ("a2_peers_up", members.count - 1), ("a2_plan_pending", 0), ("a2_moves", 0), ("a2_catching_up", 0),
+                ]
+                let open = wanted.first { info[$0.0] != "\($0.1)" }
+                return open.map { "node \(node.id) has \($0.0):\(info[$0.0] ?? "")" }
+            }
+        }
+    }
+}

@@ -1,0 +1,159 @@
+/// The clients of spread data while the homes of their keys change.
+import A2Execution
+import A2RESP
+import A2RESPClient
+import A2Replication
+import A2Simulator
+import A2TestSupport
+import Testing
+
+@Suite(.longRunning, .needsDebugBuild) struct HomeTests {
+    private let layout = Layout(copies: 2)
+
+    /// Replication between nodes 1 and 2 is far slower than the requests of node 3, whose client has counters in
+    /// partitions that change their home between the two.
+    private func swapHomes(_ cluster: SimulatedCluster, delayMilliseconds: Int) {
+        for path in cluster.paths(cluster[1], cluster[2]) { path.delayMicroseconds = delayMilliseconds * 1000 }
+        counting(at: 3, cluster) {
+            cluster.ask(cluster[1], "CONFIG SET weight 10")
+            cluster.pass(milliseconds: 14_000)
+        }
+    }
+
+    /// Runs `body` while a client increments counters in many partitions. It must miss none of its increments.
+    private func counting(at id: Int, _ cluster: SimulatedCluster, _ body: () -> Void) {
+        var isCounting = true
+        let join = cluster.concurrently {
+            let client = cluster.client(id)
+            for round in Int64(1)... {
+                guard isCounting else { return }
+                let wrong = client.run((0..<12).map { ["INCR", "counter\($0)"] }).first { $0 != .integer(round) }
+                cluster.expect(wrong == nil, "increment \(round) gives \(wrong?.leaves ?? [])")
+                cluster.pass(milliseconds: 50)
+            }
+        }
+        body()
+        isCounting = false
+        join()
+    }
+
+    @Test("A new home first gets the writes of the former one") func handover() {
+        simulate(layout, mutation: RoutingFaults.skipsHandover, symptom: "increment") {
+            swapHomes($0, delayMilliseconds: 200)
+        }
+    }
+
+    @Test("A holder that lags does not become the home") func laggingHolder() {
+        simulate(layout, mutation: RoutingFaults.acceptsLaggingHome, symptom: "increment") {
+            swapHomes($0, delayMilliseconds: 1400)
+        }
+    }
+
+    @Test("A write whose reply is lost with its link is not sent again") func lostReply() {
+        simulate(layout, mutation: RoutingFaults.repeatsLostWrites, symptom: "twice") { cluster in
+            let keys = (0..<12).map { "counter\($0)" }
+            var join = {}
+            cluster.cutting([cluster.network.path(from: 1, to: 3)]) {
+                join = cluster.concurrently { cluster.client(3).run(keys.map { ["INCR", $0] }) }
+                cluster.pass(milliseconds: 100)
+                cluster.network.resetConnections(between: 1, and: 3)
+            }
+            join()
+            cluster.awaitAgreement()
+            cluster.expect(!cluster.ask(cluster[3], [["MGET"] + keys])[0].leaves.contains("2"), "a write has run twice")
+        }
+    }
+
+    @Test("A rolling restart causes no error and no stale answer") func rollingRestart() {
+        simulate(layout) { cluster in
+            // Requests are on their way when a node stops.
+            for path in cluster.nodes.flatMap(cluster.paths) { path.delayMicroseconds = 20_000 }
+            cluster.serving([.sessions(.spread)], thinkMilliseconds: 10) {
+                for node in cluster.nodes { cluster.restart(node) }
+            }
+        }
+    }
+
+    /// Node 3 misses the writes, and afterwards gets them over a slow network. Returns the keys, which are all "new".
+    private func writeWithoutThirdNode(_ cluster: SimulatedCluster) -> [String] {
+        let keys = (0..<24).map { "key\($0)" }
+        _ = cluster.ask(cluster[1], keys.map { ["SET", "{\($0)}filler", String(repeating: "x", count: 10_000)] })
+        _ = cluster.ask(cluster[1], keys.map { ["SET", $0, "new"] })
+        for path in cluster.paths(cluster[3]) { path.bytesPerMillisecond = 20 }
+        return keys
+    }
+
+    private func expectNew(_ keys: [String], _ cluster: SimulatedCluster) {
+        for _ in 0..<20 {
+            for id in [3, 1] {
+                let values = cluster.ask(cluster[id], [["MGET"] + keys])[0].leaves
+                cluster.expect(values.count == keys.count, "node \(id) gives a stale answer")
+            }
+            cluster.pass(milliseconds: 200)
+        }
+        cluster.awaitPlacement()
+    }
+
+    @Test("A restarted holder is neither ready nor a home before it has caught up") func returningHolder() {
+        simulate(layout, mutation: ReplicatorFaults.servesBeforeCatchingUp, symptom: "stale") { cluster in
+            cluster.stop(cluster[3])
+            let keys = writeWithoutThirdNode(cluster)
+            cluster.start(cluster[3])
+            let readiness = cluster.concurrently {
+                cluster.pass(milliseconds: 1500)
+                cluster.expect(cluster.client(3).call("A2.READY").isError, "a stale node is ready")
+                cluster.expect(cluster.info(cluster[3])["a2_catching_up"] == "1", "INFO does not show a stale node")
+            }
+            expectNew(keys, cluster)
+            readiness()
+            cluster.awaitReady(cluster.nodes)
+        }
+    }
+
+    @Test("A holder that was paused is no home before it has caught up") func pausedHolder() {
+        simulate(layout) { cluster in
+            var keys: [String] = []
+            cluster.pause(cluster[3]) {
+                cluster.pass(milliseconds: 6000)
+                keys = writeWithoutThirdNode(cluster)
+            }
+            expectNew(keys, cluster)
+        }
+    }
+
+    @Test("A holder that was isolated is no home once it has met its peers again") func isolatedHolder() {
+        simulate(layout) { cluster in
+            for id in [1, 2] { cluster.ask(cluster[3], "A2.LINK \(id) DOWN") }
+            cluster.pass(milliseconds: 1000)
+            let keys = writeWithoutThirdNode(cluster)
+            for id in [1, 2] { cluster.ask(cluster[3], "A2.LINK \(id) UP") }
+            cluster.wait { cluster.info(cluster[3])["a2_peers_up"] == "2" ? nil : "the links stay down" }
+            cluster.pass(milliseconds: 500)
+            expectNew(keys, cluster)
+        }
+    }
+
+    @Test("A member that stays dead does not keep a restarted holder behind") func deadMember() {
+        simulate(Layout(copies: 3)) { cluster in
+            cluster.stop(cluster[3])
+            cluster.ask(cluster[1], "SET missed 1")
+            cluster.pass(milliseconds: 500)
+            cluster[1].process?.kill()
+            cluster.start(cluster[3])
+            cluster.awaitReady([cluster[3]])
+            cluster.expect(cluster.ask(cluster[3], "GET missed").leaves == ["1"], "a ready node lacks a write")
+        }
+    }
+
+    @Test("A client that does not read its forwarded replies fills no node's memory") func slowReader() {
+        simulate(layout) { cluster in
+            let keys = (0..<6).map { "key\($0)" }
+            _ = cluster.ask(cluster[1], keys.map { ["SET", $0, String(repeating: "x", count: 20_000)] })
+            let connection = try? cluster.client(3).connect()
+            for number in 0..<2000 { try? connection?.send([Array("GET".utf8), Array(keys[number % 6].utf8)]) }
+            cluster.pass(milliseconds: 2000)
+            for node in cluster.nodes { cluster.checkMemory(of: node) }
+            cluster.expect((try? connection?.next(before: nil))?.bytes?.count == 20_000, "the client gets no reply")
+        }
+    }
+}

@@ -1,0 +1,140 @@
+/// Simulated time, and the seeded choice of which thread of which process runs next.
+///
+/// A thread is a fiber, which runs until a system call makes it wait. Every wake-up is late by a random time, so each
+/// seed interleaves the threads in another way.
+import A2Base
+import A2CFibers
+import A2OS
+
+public final class Scheduler {
+    private enum Event {
+        /// Ignored if that wait has ended for another reason.
+        case resume(SimThread, wait: Int)
+        case action(() -> Void)
+    }
+
+    public private(set) var nowNanoseconds: Int64 = 0
+    /// A digest of every switch between threads, and of all bytes sent or written.
+    public private(set) var trace: UInt64 = 0
+    public var random: SeededRandom
+    public var isStopped = false
+    private var queue = EventQueue<Event>()
+    private var running: SimThread?
+    private var sliceEndNanoseconds: Int64 = 0
+    /// Above all real descriptors, so that a call that is not simulated, such as for a socket option, has no effect.
+    private var lastNumber = 1 << 30
+
+    private static let sliceNanoseconds: Int64 = 1_000_000
+
+    public init(seed: UInt64) { random = SeededRandom(seed: seed) }
+
+    public func run() {
+        while !isStopped, let (time, event) = queue.next() {
+            nowNanoseconds = max(nowNanoseconds, time)
+            switch event {
+            case .resume(let thread, let wait): if thread.waitCount == wait { resume(thread) }
+            case .action(let action): action()
+            }
+        }
+        queue = EventQueue()
+    }
+
+    func after(nanoseconds: Int64, _ action: @escaping () -> Void) {
+        if !isStopped { queue.insert(.action(action), at: nowNanoseconds + nanoseconds) }
+    }
+
+    /// For threads and descriptors.
+    func nextNumber() -> Int {
+        lastNumber += 1
+        return lastNumber
+    }
+
+    /// Usually near the typical time, and now and then several times as long.
+    func duration(typicalMicroseconds typical: Int) -> Int64 {
+        let spread = random.below(50) == 0 ? 10 * typical : typical
+        return Int64(typical / 2 + random.below(spread + 1)) * 1000
+    }
+
+    func record(_ number: UInt64) { trace = (trace ^ number) &* 0x100_0000_01B3 &+ trace >> 32 }
+
+    func record(_ bytes: ByteView) {
+        record(UInt64(bytes.count))
+        for offset in stride(from: 0, through: bytes.count - 8, by: 8) { record(bytes.word64(at: offset)) }
+        for offset in bytes.count & ~7..<bytes.count { record(UInt64(bytes.start[offset])) }
+    }
+
+    // MARK: Threads
+
+    var current: SimThread {
+        guard let running else { preconditionFailure("a system call outside a simulated thread") }
+        return running
+    }
+
+    private func resume(_ thread: SimThread) {
+        guard let fiber = thread.fiber else { return }
+        guard !thread.isPaused else { return thread.hasMissedWakeUp = true }
+        thread.waitCount += 1
+        record(UInt64(thread.number) ^ UInt64(nowNanoseconds) << 16)
+        running = thread
+        sliceEndNanoseconds = nowNanoseconds + Self.sliceNanoseconds
+        SimulationHooks.current = thread.hooks
+        a2_fiber_resume(fiber)
+        SimulationHooks.current = nil
+        running = nil
+        guard thread.hasReturned else { return }
+        thread.destroy()
+        if let joiner = thread.joiner { wake(joiner) }
+    }
+
+    func wake(_ thread: SimThread, afterNanoseconds delay: Int64 = 0) {
+        let time = nowNanoseconds + delay + duration(typicalMicroseconds: 60)
+        queue.insert(.resume(thread, wait: thread.waitCount), at: time)
+    }
+
+    /// Suspends the current thread until it is woken, or until the timeout unless that is negative.
+    func wait(nanoseconds: Int64) {
+        let thread = current
+        if nanoseconds >= 0 { wake(thread, afterNanoseconds: nanoseconds) }
+        if let fiber = thread.fiber { a2_fiber_suspend(fiber) }
+    }
+
+    /// Call where another thread can see what this one has just done.
+    func preemptSometimes() { if random.below(16) == 0 { wait(nanoseconds: 0) } }
+
+    /// Reading a clock takes time, so a thread that spins on it neither hangs nor starves the others.
+    func readClock() -> Int64 {
+        nowNanoseconds += 500
+        if nowNanoseconds > sliceEndNanoseconds { wait(nanoseconds: 0) }
+        return nowNanoseconds
+    }
+}
+
+final class SimThread {
+    let number: Int
+    let name: String
+    var isPaused = false
+    var hasMissedWakeUp = false
+    var joiner: SimThread?
+    private(set) var hasReturned = false
+    fileprivate(set) var waitCount = 0
+    fileprivate let hooks: SystemHooks
+    fileprivate var fiber: OpaquePointer?
+    private var body: (() -> Void)?
+
+    init(number: Int, name: String, stackBytes: Int, hooks: SystemHooks, body: @escaping () -> Void) {
+        self.number = number
+        self.name = name
+        self.hooks = hooks
+        self.body = body
+        fiber = a2_fiber_create(
+            stackBytes, { Unmanaged<SimThread>.fromOpaque($0).takeUnretainedValue().runBody() },
+            Unmanaged.passUnretained(self).toOpaque())
+    }
+
+    private func runBody() {
+        body.take()?()
+        hasReturned = true
+    }
+
+    func destroy() { if let fiber = fiber.take() { a2_fiber_destroy(fiber) } }
+}

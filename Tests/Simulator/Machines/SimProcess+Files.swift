@@ -1,0 +1,102 @@
+/// The file calls of a simulated process, on its machine's `SimDisk`. Only a sync takes time.
+import A2Base
+import A2OS
+import A2Storage
+import Glibc
+
+extension SimProcess {
+    private var disk: SimDisk { machine.disk }
+
+    private func file(_ descriptor: Int32) -> DiskFile { files[descriptor]?.file ?? DiskFile(number: -1) }
+
+    private func result(of call: () throws -> Int) -> Int {
+        do { return try call() } catch { return -Int((error as? StorageError)?.errno ?? EIO) }
+    }
+
+    private func status(of call: () throws -> Void) -> Int32 {
+        Int32(
+            result {
+                try call()
+                return 0
+            })
+    }
+
+    private func awaitSync(of path: String) {
+        scheduler.wait(nanoseconds: scheduler.duration(typicalMicroseconds: machine.syncMicroseconds))
+        while let stalled = machine.stalledPath, path.hasPrefix(stalled) { sleep(microseconds: 10_000) }
+    }
+
+    public func open(_ path: String, for opening: RawFile.Opening) -> Int32 {
+        let mode: DiskOpening =
+            switch opening {
+            case .reading: .reading
+            case .writing: .writing
+            case .creating: .creating
+            case .replacing: .replacing
+            case .writingOrCreating: .writingOrCreating
+            }
+        let descriptor = Int32(scheduler.nextNumber())
+        let status = status { files[descriptor] = (try disk.open(path, for: mode, permissions: 0), path) }
+        return status < 0 ? status : descriptor
+    }
+
+    public func length(_ descriptor: Int32) -> Int { result { try disk.length(file(descriptor), path: "") } }
+
+    public func read(_ descriptor: Int32, at offset: Int, into bytes: UnsafeMutablePointer<UInt8>, count: Int) -> Int {
+        result { try disk.read(file(descriptor), at: offset, into: bytes, count: count, path: "") }
+    }
+
+    public func write(_ descriptor: Int32, _ bytes: ByteView, at offset: Int?) -> Int {
+        scheduler.record(bytes)
+        guard descriptor > STDERR_FILENO else {
+            onOutput(String(decoding: bytes.array, as: UTF8.self))
+            return bytes.count
+        }
+        scheduler.preemptSometimes()
+        return result { try disk.write(bytes, to: file(descriptor), at: offset ?? length(descriptor), path: "") }
+    }
+
+    public func resize(_ descriptor: Int32, to length: Int, mayShrink: Bool) -> Int32 {
+        if mayShrink { return status { try disk.truncate(file(descriptor), to: length, path: "") } }
+        return status { try disk.allocate(file(descriptor), length: length, path: "") }
+    }
+
+    public func sync(_ descriptor: Int32) -> Int32 {
+        awaitSync(of: files[descriptor]?.path ?? "")
+        return status { try disk.sync(file(descriptor), path: "") }
+    }
+
+    public func lock(_ descriptor: Int32, exclusively: Bool) -> Int32 {
+        (try? disk.lock(file(descriptor), exclusively ? .exclusive : .shared, path: "")) == true ? 0 : -EWOULDBLOCK
+    }
+
+    public func map(_ descriptor: Int32, length: Int) -> UnsafeMutableRawPointer {
+        let base = mmap(nil, length, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0)
+        guard let base, base != MAP_FAILED else { preconditionFailure("no memory for a file of \(length) bytes") }
+        noteMapping(at: base, bytes: length)
+        _ = read(descriptor, at: 0, into: base.assumingMemoryBound(to: UInt8.self), count: length)
+        return base
+    }
+
+    public func rename(_ old: String, to new: String) -> Int32 { status { try disk.rename(old, to: new) } }
+
+    public func remove(_ path: String) -> Int32 { status { try disk.remove(path) } }
+
+    public func makeDirectory(_ path: String) -> Int32 { status { try disk.makeDirectory(path, permissions: 0) } }
+
+    public func syncDirectory(_ path: String) -> Int32 {
+        awaitSync(of: path)
+        return status { try disk.syncDirectory(path) }
+    }
+
+    public func list(_ path: String, error: inout Int32) -> [String]? {
+        var names: [String]?
+        error = status { names = try disk.list(path).sorted() }
+        return names
+    }
+
+    public var diskSpace: (freeBytes: Int, totalBytes: Int) {
+        let total = min(max(disk.capacityBytes, 1), 1 << 36)
+        return (max(total - disk.usedBytes, 0), total)
+    }
+}
