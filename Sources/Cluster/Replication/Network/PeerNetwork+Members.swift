@@ -41,7 +41,7 @@ extension PeerNetwork {
 
     var statedPlacement: PlacementOptions {
         var options = settings.placement
-        if !membership.isStaying && holdings.isSpread || membership.isDraining {
+        if !membership.isStaying || membership.isDraining {
             options.weight = 0
             options.isLeaving = true
         }

@@ -147,7 +147,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         guard !network.membership.isOut else { return }
         let mayWrite = quotas.mayWrite(now)
         network.membership.leave()
-        // In a spread cluster, this records the decision for a restart even if there was nothing to drain.
+        // This records the decision for a restart even if there was nothing to drain.
         network.place(network.settings.placement)
         network.barWrites("this node is leaving the cluster and rejects writes")
         if mayWrite { quotas.bequeathBudgets(now) }
