@@ -59,7 +59,7 @@ let modules: [Module] = [
     .swift("Tools/Manual", .pure, .cold, uses: ["Commands", "Guides"]),
     .executable("a2", uses: ["Server", "Admin", "Bench", "Console", "Manual"]),
 
-    .testLibrary("TestSupport"),
+    .testLibrary("TestSupport", uses: ["Base"]),
     .testC("CFibers"),
     .testLibrary("Simulator", uses: ["Replication", "Remote", "Storage", "CFibers"]),
     .tests("Support/BaseTests", uses: ["Base", "CIntrinsics"]),

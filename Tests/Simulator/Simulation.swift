@@ -114,6 +114,16 @@ public struct Simulation {
     // MARK: the schedule
 
     public mutating func run() {
+        #if DEBUG
+            var violations: [String] = []
+            Invariants.observe({ violations.append($0) }, during: { runSteps() })
+            for text in violations { fail(text) }
+        #else
+            runSteps()
+        #endif
+    }
+
+    private mutating func runSteps() {
         for step in 0..<plan.steps where failures.isEmpty {
             now += Int64([0, 0, 1, 2][random.below(4)])
             // Busy and calm phases alternate, so that settling happens in the middle.

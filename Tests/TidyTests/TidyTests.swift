@@ -1,4 +1,5 @@
 /// The rules for every file, and the files that may do otherwise, each with its reason.
+import A2Base
 import Testing
 
 @Suite struct TidyTests {
@@ -61,6 +62,7 @@ import Testing
     @Test("The process is given up only where nothing else is left") func givingUp() {
         let exemptions = Exemptions([
             "Sources/Support/Base/ByteBuffer.swift": "an allocation has failed, as it can for any Swift array",
+            "Sources/Support/Base/Invariants.swift": "the state is corrupt, and the reason must be seen",
             "Sources/Data/Keyspace/Table/CountedBlock.swift":
                 "the same, for a value that the node has promised to keep",
             "Sources/Support/OS/HugePages.swift":

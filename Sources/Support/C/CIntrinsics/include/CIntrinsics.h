@@ -91,3 +91,6 @@ static inline void a2_sanitizer_release(void *_Nonnull address) { __tsan_release
 
 // The calling thread's count of visited table buckets. Only debug builds count, for tests.
 size_t *_Nonnull a2_visits(void);
+
+// The calling thread's observer of violated invariants. Only tests set one.
+void *_Nullable *_Nonnull a2_invariant_observer(void);

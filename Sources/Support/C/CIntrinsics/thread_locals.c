@@ -1,0 +1,12 @@
+// Thread-local variables, which Swift cannot declare.
+#include "CIntrinsics.h"
+
+size_t *a2_visits(void) {
+    static _Thread_local size_t visits;
+    return &visits;
+}
+
+void **a2_invariant_observer(void) {
+    static _Thread_local void *observer;
+    return &observer;
+}

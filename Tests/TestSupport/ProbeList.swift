@@ -1,0 +1,35 @@
+/// The named probes in Sources, and those that this process has not reached.
+import A2Base
+import Foundation
+
+public enum ProbeList {
+    /// Sorted. A name that is used twice is listed twice.
+    public static func all() -> [String] {
+        let root = TestEnvironment.packageRoot + "/Sources/"
+        let paths = FileManager.default.subpaths(atPath: root) ?? []
+        return paths.filter { $0.hasSuffix(".swift") }.flatMap { path in
+            names(in: FileManager.default.contents(atPath: root + path) ?? Data())
+        }.sorted()
+    }
+
+    /// Empty in a release build, which has no probes.
+    public static func unreached() -> [String] {
+        #if DEBUG
+            let reached = Probes.reached
+            return all().filter { !reached.contains($0) }
+        #else
+            return []
+        #endif
+    }
+
+    private static func names(in source: Data) -> [String] {
+        let opening = Data(" probe(\"".utf8)
+        var names: [String] = []
+        var start = source.startIndex
+        while let call = source.range(of: opening, in: start..<source.endIndex) {
+            start = call.upperBound
+            names.append(String(decoding: source[start...].prefix { $0 != UInt8(ascii: "\"") }, as: UTF8.self))
+        }
+        return names
+    }
+}
