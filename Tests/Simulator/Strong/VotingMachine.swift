@@ -87,6 +87,7 @@ public final class VotingMachine {
         let (output, deadline) = consensus.finish()
         for request in output.diskRequests { submit(request) }
         world.judge.observe(self, output)
+        for (peer, defect) in output.rejections { world.fail("node \(node) rejects node \(peer): \(defect)") }
         for end in output.abandonedLinks { world.network.reset(self, world.machine(end.node), needsHandshake: true) }
         for (message, peer) in output.messages { world.network.send(message, from: self, to: peer) }
         if !output.events.isEmpty {

@@ -86,6 +86,8 @@ public enum DiskOutcome: Sendable {
     case full(reason: String)
     case entries([LogItem], first: Int, DiskReader)
     case snapshot(SnapshotPiece, DiskReader)
+    /// Another node has asked for an offset of the snapshot that no piece has named.
+    case noChunk(offset: Int, node: UInt8)
     /// After a failure the draft is gone.
     case draftWritten(draft: Int, failure: String?)
     case warning(String)

@@ -78,6 +78,10 @@ public final class ConsensusNode {
     /// Returns the turn's effects, and the time at which the next turn is due without any input.
     public func finish() -> (output: ConsensusOutput, deadlineMilliseconds: Int64) {
         let now = context.now
+        for (node, _) in context.output.rejections {
+            if let link = context.links[Int(node)], link.relay == nil { context.output.abandonedLinks.append(link.end) }
+            closeLink(node)
+        }
         if now >= pingDueMilliseconds {
             pingDueMilliseconds = now + context.settings.reportMilliseconds
             relays.broken.forEach(closeLink)

@@ -245,8 +245,14 @@ final class Ownership {
 
     // MARK: Answers
 
+    /// Why an answer under this ballot is impossible. An owner's log and its rounds only grow, so a late one is not.
+    func contradiction(in answer: Accepted) -> String? {
+        if answer.round > round { return "an answer to round \(answer.round), while the latest is \(round)" }
+        return answer.end > log.last.index ? "an answer for entry \(answer.end) of a log of \(log.last.index)" : nil
+    }
+
     func take(_ answer: Accepted, from node: UInt8) {
-        guard let follower = follower(node), answer.round <= round else { return }
+        guard let follower = follower(node) else { return }
         if follower.voter != answer.voter {
             follower.voter = answer.voter
             follower.matched = 0
@@ -256,7 +262,7 @@ final class Ownership {
         follower.isReady = answer.isReady
         follower.round = max(follower.round, answer.round)
         let isCurrent = answer.round >= follower.probeRound
-        let end = min(answer.end, log.last.index)
+        let end = answer.end
         guard answer.fits else { return isCurrent ? rewind(follower, to: end) : () }
         follower.matched = max(follower.matched, end)
         follower.next = max(follower.next, follower.matched + 1)

@@ -33,6 +33,8 @@ extension Participant {
     }
 
     private func becomeOwner(after candidacy: Candidacy) {
+        // No other node's snapshot may replace the log of an owner.
+        if draft.isReceiving { draft.abandon() }
         for item in candidacy.olderSlots { log.append(item) }
         role = .owner(Tenure(log))
         takeoverCount += 1

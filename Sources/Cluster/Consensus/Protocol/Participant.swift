@@ -111,6 +111,9 @@ final class Participant {
     // MARK: Messages
 
     func receive(_ message: VotingMessage, from node: UInt8) {
+        if let defect = message.defect ?? contradiction(in: message, from: node) {
+            return context.reject(defect, from: node, in: log.keyspace)
+        }
         switch message {
         case .accept(let accept): if observe(accept.ballot, from: node) { take(accept, from: node) }
         case .accepted(let answer): if answer.ballot == log.promised { tenure?.ownership.take(answer, from: node) }
@@ -135,12 +138,40 @@ final class Participant {
             if isSource(node, ballot), draft.take(piece, from: node) { candidacy?.noteProgress() }
         case .owner(let report): take(report, from: node)
         case .application(let applicant, let isLeaving):
-            if applicant.voter.node == node { tenure?.changes.note(applicant, isLeaving: isLeaving) }
+            tenure?.changes.note(applicant, isLeaving: isLeaving)
         case .change(let change, let index, let ticket):
             guard index == log.configurationIndex, let reason = tenure?.changes.take(change) else { return }
             sendOrReceive(.changeRefused(ticket: ticket, reason: reason), to: node)
         case .changeRefused(let ticket, let reason): view.finish(ticket: ticket, failure: "ERR \(reason)")
         }
+    }
+
+    /// Why a message cannot be true, given this node's state. One of an earlier ballot is merely late.
+    private func contradiction(in message: VotingMessage, from node: UInt8) -> String? {
+        switch message {
+        case .accept(let accept) where accept.ballot >= log.promised:
+            conflict(of: accept.items, after: accept.previous, under: accept.ballot)
+        case .entries(log.promised, let previous, let items) where candidacy?.isFetching(from: node) == true:
+            conflict(of: items, after: previous, under: log.promised)
+        case .snapshotOffer(let ballot, let mark) where isSource(node, ballot):
+            conflict(of: [], after: mark.first, under: ballot)
+        case .accepted(let answer) where answer.ballot == log.promised: tenure?.ownership.contradiction(in: answer)
+        case .application(let applicant, _) where applicant.voter.node != node:
+            "an application of node \(applicant.voter.node)"
+        default: nil
+        }
+    }
+
+    /// The log of a current ballot has every committed entry, and its owner never replaces an entry that it has sent.
+    private func conflict(of items: [LogItem], after previous: LogPosition, under ballot: Ballot) -> String? {
+        let matched = ballot == log.promised ? acknowledgement?.matched ?? 0 : 0
+        let fixedEnd = min(max(log.commit, matched), previous.index + items.count)
+        for index in stride(from: previous.index, through: fixedEnd, by: 1) {
+            let theirs = index == previous.index ? previous.ballot : items[index - previous.index - 1].ballot
+            guard let own = log.outline.position(at: index)?.ballot, own != theirs else { continue }
+            return "ballot \(theirs) for entry \(index), which is committed or acknowledged with ballot \(own)"
+        }
+        return nil
     }
 
     func sendOrReceive(_ message: VotingMessage, to node: UInt8) {
@@ -185,7 +216,7 @@ final class Participant {
         log.merge(accept.items, after: accept.previous.index)
         let end = accept.previous.index + accept.items.count
         // Entries after `end` may be an earlier owner's.
-        log.commit(through: context.faults.contains(.commitsUnmatched) ? accept.commit : min(accept.commit, end))
+        log.commit(through: min(accept.commit, context.faults.contains(.commitsUnmatched) ? log.last.index : end))
         var owed = acknowledgement ?? Acknowledgement(node: node)
         owed.matched = max(owed.matched, end)
         owed.round = max(owed.round, accept.round)
@@ -259,7 +290,12 @@ final class Participant {
         case .snapshot(let piece, .peer(let node, let ballot)):
             if ballot == log.promised { log.send(.snapshotPiece(ballot, piece), to: node) }
         case .draftWritten(let number, let failure):
-            if draft.noteWritten(draft: number, failure: failure) { candidacy?.fetch() }
+            guard draft.noteWritten(draft: number, failure: failure) else { return }
+            // The acknowledgement was about the log that the snapshot has replaced.
+            acknowledgement = nil
+            candidacy?.fetch()
+        case .noChunk(let offset, let node):
+            context.reject("the snapshot offset \(offset), at which no chunk begins", from: node, in: log.keyspace)
         case .opened, .copied, .warning: break
         }
     }

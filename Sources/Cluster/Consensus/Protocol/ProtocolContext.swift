@@ -6,8 +6,10 @@ public struct ConsensusOutput: Sendable {
     public var events: [ConsensusEvent] = []
     public var diskRequests: [DiskRequest] = []
     public var messages: [(message: DirectMessage, node: UInt8)] = []
-    /// Direct links that have fallen silent, and that the driver has to close because a relay has replaced them.
+    /// Direct links that the driver has to close: a relay has replaced them, or their node is in `rejections`.
     public var abandonedLinks: [LinkEnd] = []
+    /// The nodes that have sent an impossible value, and so lose their links. Each also has a warning in `events`.
+    public var rejections: [(node: UInt8, defect: String)] = []
 }
 
 final class ProtocolContext {
@@ -96,6 +98,16 @@ final class ProtocolContext {
     func deliver(_ message: AddressedMessage) {
         guard message.node == node else { return send(.addressed(message.bytes), to: message.node) }
         output.events.append(.received(message.bytes, from: LinkEnd(node: node)))
+    }
+
+    /// The link with `node` closes at the end of the turn.
+    func reject(_ defect: String, from node: UInt8, in keyspace: KeyspaceID) {
+        guard !output.rejections.contains(where: { $0.node == node }) else { return }
+        output.rejections.append((node, defect))
+        warn(
+            keyspace,
+            "closing the link with node \(node), which sent an impossible value: \(defect). Check whether the disk "
+                + "of a voter was rolled back; otherwise please report this bug")
     }
 
     func notice(_ keyspace: KeyspaceID, _ text: String) {

@@ -40,6 +40,8 @@ final class SnapshotDraft {
         self.feed = feed
     }
 
+    var isReceiving: Bool { if case .receiving = state { true } else { false } }
+
     func abandon() {
         switch state {
         case .none: return

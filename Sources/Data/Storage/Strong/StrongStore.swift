@@ -112,6 +112,9 @@ public final class StrongStore<D: Disk> {
             guard let items = try slot.writer?.read(indices, bytesMax: bytesMax) else { return }
             reply(slot, .entries(items, first: indices.lowerBound, reader))
         case .readSnapshot(let offset, let bytesMax, let reader):
+            if case .peer(let node, _) = reader, try slot.writer?.isPieceStart(offset) == false {
+                return reply(slot, .noChunk(offset: offset, node: node))
+            }
             guard let piece = try slot.writer?.readSnapshot(offset: offset, bytesMax: bytesMax) else { return }
             reply(slot, .snapshot(piece, reader))
         case .writeDraft(let number, let chunks):

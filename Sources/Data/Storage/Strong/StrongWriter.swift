@@ -30,6 +30,8 @@ final class StrongWriter<D: Disk> {
     private var batchRecordCount = 0
     private var record = ByteBuffer()
     private var draft: Draft?
+    /// The offsets in the snapshot at which earlier reads have ended.
+    private var pieceStarts: Set<Int> = []
     var unixMilliseconds: Int64 = 0
     /// Nil keeps no history.
     var retention: SnapshotRetention?
@@ -198,6 +200,15 @@ final class StrongWriter<D: Disk> {
 
     // MARK: Snapshots
 
+    /// Whether a piece of the snapshot can begin at a peer's `offset`. A read elsewhere would look like a damaged disk.
+    func isPieceStart(_ offset: Int) throws(StorageError) -> Bool {
+        guard offset < checkpoint.snapshot?.fileBytes ?? 0 else { return false }
+        // A transfer that began before this process did continues at an offset that is not known yet.
+        var start = pieceStarts.contains(offset) ? offset : pieceStarts.filter { $0 < offset }.max() ?? 0
+        while start < offset, let next = try readSnapshot(offset: start, bytesMax: 1).nextOffset { start = next }
+        return start == offset
+    }
+
     func readSnapshot(offset: Int, bytesMax: Int) throws(StorageError) -> SnapshotPiece {
         guard let snapshot = checkpoint.snapshot else { throw StorageError(.missing, paths.snapshots, "no snapshot") }
         let path = paths.snapshot(snapshot.number)
@@ -205,6 +216,7 @@ final class StrongWriter<D: Disk> {
         defer { disk.close(file) }
         let (chunks, next) = try StrongSnapshotFile.read(
             file, path: path, fileBytes: snapshot.fileBytes, offset: offset, bytesMax: bytesMax, on: disk)
+        if let next { pieceStarts.insert(next) }
         return SnapshotPiece(snapshotIndex: snapshotIndex, offset: offset, chunks: chunks, nextOffset: next)
     }
 
@@ -253,6 +265,7 @@ final class StrongWriter<D: Disk> {
             $0.commit = committed
         }
         places = kept
+        pieceStarts = []
         commit = committed
         self.draft = nil
         disk.close(draft.file)

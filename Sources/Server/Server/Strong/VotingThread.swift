@@ -94,7 +94,7 @@ final class VotingThread {
 
     /// The followers get the entries before this node's disk does, so that all syncs overlap.
     private func carryOut(_ output: ConsensusOutput) {
-        for end in output.abandonedLinks { sockets.first { $0.end == end }?.fail("it has fallen silent") }
+        for end in output.abandonedLinks { sockets.first { $0.end == end }?.fail("it is silent or faulty") }
         for (message, node) in output.messages { sockets.first { $0.end.node == node }?.output.queue(message) }
         for socket in sockets {
             let sent = socket.send()
