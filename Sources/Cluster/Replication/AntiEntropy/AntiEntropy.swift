@@ -328,6 +328,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             let database = Int(reader.byte())
             let name = DatabaseKeyName(database: database, name: reader.lengthPrefixed().array)
             let fingerprint = reader.littleEndian(UInt128.self)
+            if database >= Limits.storedDatabases { reader.fail() }
             guard reader.isValid else { return }
             if byName.removeValue(forKey: name) != fingerprint { differing.append(name) }
         }

@@ -65,6 +65,9 @@ struct Acknowledger {
         guard let peer = link.peer, acknowledgement.appliedPosition <= node.backlog.end else {
             return network.fail(link, "an acknowledgement beyond the end of the backlog")
         }
+        guard acknowledgement.durablePosition <= acknowledgement.appliedPosition else {
+            return network.fail(link, "an acknowledgement of more durable writes than applied ones")
+        }
         link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
         link.sending.framesAcknowledged = acknowledgement.frameCount
         // The acknowledgement may have overtaken the holding that it names. The next one counts then.
@@ -91,6 +94,6 @@ struct Acknowledger {
             marks.restrict(node: peer, to: link.sending.filter.confirmed)
         }
         marks.note(.applied, node: peer, upTo: link.sending.acknowledged)
-        marks.note(.durable, node: peer, upTo: min(acknowledgement.durablePosition, link.sending.acknowledged))
+        marks.note(.durable, node: peer, upTo: acknowledgement.durablePosition)
     }
 }
