@@ -1,6 +1,7 @@
 /// A voter's persistent state: its promise, its log and its commit index, and how much of them has reached the disk.
 ///
 /// Changes take effect in memory at once. Those of one turn are written with one request.
+import A2Base
 
 final class VoterLog {
     let keyspace: KeyspaceID
@@ -56,15 +57,32 @@ final class VoterLog {
 
     func send(_ message: VotingMessage, to node: UInt8) { context.send(.voting(keyspace, message), to: node) }
 
+    #if DEBUG
+        func checkInvariants() {
+            invariant(outline.snapshotIndex <= commit && commit <= last.index, "the commit index is outside the log")
+            invariant(outline.cacheStart <= commit + 1, "an uncommitted entry has left the memory")
+            invariant(last.ballot <= promised, "the log has a ballot above the promise")
+            invariant(
+                durableIndex <= last.index && durablePromise <= promised && writtenCommit <= commit,
+                "the disk is ahead of the memory")
+            invariant(
+                configurationIndex == outline.configuration(at: last.index)?.index ?? 0,
+                "the configuration is not the log's latest")
+        }
+    #endif
+
     // MARK: Changes
 
     func promise(_ ballot: Ballot) {
-        assert(ballot > promised, "a promise never falls")
+        invariant(ballot > promised, "the promise goes from \(promised) to \(ballot)")
         promised = ballot
         changes.append(.promise(ballot))
     }
 
-    func append(_ item: LogItem) { put(item, at: last.index + 1) }
+    func append(_ item: LogItem) {
+        invariant(item.ballot == promised && promised.voter == id, "a new entry under a ballot that is not owned")
+        put(item, at: last.index + 1)
+    }
 
     /// Adds another log's entries after a position at which the two agree. The log is cut only where a ballot differs,
     /// because a repeated message must not remove entries that have been acknowledged since.
@@ -77,6 +95,11 @@ final class VoterLog {
     }
 
     private func put(_ item: LogItem, at index: Int) {
+        guard invariant(index > commit, "entry \(index) is replaced, although \(commit) is committed"),
+            invariant(outline.admits(index), "entry \(index) does not continue a log of \(last.index)")
+        else { return }
+        invariant(item.ballot <= promised, "an entry of ballot \(item.ballot) under the promise \(promised)")
+        invariant(item.ballot >= outline.position(at: index - 1)?.ballot ?? .zero, "the ballot falls at entry \(index)")
         let replaces = index <= last.index
         if replaces { limitDurable(to: index - 1) }
         outline.put(item, at: index)
@@ -84,10 +107,16 @@ final class VoterLog {
         if case .configuration = item.content { readConfiguration() } else if replaces { readConfiguration() }
     }
 
-    func commit(through index: Int) { commit = max(commit, min(index, last.index)) }
+    /// A lower index changes nothing: a new owner may know of fewer commits than its followers.
+    func commit(through index: Int) {
+        guard invariant(index <= last.index, "entry \(index) is committed in a log of \(last.index)") else { return }
+        commit = max(commit, index)
+    }
 
     /// Makes the snapshot draft, which the runner has written, the start of the log.
     func adopt(_ mark: SnapshotMark, bytesBefore: Int) {
+        invariant(mark.first.index > outline.snapshotIndex, "a snapshot is no newer than the one that it replaces")
+        invariant(mark.lastIndex <= commit, "a snapshot has changes that are not committed")
         outline.adopt(mark, bytesBefore: bytesBefore)
         noteCommit()
         changes.append(.snapshot(mark, keepsLog: true))
@@ -95,6 +124,8 @@ final class VoterLog {
 
     /// Replaces the whole log by the snapshot draft, which came from another node.
     func install(_ mark: SnapshotMark) {
+        invariant(!agrees(through: mark.first), "a snapshot replaces entries that may have been acknowledged")
+        invariant(mark.first.ballot <= promised, "a snapshot has a ballot above the promise")
         limitDurable(to: commit)
         outline = LogOutline(after: mark)
         commit = mark.first.index
@@ -136,6 +167,7 @@ final class VoterLog {
     }
 
     func noteSynced(writeCount: Int) {
+        guard invariant(unsynced.indices.contains(writeCount - 1), "a sync of unrequested writes") else { return }
         (durableIndex, durablePromise) = unsynced[writeCount - 1]
         unsynced.removeFirst(writeCount)
         isDiskFull = false
@@ -146,6 +178,7 @@ final class VoterLog {
     /// Some entries from `first` on, which must be available. Nil if they are on the disk, which then sends them to
     /// `reader`.
     func items(from first: Int, through: Int, for reader: DiskReader) -> [LogItem]? {
+        guard invariant(first >= outline.firstAvailable, "a read of the discarded entry \(first)") else { return nil }
         let bytesMax = context.settings.messageBytes
         if first >= outline.cacheStart { return outline.cached(from: first, through: through, bytesMax: bytesMax) }
         request(.readEntries(first...min(through, outline.cacheStart - 1), bytesMax: bytesMax, reader))

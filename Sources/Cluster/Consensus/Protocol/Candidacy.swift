@@ -2,6 +2,7 @@
 ///
 /// A candidate takes one log as a whole, because each entry builds on the state that the previous one left. Fetching
 /// that log, where Raft would refuse a candidate that is behind, lets any region take a keyspace over.
+import A2Base
 
 final class Candidacy {
     private struct Source {
@@ -26,6 +27,7 @@ final class Candidacy {
         self.log = log
         ballot = log.promised
         progressMilliseconds = log.context.now
+        invariant(ballot.voter == log.id && ballot > log.last.ballot, "a candidate's ballot is foreign or used")
     }
 
     var hasWon: Bool { best.map { log.agrees(through: $0.promise.last) } ?? false }
@@ -53,7 +55,8 @@ final class Candidacy {
             log.send(.prepare(ballot), to: voter.node)
         }
         best = choose()
-        guard best != nil else { return }
+        guard let best else { return }
+        invariant(best.promise.last >= promises[0].promise.last, "a candidate chooses a log that is worse than its own")
         progressMilliseconds = context.now
         fetch()
         if context.faults.contains(.fillsSlots) { keepSlotsOfOlderLog() }

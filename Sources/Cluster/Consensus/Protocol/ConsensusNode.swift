@@ -99,6 +99,9 @@ public final class ConsensusNode {
             if isTick || participant.needsFlush || now >= participant.deadlineMilliseconds { participant.flush() }
             deadline = min(deadline, participant.deadlineMilliseconds)
         }
+        #if DEBUG
+            if Invariants.isObserved { for participant in participants { participant.checkInvariants() } }
+        #endif
         return (exchange(&context.output, with: ConsensusOutput()), deadline)
     }
 

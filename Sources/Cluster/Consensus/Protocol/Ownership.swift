@@ -2,6 +2,7 @@
 ///
 /// Every Accept carries a round number, which the answer repeats. A Q2 that answers a round proves that no other owner
 /// existed when the round began. That makes reads linearizable without leases.
+import A2Base
 
 /// The owner's view of one node that receives its log.
 final class FollowerProgress {
@@ -60,6 +61,7 @@ final class Ownership {
         sinceMilliseconds = context.now
         barrierIndex = log.last.index + 1
         followers = []
+        invariant(log.durablePromise == ballot, "an owner's ballot is not durable")
         replicate(toLearners: [])
         log.append(LogItem(ballot: ballot, .barrier))
     }
@@ -96,6 +98,22 @@ final class Ownership {
             followers.append(FollowerProgress(node: node, next: log.last.index + 1))
         }
     }
+
+    #if DEBUG
+        func checkInvariants() {
+            invariant(ballot == log.promised, "an owner has promised another ballot")
+            invariant(log.last.ballot == ballot && log.last.index >= barrierIndex, "an owner's log was replaced")
+            invariant(held.last?.index ?? 0 <= log.last.index, "a reply waits for an entry beyond the log")
+            for follower in followers {
+                invariant(follower.node != context.node, "an owner follows itself")
+                invariant(
+                    max(follower.matched, follower.next - 1) <= log.last.index && follower.round <= round,
+                    "a follower is ahead of its owner")
+                invariant(
+                    follower.inFlight.isEmpty == (follower.inFlightBytes == 0), "a follower's window is miscounted")
+            }
+        }
+    #endif
 
     // MARK: Proposals
 
@@ -152,6 +170,7 @@ final class Ownership {
         var best = max(log.commit, context.faults.contains(.commitsBeforeBarrier) ? 0 : barrierIndex - 1)
         func consider(_ index: Int) {
             guard index > best, isQuorum(countsSelf: own >= index, { $0.matched >= index }) else { return }
+            invariant(index >= barrierIndex, "an entry of an earlier ballot is committed by counting its copies")
             best = index
             log.commit(through: index)
             guard !followers.isEmpty else { return }

@@ -66,7 +66,7 @@ extension Participant {
     func take(_ report: RunnerReport) {
         switch report {
         case .loaded: feed.noteLoaded()
-        case .applied: feed.noteApplied()
+        case .applied(let index): feed.noteApplied(through: index)
         case .stopped: feed.noteStopped()
         case .propose(let proposal): take(proposal)
         case .snapshotChunk(let chunk, let isLast): draft.take(chunk, isLast: isLast)

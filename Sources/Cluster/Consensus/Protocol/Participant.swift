@@ -108,6 +108,19 @@ final class Participant {
         promiseRecipient = nil
     }
 
+    #if DEBUG
+        func checkInvariants() {
+            log.checkInvariants()
+            feed.checkInvariants()
+            tenure?.ownership.checkInvariants()
+            invariant(candidacy?.ballot ?? log.promised == log.promised, "a candidate has promised another ballot")
+            invariant(!feed.isServing || tenure?.ownership.isEstablished == true, "a runner serves without an owner")
+            guard let acknowledgement else { return }
+            invariant(log.promised.voter != log.id, "a node follows its own ballot")
+            invariant(acknowledgement.matched <= log.last.index, "an acknowledged entry has left the log")
+        }
+    #endif
+
     // MARK: Messages
 
     func receive(_ message: VotingMessage, from node: UInt8) {
@@ -234,6 +247,7 @@ final class Participant {
     func sendOwedAnswers() {
         if let node = promiseRecipient, log.isSynced || context.faults.contains(.promiseBeforeSync) {
             promiseRecipient = nil
+            invariant(log.durablePromise == log.promised, "a promise is sent before it is durable")
             let promise = LogPromise(voter: log.id, last: log.last, configuration: log.configuration)
             log.send(.promise(log.promised, promise), to: node)
         }
@@ -241,6 +255,7 @@ final class Participant {
         let skipsSync = context.faults.contains(.acknowledgementBeforeSync)
         let end = skipsSync ? owed.matched : min(owed.matched, log.durableIndex)
         guard owed.isDue || end > owed.sentEnd, log.durablePromise == log.promised || skipsSync else { return }
+        invariant(end <= log.durableIndex, "entry \(end) is acknowledged before it is durable")
         owed.sentEnd = end
         owed.isDue = false
         acknowledgement = owed

@@ -2,6 +2,7 @@
 ///
 /// At most one load or apply is unanswered, and a reload waits for all answers. So no answer can refer to a state that
 /// has been discarded.
+import A2Base
 
 final class RunnerFeed {
     enum Phase: Equatable {
@@ -27,7 +28,9 @@ final class RunnerFeed {
     private(set) var needsReload = false
     private(set) var reloadCount = 0
     /// Unanswered orders and disk reads.
-    private var awaitedCount = 0
+    private var awaitedCount = 0 {
+        didSet { invariant(awaitedCount >= 0, "the runner or the disk has answered without an order") }
+    }
     /// The end of the unanswered `apply`.
     private var applying = LogPosition.start
     /// The commit index when loading began.
@@ -52,7 +55,10 @@ final class RunnerFeed {
 
     func requireReload() { needsReload = true }
 
-    func noteProposed(_ position: LogPosition) { self.position = position }
+    func noteProposed(_ position: LogPosition) {
+        invariant(proposes(under: position.ballot), "an entry was computed from a state that is not the log's")
+        self.position = position
+    }
 
     /// Whether the runner's proposals under `ballot` build on the log's last payload.
     func proposes(under ballot: Ballot) -> Bool {
@@ -60,6 +66,7 @@ final class RunnerFeed {
     }
 
     func serve(_ ballot: Ballot) {
+        invariant(ballot == log.promised && log.outline.contains(position), "a runner serves an outdated state")
         phase = .serving(ballot)
         isPaused = false
         allowsReads = true
@@ -83,13 +90,23 @@ final class RunnerFeed {
         order(.pause(pauses))
     }
 
+    #if DEBUG
+        func checkInvariants() {
+            guard phase == .following, !needsReload else { return }
+            invariant(
+                position.index <= log.commit && log.outline.contains(position),
+                "a follower's state has changes that are not committed")
+        }
+    #endif
+
     // MARK: Answers
 
     func noteStopped() { if case .stopping(let ballot) = phase { phase = .stopped(ballot) } }
 
     func noteLoaded() { awaitedCount -= 1 }
 
-    func noteApplied() {
+    func noteApplied(through index: Int) {
+        invariant(index == applying.index, "the runner has applied entry \(index) instead of \(applying.index)")
         awaitedCount -= 1
         position = applying
     }
@@ -160,6 +177,7 @@ final class RunnerFeed {
         let isWhole = isConsistent && position.index >= loadTarget
         if !allowsReads, isWhole || context.faults.contains(.readsBeforeSnapshotEnd) {
             allowsReads = true
+            invariant(isConsistent, "a partly replayed snapshot serves reads")
             order(.allowReads)
         }
         guard position.index < log.commit else { return }
@@ -173,6 +191,8 @@ final class RunnerFeed {
     private func apply(_ items: [LogItem]) {
         guard let last = items.last else { return }
         applying = LogPosition(index: position.index + items.count, ballot: last.ballot)
+        invariant(applying.index <= log.commit, "entry \(applying.index) is applied before it is committed")
+        invariant(log.outline.contains(applying), "the applied entry \(applying.index) is not that of the log")
         awaitedCount += 1
         order(.apply(items.compactMap(\.payload), through: applying.index))
     }

@@ -2,6 +2,7 @@
 ///
 /// New voters first catch up as learners. A joint entry then names the old and the new voters, and once it is committed
 /// a second entry names the new ones alone. Silence never removes a voter.
+import A2Base
 
 final class VoterChanges {
     private struct Application {
@@ -107,6 +108,9 @@ final class VoterChanges {
     }
 
     private func append(_ configuration: Configuration) {
+        invariant(ownership.isEstablished, "the configuration changes before the owner's barrier is committed")
+        invariant(log.configurationIndex <= log.commit, "the configuration changes before the last one is committed")
+        invariant(configuration.mayFollow(log.configuration), "the voters change without a joint configuration")
         if configuration.namedNodes == request?.namedNodes { request = nil }
         log.append(LogItem(ballot: ownership.ballot, .configuration(configuration)))
         ownership.replicate(toLearners: [])

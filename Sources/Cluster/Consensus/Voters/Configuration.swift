@@ -97,6 +97,12 @@ public struct Configuration: Equatable, Sendable {
         return old + (next?.voters ?? []).filter { voter in !old.contains { $0.id == voter.id } }
     }
 
+    /// Whether the voters stay, or a change of them begins or ends. Only then do the quorums of both intersect.
+    func mayFollow(_ former: Configuration) -> Bool {
+        guard let awaited = former.next else { return current == former.current }
+        return current == awaited && next == nil
+    }
+
     public func contains(_ id: VoterID) -> Bool {
         func has(_ set: VoterSet) -> Bool { set.zones.contains { $0.contains { $0.id == id } } }
         return has(current) || next.map(has) == true
