@@ -82,14 +82,14 @@ public struct ClusterFormation: Sendable {
     // MARK: Transitions
 
     public mutating func found(_ id: ClusterID) {
-        assert(isWaiting, "only a waiting node founds")
+        invariant(isWaiting, "a node that has a cluster founds another")
         phase = .member(id)
         hasFounded = true
         forcedStep = nil
     }
 
     public mutating func join(_ id: ClusterID) {
-        assert(isWaiting, "only a waiting node joins")
+        invariant(isWaiting, "a node that has a cluster joins another")
         phase = .joining(id)
         hasJoined = true
         forcedStep = nil

@@ -96,6 +96,19 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         return isReviewDeferred && (isMoving || isViewOutdated) ? nextReviewMilliseconds : .max
     }
 
+    #if DEBUG
+        func checkInvariants() {
+            let own = holdings.own
+            invariant(own[Holding.sharedPartition] == .confirmed, "the shared partition has moved")
+            invariant(holdings.pendingPosition != nil || own == holdings.logged, "a durable holding is not in effect")
+            invariant(holdings.based.isSubset(of: own.partitions(in: .filling)), "a base outlasts its filling")
+            invariant(
+                own.unconfirmed.isEmpty || replicator.stability.isPaused,
+                "the cut can pass writes that an unconfirmed partition lacks")
+            invariant(discards.allSatisfy { !own[$0.partition].isHeld }, "a held partition is being freed")
+        }
+    #endif
+
     // MARK: Deciding
 
     private var isMoving: Bool { holdings.own.confirmed != planned || holdings.own.held != planned }
@@ -141,10 +154,29 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             holdings.own.held.subtracting(next.held).forEach { next[$0] = .leaving }
             guard next != holdings.own, node.cluster.holdings.prepareToLog(next, isUrgent: false) else { return }
         }
+        checkMove(to: next)
         reportLost(next.confirmed.intersection(holdings.filling).subtracting(holdings.based))
         enter(next)
         if faults.contains(.actsBeforeDisk) { holdings.pendingPosition = nil }
         if holdings.pendingPosition == nil { apply(asks: false) }
+    }
+
+    /// A partition enters by filling, and goes by leaving while another member has all of it.
+    private func checkMove(to next: Holding) {
+        for partition in 0..<Slots.partitionCount where next[partition] != holdings.own[partition] {
+            switch (holdings.own[partition], next[partition]) {
+            case (.absent, .filling), (.filling, .serving), (.filling, .confirmed), (.serving, .confirmed),
+                (.confirmed, .leaving), (.leaving, .confirmed):
+                break
+            case (.leaving, .absent):
+                let hasOtherCopy = network.members.present.contains {
+                    network.downstream(from: $0.replica)?.receiving.question.theirs?[partition].isComplete == true
+                }
+                invariant(hasOtherCopy, "the last copy of partition \(partition) is dropped")
+            case (let former, let phase):
+                invariant(false, "partition \(partition) goes from \(former.name) to \(phase.name)")
+            }
+        }
     }
 
     /// `baseless`: partitions that every member has answered for, although none had a complete copy.

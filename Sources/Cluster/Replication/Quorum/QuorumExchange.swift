@@ -90,6 +90,22 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
+    #if DEBUG
+        func checkInvariants() {
+            invariant(
+                zip(rounds, rounds.dropFirst()).allSatisfy { $0.number < $1.number }, "a round's number is reused")
+            invariant(writes.allSatisfy { $0.position <= node.backlog.end }, "a quorum write is not in the backlog")
+            for round in rounds {
+                invariant(!round.waiting.isEmpty, "a round outlasts its commands")
+                for holders in round.holders.values {
+                    invariant(
+                        zip(holders, holders.dropFirst()).allSatisfy { $0.node < $1.node }
+                            && !holders.contains { $0.node == replica.node }, "a node counts twice in a quorum")
+                }
+            }
+        }
+    #endif
+
     // MARK: Answering
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
@@ -174,6 +190,9 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             if tally.admits(writes: false) { outcome.readable.insert(partition) }
             if tally.admits(writes: true) { outcome.writable.insert(partition) }
         }
+        let admitted = command.writes ? outcome.writable : outcome.readable
+        invariant(
+            !isReady || command.partitions.allSatisfy { admitted.contains($0) }, "a command runs without a quorum")
         command.deliver(outcome)
         return true
     }

@@ -22,8 +22,10 @@ public struct Stability: Sendable {
 
     /// Ascending by replica.
     private var members: [Member] = []
-    public private(set) var cut = Stamp.zero
-    public private(set) var settleCut = Stamp.zero
+    public private(set) var cut = Stamp.zero { didSet { invariant(cut >= oldValue, "the stable cut falls") } }
+    public private(set) var settleCut = Stamp.zero {
+        didSet { invariant(settleCut >= oldValue, "the settle cut falls") }
+    }
 
     /// While the node has a partition that its fences do not speak for, its cut does not advance.
     public var isPaused = false { didSet { recompute() } }
@@ -112,7 +114,7 @@ public struct Stability: Sendable {
         if !isPaused { cut = max(cut, lowest) }
         settleCut = max(settleCut, announced)
         // This node announces no more than its cut. The peers alone decide only if it is not a member.
-        assert(
+        invariant(
             settleCut <= max(cut, settledBefore) || members.allSatisfy { $0.announcedCut > cut },
             "the settle cut has passed the cut")
     }

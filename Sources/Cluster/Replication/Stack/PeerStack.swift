@@ -88,6 +88,12 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.keepMembers()
         network.keepResumePoints(now)
         reporter.publishIfDue(now)
+        #if DEBUG
+            if Invariants.isObserved {
+                moves.checkInvariants()
+                quorums.checkInvariants()
+            }
+        #endif
         let next = min(network.tendDirectLinks(now), network.nextTickMilliseconds(now))
         return hasMore ? now.monotonicMilliseconds : max(next, now.monotonicMilliseconds)
     }

@@ -16,8 +16,13 @@ public struct CausalState: ~Copyable {
     var draftStamp = Stamp.zero
     /// The stamp of this replica's latest frame here.
     var latestOwnStamp = Stamp.zero
-    private(set) var cut = Stamp.zero
-    private var announcedByAll = Stamp.zero
+    /// Only `discardAll` lowers the cuts, to zero.
+    private(set) var cut = Stamp.zero {
+        didSet { invariant(cut >= oldValue || cut.isZero, "a partition's stable cut falls") }
+    }
+    private var announcedByAll = Stamp.zero {
+        didSet { invariant(announcedByAll >= oldValue || announcedByAll.isZero, "a partition's settle cut falls") }
+    }
     /// Nothing settles until the settle cut has passed this stamp. It is set when a state brings writes of a replica that
     /// the cuts so far did not account for.
     private var settlesAfter = Stamp.zero
@@ -84,7 +89,9 @@ public struct CausalState: ~Copyable {
     /// Call after the records of a frame have been merged.
     @inline(__always)
     mutating func noteMerged(_ stamp: Stamp) {
-        assert(stamp > latestStamp(of: stamp.replica), "a frame that does not raise its origin's version")
+        #if DEBUG
+            invariant(stamp > latestStamp(of: stamp.replica), "a frame that does not raise its origin's version")
+        #endif
         receiver.advance(to: stamp)
         dependencyChain.noteNews()
         clock.observe(stamp)
@@ -102,6 +109,9 @@ public struct CausalState: ~Copyable {
     @inline(__always)
     mutating func stampForWrite(at nowMilliseconds: Int64) -> Stamp {
         if draftStamp.isZero { draftStamp = clock.next(unixMilliseconds: nowMilliseconds, replica: replica) }
+        #if DEBUG
+            invariant(draftStamp >= latestOwnStamp, "a write is stamped before an earlier one of its replica")
+        #endif
         return draftStamp
     }
 
@@ -212,7 +222,7 @@ public struct CausalState: ~Copyable {
     var isWalked: Bool { walkers > 0 && !faults.contains(.settlesWhileWalked) }
 
     public mutating func endWalk() {
-        precondition(walkers > 0, "a walk that ends twice")
+        invariant(walkers > 0, "a walk that ends twice")
         walkers -= 1
     }
 
@@ -316,7 +326,7 @@ public struct CausalState: ~Copyable {
         if joiner.raisesCut {
             cut = max(cut, joiner.head.cut)
             let settled = min(joiner.settledUpTo, joiner.head.cut)
-            assert(settled <= cut, "the settle cut would pass the cut")
+            invariant(settled <= cut, "the settle cut would pass the cut")
             if !isWalked { announcedByAll = max(announcedByAll, settled) }
         }
         dependencyChain.noteNews()
@@ -346,7 +356,7 @@ public struct CausalState: ~Copyable {
 
     /// The node may have lost own writes and continues as its next generation, whose first frame has no predecessor.
     public mutating func goOn(as replica: Replica) {
-        precondition(draftStamp.isZero, "another generation in the middle of a frame")
+        invariant(draftStamp.isZero, "another generation in the middle of a frame")
         receiver.versions.advance(to: latestOwnStamp)
         self.replica = replica
         // Zero, unless the log is being replayed over a snapshot taken after this change.

@@ -56,6 +56,8 @@ extension LogWriter {
     /// Makes the preallocated segment the current one.
     mutating func begin(previousEnd: UInt64) throws(StorageError) {
         guard let next = spare else { preconditionFailure("no segment was allocated ahead") }
+        invariant(durablePosition == endPosition, "a segment begins before the previous one is synced")
+        invariant(previousEnd <= endPosition, "a segment reuses positions of the previous one")
         let header = LogSegmentHeader(
             number: (segments.last?.number ?? 0) + 1, position: endPosition, previousEnd: previousEnd, owner: owner)
         let spareName = FileNames.join(directory, FileNames.spareSegment)

@@ -119,6 +119,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
         let whole = LogBatchHeader.byteCount + length
         if current.map({ $0.capacity - $0.offset < whole }) ?? true { try moveOn(forBatchBytes: whole) }
         guard let current else { preconditionFailure("a log without a segment") }
+        invariant(current.offset + whole <= current.capacity, "a batch exceeds the space of its segment")
 
         scratch.removeAll()
         let isOneWrite = whole <= Self.oneWriteBytesMax

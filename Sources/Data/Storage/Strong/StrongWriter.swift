@@ -83,15 +83,20 @@ final class StrongWriter<D: Disk> {
         record.removeAll()
         switch change {
         case .promise(let ballot):
+            invariant(ballot >= promised, "the stored promise falls from \(promised) to \(ballot)")
             promised = ballot
             record.append(ballot)
             addRecord(.promise)
         case .commit(let index):
+            invariant(index >= commit, "the stored commit index falls from \(commit) to \(index)")
+            invariant(index <= snapshotIndex + places.count, "entry \(index) is committed, but not stored")
             commit = index
             record.append(varint: index)
             addRecord(.commit)
         case .entry(let item, let index):
             let replaced = places.count - (index - snapshotIndex - 1)
+            invariant(index > commit, "the stored entry \(index) is replaced, although \(commit) is committed")
+            guard invariant(0...places.count ~= replaced, "entry \(index) is outside the stored log") else { return }
             places.removeLast(replaced)
             places.append(EntryPlace(segment: 0, batch: 0..<0, position: UInt64(batch.count)))
             unplacedCount = max(unplacedCount - replaced, 0) + 1
@@ -152,6 +157,7 @@ final class StrongWriter<D: Disk> {
 
     /// Call only when the log is synced.
     private func writeCheckpoint(_ change: (inout StrongCheckpoint) -> Void) throws(StorageError) {
+        invariant(writer?.durablePosition == writer?.endPosition, "a checkpoint covers a log that is not synced")
         var next = checkpoint
         next.promised = promised
         next.commit = commit

@@ -108,8 +108,27 @@ public struct MemberTable: Equatable, Sendable {
             isChanged = names[place].put(other, version + 1) || isChanged
         }
         if isChanged { version += 1 }
+        #if DEBUG
+            if isChanged, Invariants.isObserved { checkInvariants() }
+        #endif
         return isChanged
     }
+
+    #if DEBUG
+        private func checkInvariants() {
+            invariant(
+                zip(names, names.dropFirst()).allSatisfy { $0.replica < $1.replica }, "the members are not sorted")
+            for name in names where name.rows.contains(where: { $0.changedAt == version }) {
+                invariant(name.rows.count <= Self.rowsPerReplicaMax, "a replica's rows do not fit a message")
+                invariant(
+                    zip(name.rows, name.rows.dropFirst()).allSatisfy { $0.entry.incarnation < $1.entry.incarnation },
+                    "a replica's rows are not sorted")
+                invariant(
+                    name.currentEntry.status.isGone == name.rows.allSatisfy(\.entry.status.isGone),
+                    "a departed row hides a live one")
+            }
+        }
+    #endif
 
     // MARK: Changing
 
@@ -231,7 +250,12 @@ extension MemberTable.Name {
         if place < rows.count, rows[place].entry.incarnation == other.incarnation {
             let before = rows[place].entry
             rows[place].entry.formJoin(other)
-            guard rows[place].entry != before else { return false }
+            let after = rows[place].entry
+            guard after != before else { return false }
+            invariant(
+                after.status >= before.status && after.epoch >= before.epoch && after.cut >= before.cut,
+                "a member's row goes back")
+            invariant(after.isClosed || !before.isClosed, "a closed replica is reopened")
         } else {
             if rows.count >= MemberTable.rowsPerReplicaMax {
                 guard let oldest = rows.indices.min(by: { rows[$0].entry.isOlder(than: rows[$1].entry) }),

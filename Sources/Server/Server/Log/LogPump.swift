@@ -218,6 +218,7 @@ final class LogPump: @unchecked Sendable {
 
     /// Call when everything written is durable.
     func noteDurable() {
+        invariant(writer.durablePosition == writer.endPosition, "writes count as durable before their sync")
         control.durableEnd.store(writer.durablePosition, ordering: .releasing)
         control.buffer.noteDurable(upTo: writtenPosition)
         hasNews = true
@@ -245,6 +246,7 @@ final class LogPump: @unchecked Sendable {
                 batchEntries += 1
             } else {
                 openGroups += entry.kind == .groupBegins ? 1 : -1
+                invariant(openGroups >= 0, "a transaction ends in the log without having begun")
             }
             position = entry.next
             control.buffer.consume(upTo: position)
@@ -269,7 +271,7 @@ final class LogPump: @unchecked Sendable {
     }
 
     private func take(_ length: Int, _ kind: Int, _ beside: LargeBody) {
-        assert(batchTail == nil, "an entry after the tail of a batch")
+        invariant(batchTail == nil, "an entry after the tail of a batch")
         besideBytes &+= UInt64(beside.view.count)
         LogEntry.appendHead(kind: kind, length: length + beside.view.count, into: &batch)
         backlog.copy(position, length, into: &batch)
@@ -294,6 +296,7 @@ final class LogPump: @unchecked Sendable {
         batch.removeAll()
         batchTail = nil
         batchEntries = 0
+        invariant(position > writtenPosition && openGroups == 0, "a batch repeats entries or splits a transaction")
         writtenPosition = position
         lastWriteMilliseconds = now
         counts.batches &+= 1
