@@ -104,11 +104,13 @@ public struct ClockGuard: Sendable {
         noticeJump(offset, now)
         if let jumpedAt = jumpedAtMilliseconds {
             guard let lead = lead(of: offset, heardAfter: jumpedAt), lead <= limitMilliseconds else {
+                probe("a clock jump stops writes")
                 return .refuseWrites(Self.jumpText(Self.difference(offset, baselineMilliseconds)))
             }
             // The peers confirm the new time, so the monotonic clock paused, as in a suspended machine. Earlier samples
             // are off by the same amount.
             samples.removeAll { $0.heardMonotonicMilliseconds < jumpedAt }
+            probe("peers confirm a clock jump")
             baselineMilliseconds = offset
             jumpedAtMilliseconds = nil
         }

@@ -113,6 +113,7 @@ public struct ClusterFormation: Sendable {
     /// A2.INIT. The node polls once more, and founds a cluster unless a member answers.
     public mutating func force() {
         noteChange()
+        probe("an operator forces a founding")
         forcedStep = step
     }
 

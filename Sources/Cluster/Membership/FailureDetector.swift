@@ -124,6 +124,7 @@ public struct FailureDetector: Sendable {
         guard report.incarnation < .max else { return }
         if report.health > .alive, report.incarnation >= incarnation {
             incarnation = report.incarnation + 1
+            probe("a node refutes a suspicion")
             hasRefuted = true
         } else if report.incarnation > incarnation {
             // Peers remember this node's incarnation from before a restart.
@@ -165,7 +166,7 @@ public struct FailureDetector: Sendable {
         hasRefuted = false
         probes.removeAll { present - $0.sentAtMilliseconds > timing.suspectMilliseconds }
         for index in peers.indices {
-            if peers[index].isProbeDue(present, timing) { probe(index, present, &events) }
+            if peers[index].isProbeDue(present, timing) { askHelpers(index, present, &events) }
             peers[index].judge(present, timing)
             if let change = peers[index].takeChange() {
                 events.append(.changed(peers[index].replica, from: change, to: peers[index].condition))
@@ -179,12 +180,13 @@ public struct FailureDetector: Sendable {
         let gap = present - (lastTickMilliseconds ?? present)
         lastTickMilliseconds = present
         guard gap > 2 * timing.probeMilliseconds else { return }
+        probe("the failure detector excuses its own pause")
         for index in peers.indices { peers[index].shift(by: gap, atMost: present) }
     }
 
     /// Probes through up to three reachable peers, rotating through all of them, so that any one that hears the peer is
     /// eventually found.
-    private mutating func probe(_ index: Int, _ present: Int64, _ events: inout [DetectorEvent]) {
+    private mutating func askHelpers(_ index: Int, _ present: Int64, _ events: inout [DetectorEvent]) {
         let about = peers[index].replica
         peers[index].probeAtMilliseconds = present + timing.probeMilliseconds
         let helpers = peers.filter { $0.replica != about && $0.isHeard(present, timing) }.map(\.replica)

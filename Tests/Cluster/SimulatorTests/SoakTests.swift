@@ -60,6 +60,12 @@ import Testing
         return runs.count
     }
 
+    @Test("The probes are found, and each has its own name") func probeNames() {
+        let names = ProbeList.all()
+        #expect(names.contains("a deposed owner reloads its state"))
+        #expect(Set(names).count == names.count)
+    }
+
     @Test("Nodes and clusters agree for as long as asked", .enabled(if: durationSeconds > 0))
     func soak() {
         let start = Self.seconds()

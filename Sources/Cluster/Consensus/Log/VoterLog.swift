@@ -101,6 +101,8 @@ final class VoterLog {
         invariant(item.ballot <= promised, "an entry of ballot \(item.ballot) under the promise \(promised)")
         invariant(item.ballot >= outline.position(at: index - 1)?.ballot ?? .zero, "the ballot falls at entry \(index)")
         let replaces = index <= last.index
+        if replaces, index > durableIndex { probe("an entry is replaced before its sync") }
+        if index <= configurationIndex { probe("an uncommitted configuration is replaced") }
         if replaces { limitDurable(to: index - 1) }
         outline.put(item, at: index)
         changes.append(.entry(item, index: index))
@@ -170,6 +172,7 @@ final class VoterLog {
         guard invariant(unsynced.indices.contains(writeCount - 1), "a sync of unrequested writes") else { return }
         (durableIndex, durablePromise) = unsynced[writeCount - 1]
         unsynced.removeFirst(writeCount)
+        if isDiskFull { probe("a voter's full disk has room again") }
         isDiskFull = false
     }
 

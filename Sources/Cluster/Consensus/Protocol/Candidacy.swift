@@ -57,6 +57,9 @@ final class Candidacy {
         best = choose()
         guard let best else { return }
         invariant(best.promise.last >= promises[0].promise.last, "a candidate chooses a log that is worse than its own")
+        if promises.contains(where: { $0.promise.last > best.promise.last }) {
+            probe("a candidate passes over a better log")
+        }
         progressMilliseconds = context.now
         fetch()
         if context.faults.contains(.fillsSlots) { keepSlotsOfOlderLog() }
@@ -94,6 +97,7 @@ final class Candidacy {
         let before = log.last
         log.merge(items, after: previous.index)
         guard log.last != before else { return }
+        probe("a candidate fetches entries")
         noteProgress()
         fetch()
     }

@@ -161,6 +161,7 @@ public final class ConsensusNode {
 
     /// The node continues as another voter, because configurations in outdated logs still name the old id.
     private func discardCopy(_ participant: Participant) {
+        probe("a former voter deletes its copy")
         let log = participant.log
         close(participant)
         log.request(.remove)
@@ -183,12 +184,14 @@ public final class ConsensusNode {
         let index = log.last.index + 1
         var changes: [LogChange] = [.promise(ballot)]
         if index == 1, let byteCount = log.restoredBytes {
+            probe("a keyspace is recovered from a backup")
             let first = LogPosition(index: index, ballot: ballot)
             let mark = SnapshotMark(first: first, lastIndex: index, configuration: configuration, byteCount: byteCount)
             changes.append(.snapshot(mark, keepsLog: false))
         } else {
             changes += [.entry(LogItem(ballot: ballot, .configuration(configuration)), index: index), .commit(index)]
         }
+        probe("a keyspace is recovered from one copy")
         recoveries[new] = configuration
         log.request(.copy(to: new, newVoter: voter.id, changes: changes))
     }

@@ -1,4 +1,5 @@
 /// Moves the ownership to another voter without a reload: at a stop, at the operator's wish, or after the traffic.
+import A2Base
 
 /// Finds the region that sends most of a keyspace's requests.
 struct TrafficMeter {
@@ -66,6 +67,7 @@ final class HandOver {
             state = .draining(target, untilMilliseconds: context.now + context.patienceMilliseconds(log.configuration))
         case .draining(_, let until), .sent(let until):
             guard context.now >= until else { return }
+            probe("a hand-over times out")
             state = .idle(untilMilliseconds: context.now + context.settings.quorumLossMilliseconds)
             context.warn(log.keyspace, "a hand-over timed out, so this node stays the owner. Check the other voters")
         }

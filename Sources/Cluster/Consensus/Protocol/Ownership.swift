@@ -214,7 +214,8 @@ final class Ownership {
             follower.inFlightBytes < context.settings.windowBytes
         {
             guard follower.next >= log.outline.firstAvailable else {
-                probe(follower, after: log.outline.snapshotIndex)
+                probe("a snapshot overtakes a follower's stream")
+                startProbing(follower, after: log.outline.snapshotIndex)
                 break
             }
             let items = log.items(from: follower.next, through: log.last.index, for: .peer(follower.node, ballot))
@@ -243,11 +244,12 @@ final class Ownership {
     func noteRead(_ items: [LogItem], first: Int, for node: UInt8) {
         guard let follower = follower(node) else { return }
         follower.isReadingDisk = false
+        probe("an owner reads old entries for a follower")
         if follower.next == first, !follower.isProbing { send(items, to: follower) }
     }
 
     /// Stops streaming until the follower confirms that its log fits at `index`.
-    private func probe(_ follower: FollowerProgress, after index: Int) {
+    private func startProbing(_ follower: FollowerProgress, after index: Int) {
         round += 1
         follower.next = index + 1
         follower.isProbing = true
@@ -258,7 +260,7 @@ final class Ownership {
 
     func linkOpened(_ node: UInt8) {
         guard let follower = follower(node) else { return }
-        probe(follower, after: log.last.index)
+        startProbing(follower, after: log.last.index)
         send([], to: follower)
     }
 
@@ -273,6 +275,7 @@ final class Ownership {
     func take(_ answer: Accepted, from node: UInt8) {
         guard let follower = follower(node) else { return }
         if follower.voter != answer.voter {
+            if follower.voter != nil { probe("a follower answers as another voter") }
             follower.voter = answer.voter
             follower.matched = 0
             follower.round = 0
@@ -294,11 +297,12 @@ final class Ownership {
 
     private func rewind(_ follower: FollowerProgress, to index: Int) {
         guard index + 1 < log.outline.firstAvailable, let mark = log.outline.snapshot else {
-            probe(follower, after: index)
+            startProbing(follower, after: index)
             return send([], to: follower)
         }
         // The heartbeats do not fit until it has the snapshot, so each of them renews the offer.
-        probe(follower, after: mark.first.index)
+        startProbing(follower, after: mark.first.index)
+        probe("an owner offers its snapshot")
         log.send(.snapshotOffer(ballot, mark), to: follower.node)
     }
 

@@ -1,10 +1,11 @@
 /// A participant's way from follower to owner and back, its timers, and its status.
+import A2Base
 
 extension Participant {
     // MARK: Taking over
 
     /// Asking first keeps a voter that is merely cut off from deposing a working owner.
-    private func probe() {
+    private func askForSupport() {
         guard log.isVoter, isReady else { return }
         role = .probing(supporters: [], highest: log.promised)
         postponeElection()
@@ -37,6 +38,8 @@ extension Participant {
         if draft.isReceiving { draft.abandon() }
         for item in candidacy.olderSlots { log.append(item) }
         role = .owner(Tenure(log))
+        if log.configuration.next != nil { probe("a new owner inherits a joint configuration") }
+        if !log.isVoter { probe("a new owner is not a voter") }
         takeoverCount += 1
         context.notice(log.keyspace, "this node is the owner, with ballot \(log.promised.counter)")
     }
@@ -45,6 +48,7 @@ extension Participant {
     func stepDown(because reason: String) {
         if let tenure {
             if tenure.handOver.isSent {
+                probe("an owner has handed over")
                 handOverCount += 1
                 context.notice(log.keyspace, "this node has handed over to another voter")
             } else {
@@ -78,6 +82,7 @@ extension Participant {
     private func take(_ proposal: Proposal) {
         let owner = proposal.ballot == log.promised && feed.proposes(under: proposal.ballot) ? tenure : nil
         if !proposal.payload.isEmpty {
+            if owner == nil { probe("a batch arrives after its ballot is lost") }
             guard owner != nil || context.faults.contains(.appendsLateBatch) else { return feed.requireReload() }
             log.append(LogItem(ballot: log.promised, .payload(proposal.payload)))
             feed.noteProposed(log.last)
@@ -98,16 +103,19 @@ extension Participant {
             let failedCount = max(candidacy.ballot.counter - log.last.ballot.counter - 1, 0)
             let patience = context.patienceMilliseconds(log.configuration) << min(failedCount, 3)
             if context.now - candidacy.progressMilliseconds > patience, log.durablePromise == log.promised {
+                probe("an election times out")
                 stepDown(because: "its election has timed out")
             } else {
                 candidacy.tick()
             }
         case .owner(let tenure):
             if tenure.ownership.hasLostQuorum {
+                probe("an owner loses its quorum")
                 stepDown(because: "too few voters have answered")
                 break
             }
             if context.isClockAhead, !log.isOnlyVoter {
+                probe("an owner steps down because of its clock")
                 stepDown(because: "its clock is ahead")
                 break
             }
@@ -149,7 +157,7 @@ extension Participant {
         if tenure == nil, candidacy == nil, context.now >= electionMilliseconds {
             // A node that cannot start an election now tries again soon.
             electionMilliseconds = context.now + (log.isOnlyVoter ? 5 : context.settings.heartbeatMilliseconds)
-            probe()
+            askForSupport()
         }
         if let candidacy {
             candidacy.startIfDurable()

@@ -268,6 +268,7 @@ final class Participant {
         let first = (log.outline.contains(previous) ? previous.index : commit) + 1
         guard first <= log.last.index else { return }
         if first < log.outline.firstAvailable, let mark = log.outline.snapshot {
+            probe("a candidate is offered a snapshot")
             return log.send(.snapshotOffer(log.promised, mark), to: node)
         }
         if let items = log.items(from: first, through: log.last.index, for: .peer(node, log.promised)) {
@@ -288,6 +289,7 @@ final class Participant {
     private func takeOffer(_ mark: SnapshotMark, from node: UInt8) {
         guard log.agrees(through: mark.first) else { return draft.takeOffer(mark, from: node) }
         guard mark.first.index > log.commit else { return }
+        probe("a snapshot offer commits entries")
         log.commit(through: mark.first.index)
         candidacy?.fetch()
     }

@@ -86,6 +86,7 @@ final class RunnerFeed {
 
     func pause(_ pauses: Bool) {
         guard isServing, pauses != isPaused else { return }
+        probe("uncommitted entries pause a runner")
         isPaused = pauses
         order(.pause(pauses))
     }
@@ -117,6 +118,7 @@ final class RunnerFeed {
     }
 
     func noteRead(_ piece: SnapshotPiece) {
+        if needsReload { probe("a snapshot is replaced while it loads") }
         awaitedCount -= 1
         guard !needsReload else { return }
         phase = .loading(offset: piece.nextOffset)
@@ -131,6 +133,7 @@ final class RunnerFeed {
         guard case .stopped(let ballot) = phase, ballot != owned else { return }
         phase = .following
         guard position.index > log.commit || !log.outline.contains(position) else { return }
+        probe("a deposed owner reloads its state")
         if context.faults.contains(.skipsReload), !needsReload {
             position = log.outline.position(at: log.commit) ?? position
         } else {

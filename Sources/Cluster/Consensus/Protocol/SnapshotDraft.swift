@@ -1,4 +1,5 @@
 /// The one snapshot of a keyspace that is being written: by the runner's walk, or from another node's file.
+import A2Base
 
 final class SnapshotDraft {
     private struct Walk {
@@ -69,6 +70,7 @@ final class SnapshotDraft {
         guard draft == number else { return false }
         isWriting = false
         if let failure {
+            probe("a voter cannot write a snapshot")
             context.warn(log.keyspace, "a snapshot failed, and will be tried again: \(failure). Free some disk space")
             retryMilliseconds = context.now + context.settings.retentionMilliseconds
             abandon()
@@ -142,6 +144,7 @@ final class SnapshotDraft {
             }
             transfer.progressMilliseconds = context.now
             state = .receiving(transfer)
+            probe("a piece of a snapshot is requested again")
             return request(transfer)
         }
         abandon()
@@ -178,6 +181,7 @@ final class SnapshotDraft {
     private func continueTransfer(_ transfer: Transfer) -> Bool {
         // A log that agrees with the snapshot may have acknowledged entries after it.
         guard transfer.ballot == log.promised, !log.agrees(through: transfer.mark.first) else {
+            probe("a snapshot becomes obsolete during its transfer")
             abandon()
             return false
         }
@@ -185,6 +189,7 @@ final class SnapshotDraft {
             request(transfer)
             return false
         }
+        probe("a snapshot replaces a voter's log")
         log.install(transfer.mark)
         feed.requireReload()
         finish()

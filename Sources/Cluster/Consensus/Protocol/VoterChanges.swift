@@ -98,6 +98,7 @@ final class VoterChanges {
         guard wanted.voters.allSatisfy({ configuration.contains($0.id) || isKeepingUp($0) }),
             wanted.isCommitQuorum(isKeepingUp)
         else { return }
+        probe("a change of voters begins")
         configuration.next = wanted
         append(context.faults.contains(.changesVotersAtOnce) ? finished(configuration, with: wanted) : configuration)
     }
@@ -127,6 +128,7 @@ final class VoterChanges {
         }
         if let set = choose(choice) { return set }
         guard let fallback = choose(self.choice(scope: .automatic)) else { return nil }
+        probe("too few nodes remain for a commit scope")
         if !configuration.voters.allSatisfy(available.contains) { return fallback }
         // More voters are better, unless they would end the commits in two regions that GLOBAL has promised.
         if configuration.scope == .global, configuration.current.commitsAcrossRegions { return nil }

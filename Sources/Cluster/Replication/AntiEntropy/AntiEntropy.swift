@@ -338,6 +338,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             if byName[name] != nil { differing.append(name) }
         }
         guard !differing.isEmpty else { return }
+        probe("digests reveal differing keys")
         report(differing, job.partition, link)
         for key in here where key.cellCount > cellsOfWholeKeyMax {
             guard let index = differing.firstIndex(of: DatabaseKeyName(database: key.database, name: key.name)) else {

@@ -55,6 +55,7 @@ extension PeerNetwork {
         let before = members.version
         for entry in present where detector.condition(of: entry.replica) == .dead {
             guard running.contains(where: { $0.node == entry.replica.node && $0 != entry.replica }) else { continue }
+            probe("a peer ends a node's former generation")
             members.leave(entry.replica)
         }
         guard members.version != before else { return }
@@ -70,6 +71,7 @@ extension PeerNetwork {
             if holdings.isSpread, case let count = node.cluster.holdings.view.partitionsHeldOnly(by: dead.node).count,
                 count > 0
             {
+                probe("the only holder is spared from expulsion")
                 health.note(.dead, of: dead, now)
                 log(
                     .warning,
@@ -82,6 +84,7 @@ extension PeerNetwork {
                 .error,
                 "node \(dead) has been dead for \(limit / 1000) s: expelling it (stability-timeout). "
                     + "It can rejoin only with an empty data directory")
+            probe("a dead member is expelled by timeout")
             expel(dead.node, isForced: false, now)
         }
     }

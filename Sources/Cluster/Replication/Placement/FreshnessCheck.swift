@@ -53,6 +53,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func fallBehind() {
+        probe("a holder is behind after an absence")
         if !isBehind { network.counters.freshness = .behindSinceAbsence }
         questions = [:]
         caughtUpWith = []

@@ -80,6 +80,7 @@ struct MoveReview<Locking: PartitionLocking> {
         }
         for partition in missing.intersection(sourced).array + missing.subtracting(sourced).array {
             if lacksMemory {
+                probe("a move waits for memory")
                 wait(partition, .memory)
             } else if isMemberAway, !sourced.contains(partition) {
                 wait(partition, .base)
@@ -118,6 +119,7 @@ struct MoveReview<Locking: PartitionLocking> {
         let holders = plan.isEmpty ? [] : plan[partition]
         let awaited = holders.filter { !isStaying(partition, on: $0) }
         guard !holders.isEmpty, awaited.isEmpty else {
+            if own[partition] == .leaving { probe("a leaving partition stays after all") }
             next[partition] = .confirmed
             leaving.sinceMilliseconds[partition] = nil
             if !holders.isEmpty { wait(partition, .holders, awaited) }

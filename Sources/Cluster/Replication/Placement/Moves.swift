@@ -152,6 +152,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if !node.cluster.holdings.prepareToLog(next, isUrgent: false) {
             // A snapshot is running. The other changes need not wait for it.
             holdings.own.held.subtracting(next.held).forEach { next[$0] = .leaving }
+            probe("a snapshot delays the drop of a partition")
             guard next != holdings.own, node.cluster.holdings.prepareToLog(next, isUrgent: false) else { return }
         }
         checkMove(to: next)
@@ -183,6 +184,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private func reportLost(_ baseless: PartitionSet) {
         let empty = baseless.array.filter { replicator.executor.versions($0).stamps.isEmpty }
         guard !empty.isEmpty else { return }
+        probe("a partition without a holder begins empty")
         log(
             .warning,
             "no member has a copy of the partitions \(empty), so they begin empty and any keys that they had are lost. "
@@ -299,6 +301,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         guard next != holdings.own else { return false }
         // The states that are on their way were requested before the pause, and are no base.
         for link in network.downstreams where replicator.repair.count(link: link.number) > 0 { network.close(link) }
+        probe("a node demotes the partitions that it started with")
         changeAtOnce(to: next)
         return true
     }

@@ -56,6 +56,7 @@ final class PlanFollower: PeerProtocol {
             return
         }
         for member in overdue.subtracting(replaced).sorted() {
+            probe("a dead holder gets a substitute")
             log(
                 .warning,
                 "node \(member) has been unreachable for \(settings.timing.replaceAfterMilliseconds / 1000) s: other "

@@ -82,6 +82,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             let isReplicated = command.partitions.allSatisfy { hasMajority(in: $0, upTo: position) }
             guard isReplicated || now.monotonicMilliseconds >= command.deadlineMilliseconds else { return false }
             if !isReplicated { network.counters.quorumUncertainWrites += 1 }
+            if !isReplicated { probe("a quorum write is uncertain") }
             var outcome = QuorumOutcome(isReached: isReplicated)
             outcome.writable = PartitionSet(
                 command.partitions.lazy.filter { isReplicated || self.hasMajority(in: $0, upTo: position) })
@@ -228,6 +229,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
                 network.holdings.own[partition].isHeld, let link = link(from: holder.node)
             else { continue }
             round.holders[partition]?[index].hasAskedForState = true
+            probe("a quorum read requests a state")
             network.counters.quorumRepairs += 1
             replicator.repair.insert(
                 RepairPlan.Need(

@@ -80,6 +80,7 @@ struct QuorumRegion {
         let uncompared = departed.filter { departures.awaited(after: $0).contains { silent.contains($0.node) } }
         let departedCount = Set(uncompared.map(\.node)).count
         guard departedCount > 0 else { return nil }
+        probe("a quorum from before a departure still counts")
         let copiesMax = partition == Placement.sharedPartition ? nil : statedCopies.map(Int.init)
         return FormerQuorum(
             copies: min(nodes.count + 1 - joinerCount + departedCount, copiesMax ?? .max),

@@ -110,6 +110,7 @@ final class LogCatchUp {
             }
             return true
         case .failed(let reason):
+            probe("a catch-up from the log fails")
             if let peer = link.peer {
                 network.log(
                     .warning,

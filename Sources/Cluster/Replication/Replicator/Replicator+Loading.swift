@@ -122,6 +122,7 @@ extension Replicator {
             "this node discards its data and waits for a cluster: \(reason). " + "Check that its peers are running")
         node.isLoading = true
         recoveryGate = .recovering
+        probe("a node gives up its cluster")
         network.startOver()
         stability = Stability()
         fences = VersionVector()

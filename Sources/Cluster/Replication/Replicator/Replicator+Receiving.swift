@@ -29,6 +29,7 @@ extension Replicator {
         // The peer's directory was rolled back, and its backlog with it. Old positions would acknowledge new writes.
         link.receiving.appliedPosition = 0
         link.receiving.durable = DurableProgress(0)
+        probe("a peer's backlog was rolled back")
         network.forgetResumePoint(of: peer.replica)
     }
 
@@ -87,6 +88,7 @@ extension Replicator {
         }
         guard network.holdings.receives(header.partition) else { return true }
         if network.isTooFarAhead(header.stamp, now) {
+            probe("a frame is ahead of the clock")
             network.counters.framesAhead &+= 1
             hold(header, bytes: bytes, link: link, now: now)
             return true
@@ -130,6 +132,7 @@ extension Replicator {
         case .waitsForCut:
             hold(header, bytes: bytes, link: link, now: now)
         case .fork:
+            probe("two histories of one replica meet")
             network.counters.forks &+= 1
             log(
                 .error,
@@ -154,6 +157,7 @@ extension Replicator {
 
     private func hold(_ header: FrameHeader, bytes: ByteView, link: PeerLink, now: Moment) {
         if !held.insert(bytes, header) {
+            probe("a frame cannot be held")
             // The frame is dropped; any state requested from now on includes it.
             need(header.partition, link, renews: true, now)
         }
@@ -168,6 +172,7 @@ extension Replicator {
 
     func releaseBarriers(_ now: Moment) {
         while let released = held.advanceBarrier() {
+            probe("a barrier releases held frames")
             offerHeldFrames(released, now)
             requestGaps(released, answeredBy: nil, now)
         }

@@ -82,6 +82,7 @@ extension Replicator {
     private func reportAwaitedMembers(_ awaited: [MemberEntry]) {
         let names = awaited.filter { network.peer($0.replica)?.downstream == nil }.map(\.label).joined(separator: ", ")
         guard names != recovery.awaited else { return }
+        probe("a copied directory waits for members")
         recovery.awaited = names
         // The connected members are about to answer.
         if names.isEmpty { return recoveryGate = .recovering }
@@ -143,6 +144,7 @@ extension Replicator {
         let wasUnsure = recovery.isUnsure
         recovery.noteAnswers(areComplete: isSure)
         if needsNewName, let next = nextName {
+            probe("a node that lost its partitions changes its generation")
             log(.notice, "this node has lost its partitions, and continues as \(next). It accepts writes")
             goOn(as: next, now)
         } else if !isSure, recovery.isWhole {
@@ -194,6 +196,7 @@ extension Replicator {
     private func goOnAsNextGeneration(_ now: Moment) -> Bool {
         let former = replica
         guard let next = nextName else {
+            probe("a node has no generation left")
             recoveryGate = WriteGate(
                 "READONLY node \(replica.node) has no unused generation left: start the unreachable peers, expel "
                     + "them (A2.EXPEL), or restart this node with another --node-id")
@@ -213,6 +216,7 @@ extension Replicator {
     }
 
     private func goOn(as free: Replica, _ now: Moment) {
+        if network.members.isFree(free) { probe("a generation is reused") }
         let former = replica
         if network.members.isFree(free) { network.incarnation = Incarnation.next(network.incarnation) }
         takeName(free)

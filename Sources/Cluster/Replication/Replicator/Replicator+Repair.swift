@@ -109,6 +109,7 @@ extension Replicator {
 
     func receive(_ phase: HoldingPhase, request: UInt64, _ link: PeerLink, _ now: Moment) {
         if phase.isHeld { return link.receiving.question.statePhase = phase }
+        probe("a requested partition has been dropped")
         repair.cancel(request: request, link: link.number)
         finishComparison(link, now)
         noteProgress(link, now)
@@ -139,6 +140,7 @@ extension Replicator {
         switch outcome {
         case .ahead:
             // Treat it like a held frame: request it again until its time has come.
+            probe("a state is ahead of the clock")
             network.counters.framesAhead &+= 1
             repair.postpone(
                 request: request, link: link.number, until: now.monotonicMilliseconds + settings.timing.gapMilliseconds)
@@ -179,6 +181,7 @@ extension Replicator {
                 return executor.versions(partition)[header.origin] < header.prev
             }
             guard isGap, let source = network.downstream(from: head.origin) else { continue }
+            probe("a gap remains before held frames")
             // If the origin's own state did not fill the gap, the missing frames are in flight.
             let delay = source === link ? settings.timing.gapMilliseconds : 0
             need(partition, source, renews: true, now, inMilliseconds: delay)

@@ -36,6 +36,7 @@ extension Replicator {
             link.sending.cursor = position
             return true
         case .log(let place):
+            probe("a peer catches up from the log")
             link.sending.cursor = position
             link.sending.fromLog = LogCatchUp(network, from: place.log, now)
             if let peer = link.peer {
@@ -194,6 +195,7 @@ extension Replicator {
 
     /// The backlog has overrun the peer. It continues from the backlog's end and catches up by state transfer.
     func jump(_ link: PeerLink) {
+        probe("the backlog overruns a peer")
         link.sending.fromLog?.end(link)
         link.sending.largeFrame = nil
         link.sending.cursor = node.backlog.end

@@ -111,6 +111,7 @@ extension Replicator {
     }
 
     private func writeLater(than tick: UInt64) {
+        probe("a node honours a fence that it did not know")
         recovery.promise(tick)
         node.backlog.log?.reserve(Stamp(tick: tick, replica: replica))
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }

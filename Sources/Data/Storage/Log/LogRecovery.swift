@@ -59,6 +59,7 @@ public struct LogFiles: Sendable {
             } catch {
                 // An I/O error or an unknown version is not evidence of corruption.
                 guard error.isCorruption else { throw error }
+                probe("a segment's header is unreadable")
                 pieces.append(.unreadable(number: numbers[index], error))
             }
         }
@@ -94,9 +95,11 @@ public struct LogFiles: Sendable {
         precondition(scans.count == segments.count, "\(scans.count) scans of \(segments.count) segments")
         var joining = LogJoining(files: self, scans: scans, durable: durable, owner: owner, faults: faults)
         let problem = joining.join(directory.logPath)
+        if joining.tornBytes > 0 { probe("a log has a torn tail") }
         var repair: LogRepair?
         if let problem {
             guard repairing, problem.isCorruption else { throw problem }
+            probe("a damaged log is repaired")
             repair = try joining.drop(because: problem, pieces.map(\.number), in: directory)
         }
         return RecoveredLog(

@@ -28,6 +28,7 @@ extension LogWriter {
             return .ready
         } catch {
             guard error.isFull else { throw stop(error) }
+            probe("the next segment finds no space")
             // Release the partial allocation: others may need the space in order to free more.
             if let spare {
                 // A segment that could not grow for a large batch keeps what it had.

@@ -34,6 +34,7 @@ public struct StartingPoint: Sendable {
                     advice: Advice.log)
             } catch {
                 guard error.isCorruption else { throw error }
+                probe("recovery passes over a snapshot")
                 passedOver.append(error)
             }
         }

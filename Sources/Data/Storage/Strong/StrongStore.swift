@@ -44,6 +44,7 @@ public final class StrongStore<D: Disk> {
             if !slots.contains(where: { $0 === slot }) { slots.append(slot) }
             // Removal must not wait for writes that need the space which it frees.
             if case .remove = request.operation, slot.isFull {
+                probe("a keyspace is removed from a full disk")
                 slot.operations = []
                 slot.changeCount = 0
             }
@@ -156,6 +157,7 @@ public final class StrongStore<D: Disk> {
         // A killed process may have renamed the folder without syncing the directory.
         try disk.syncDirectory(paths.root)
         if folder.isCopy {
+            probe("a voter's folder is a copy")
             try VoterFile.write(newVoter, paths, on: disk)
             reply(slot, .warning("\(paths.folder) is a copy, so this node continues as another voter. \(Self.advice)"))
         }
@@ -189,6 +191,7 @@ public final class StrongStore<D: Disk> {
                 return folder
             } catch {
                 guard error.isCorruption else { throw error }
+                probe("a voter's damaged folder is set aside")
                 let aside = "\(paths.folder)\(FileNames.damagedSuffix).\(newVoter)"
                 try disk.rename(paths.folder, to: aside)
                 let damage = StorageError(error.kind, error.path, at: error.offset, error.reason)
@@ -234,6 +237,7 @@ public final class StrongStore<D: Disk> {
         let paths = StrongPaths(slot.keyspace, in: directory)
         guard try exists(paths), (try? StrongFolder(paths, on: disk, mayChange: false, faults: faults))?.lastIndex != 0
         else { return try remove(paths) }
+        probe("a superseded keyspace keeps its folder")
         let aside = try disk.unusedPath(like: paths.folder + FileNames.supersededSuffix)
         try disk.rename(paths.folder, to: aside)
         try disk.syncDirectory(paths.root)

@@ -261,6 +261,7 @@ extension MemberTable.Name {
                 guard let oldest = rows.indices.min(by: { rows[$0].entry.isOlder(than: rows[$1].entry) }),
                     rows[oldest].entry.isOlder(than: other)
                 else { return false }
+                probe("a replica's oldest row is dropped")
                 rows.remove(at: oldest)
                 if oldest < place { place -= 1 }
             }

@@ -69,6 +69,7 @@ extension LogPump {
 
     private func noteRoom() {
         guard counts.diskIsFull else { return }
+        probe("writes resume after a full disk")
         counts.diskIsFull = false
         shared.node[gate: .disk] = nil
         shared.logger.notice("disk space is available again: writes are accepted")
@@ -92,6 +93,7 @@ extension LogPump {
         let hasLease = !control.buffer.awaitsLease(atMilliseconds: SystemClock.wallMilliseconds)
         let hasRoom = control.buffer.pendingBytes(end: backlog.end) < backlog.capacity / 4
         guard hasLease, hasRoom, !control.isTooOld(SystemClock.monotonicMilliseconds) else { return }
+        probe("writes resume after a slow disk")
         control.holdsWrites.store(false, ordering: .sequentiallyConsistent)
         for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }
     }

@@ -272,6 +272,7 @@ final class LogPump: @unchecked Sendable {
 
     private func take(_ length: Int, _ kind: Int, _ beside: LargeBody) {
         invariant(batchTail == nil, "an entry after the tail of a batch")
+        if openGroups > 0 { probe("a transaction logs a large value") }
         besideBytes &+= UInt64(beside.view.count)
         LogEntry.appendHead(kind: kind, length: length + beside.view.count, into: &batch)
         backlog.copy(position, length, into: &batch)
@@ -288,6 +289,7 @@ final class LogPump: @unchecked Sendable {
                 unixMilliseconds: SystemClock.wallMilliseconds)
         } catch {
             guard error.isFull else { throw error }
+            probe("a batch waits for disk space")
             noteFull(error, now)
             // Otherwise a writer that waits for room in the backlog would cause constant retries.
             nextFlushMilliseconds = now + Self.roomlessMilliseconds
