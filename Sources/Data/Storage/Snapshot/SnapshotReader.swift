@@ -63,7 +63,7 @@ public struct SnapshotReader: Sendable {
         for index in blocks.indices {
             try Self.take(index, block: blocks[index], into: &parts, bytes: bytes, path: path)
         }
-        for (number, part) in parts where !part.isEnded {
+        if let number = parts.filter({ !$0.value.isEnded }).keys.min() {
             throw StorageError(.damaged, path, "the end of partition \(number) is missing", advice: Advice.snapshot)
         }
         partitions = parts

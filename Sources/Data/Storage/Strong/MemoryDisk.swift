@@ -30,7 +30,7 @@ public final class MemoryDisk: Disk {
 
     public func list(_ path: String) throws(StorageError) -> [String] {
         _ = try file(path)
-        return files.keys.filter { FileNames.parent(of: $0) == path }.compactMap {
+        return files.keys.filter { FileNames.parent(of: $0) == path }.sorted().compactMap {
             $0.split(separator: "/").last.map(String.init)
         }
     }

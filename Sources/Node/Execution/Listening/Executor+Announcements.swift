@@ -35,7 +35,7 @@ extension Executor {
             case .flushed(let partition):
                 let listeners = node.listeners[partition]
                 listeners.forgetTrackers(node)
-                for key in listeners.queues.keys { listeners.askToLook(at: key, node.clientEvents) }
+                for key in listeners.queues.keys.sorted() { listeners.askToLook(at: key, node.clientEvents) }
                 hasFlushed = true
                 node.listeners.replicas.noteFlush()
                 if partition == Slots.partitionCount - 1 { tellOfFlush() }

@@ -32,7 +32,7 @@ public final class KeyspaceScope {
             case .changed: break
             case .flushed:
                 writes.noteFlush()
-                changedKeys += listeners.queues.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
+                changedKeys += listeners.queues.keys.sorted()
             case .event(let name, _, let database, let key):
                 let events = context.pointee.audience.events
                 Publication.forEachNotification(name, database: database, key: key, events: events, position: 0) {

@@ -136,7 +136,8 @@ public final class UserDirectory: Sendable {
     public func adopt(_ facts: [[UInt8]: Set<UserFact>]) -> [String] {
         state.withLock { state in
             let former = exchange(&state.facts, with: facts)
-            return Set(former.keys).union(facts.keys).filter { former[$0] != facts[$0] }.compactMap { name in
+            let changed = Set(former.keys).union(facts.keys).filter { former[$0] != facts[$0] }
+            return changed.sorted { $0.lexicographicallyPrecedes($1) }.compactMap { name in
                 compile(name, &state)
                 guard state.users[name] != nil, Self.hasConflict(facts[name] ?? []) else { return nil }
                 return "user \(name.text) was edited on several nodes at once, and may do only what each edit allows"

@@ -70,7 +70,7 @@ public final class PartitionListeners: @unchecked Sendable {
     public func wakeStalledReaders(_ clientEvents: ClientEvents) {
         if stalled.isEmpty { return }
         let streams = stalled.filter { queues[$0].map { $0.hasReaders && !$0.isLookPending } == true }
-        for key in streams.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) {
+        for key in streams.sorted() {
             askToLook(at: key, clientEvents)
         }
     }
@@ -84,7 +84,7 @@ public final class PartitionListeners: @unchecked Sendable {
     public func tick(nowMilliseconds now: Int64, _ node: Node) {
         if !stalled.isEmpty {
             stalled = stalled.filter { queues[$0] != nil }
-            for key in stalled.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) {
+            for key in stalled.sorted() {
                 askToLook(at: key, again: true, node.clientEvents)
             }
         }

@@ -94,7 +94,8 @@ public final class TrackingTable: Sendable {
 
     public func broadcast(_ key: [UInt8], writtenBy client: UInt64?, _ clientEvents: ClientEvents) {
         state.withLock { state in
-            for (prefix, trackers) in state.prefixes where key.starts(with: prefix) {
+            let matching = state.prefixes.lazy.filter { key.starts(with: $0.key) }
+            for (prefix, trackers) in matching.sorted(by: { $0.key.count < $1.key.count }) {
                 for tracker in trackers where tracker.hears(writeOf: client) {
                     clientEvents.post(.invalidate(tracker.address, key: key, prefix: prefix), to: tracker.address.loop)
                 }
@@ -150,20 +151,28 @@ extension PartitionListeners {
 
 /// The clients that may have cached each key. Keyed by name regardless of database, as in Redis.
 struct KeyReaders {
-    private var trackers: [[UInt8]: Set<Tracker>] = [:]
+    /// An array, so that the order of a dictionary does not decide which keys `trim` invalidates.
+    private var rows: [(key: [UInt8], readers: Set<Tracker>)] = []
+    private var rowByKey: [[UInt8]: Int] = [:]
+    private var trimmedRow = 0
 
-    var isEmpty: Bool { trackers.isEmpty }
+    var isEmpty: Bool { rows.isEmpty }
 
     mutating func remember(_ key: ByteView, readBy tracker: Tracker, _ node: Node) {
         let name = key.array
-        var readers = trackers.removeValue(forKey: name) ?? []
+        let row = rowByKey[name] ?? rows.count
+        if row == rows.count {
+            rowByKey[name] = row
+            rows.append((name, []))
+        }
+        var readers = exchange(&rows[row].readers, with: [])
         let before = readers.count
         // Prune, or a key that is never written would retain every client that ever read it.
         if before >= 64, before == readers.capacity, !readers.contains(tracker) {
             readers = node.listeners.tracking.stillTracking(readers)
         }
         readers.insert(tracker)
-        trackers[name] = readers
+        rows[row].readers = readers
         node.listeners.tracking.itemCount.add(readers.count - before, ordering: .relaxed)
         if before == 0 { node.listeners.tracking.keyCount.add(1, ordering: .relaxed) }
         trim(node, sparing: name)
@@ -171,31 +180,36 @@ struct KeyReaders {
 
     /// Notifies and removes the key's readers. A NOLOOP writer stays, because it may have read after its write.
     mutating func invalidate(_ key: [UInt8], writtenBy client: UInt64?, _ node: Node) {
-        guard let readers = trackers.removeValue(forKey: key) else { return }
-        for reader in readers {
+        guard let row = rowByKey[key] else { return }
+        let readers = exchange(&rows[row].readers, with: [])
+        for reader in readers.sorted(by: { $0.address.client < $1.address.client }) {
             guard reader.hears(writeOf: client) else {
-                trackers[key] = [reader]
+                rows[row].readers = [reader]
                 continue
             }
             node.clientEvents.post(.invalidate(reader.address, key: key, prefix: nil), to: reader.address.loop)
             node.listeners.tracking.itemCount.subtract(1, ordering: .relaxed)
         }
-        if trackers[key] == nil { node.listeners.tracking.keyCount.subtract(1, ordering: .relaxed) }
+        guard rows[row].readers.isEmpty else { return }
+        rows.swapAt(row, rows.count - 1)
+        rowByKey[rows[row].key] = row
+        rowByKey[key] = nil
+        rows.removeLast()
+        node.listeners.tracking.keyCount.subtract(1, ordering: .relaxed)
     }
 
     /// Invalidates keys while the table exceeds `tracking-table-max-keys`.
     mutating func trim(_ node: Node, sparing spared: [UInt8]? = nil) {
         for _ in 0..<64 {
-            guard node.listeners.tracking.isOverLimit, let key = trackers.keys.first(where: { $0 != spared }) else {
-                return
-            }
-            invalidate(key, writtenBy: nil, node)
+            guard node.listeners.tracking.isOverLimit, rows.contains(where: { $0.key != spared }) else { return }
+            repeat { trimmedRow = (trimmedRow + 1) % rows.count } while rows[trimmedRow].key == spared
+            invalidate(rows[trimmedRow].key, writtenBy: nil, node)
         }
     }
 
     mutating func removeAll(_ node: Node) {
-        node.listeners.tracking.keyCount.subtract(trackers.count, ordering: .relaxed)
-        node.listeners.tracking.itemCount.subtract(trackers.values.reduce(0) { $0 + $1.count }, ordering: .relaxed)
-        trackers = [:]
+        node.listeners.tracking.keyCount.subtract(rows.count, ordering: .relaxed)
+        node.listeners.tracking.itemCount.subtract(rows.reduce(0) { $0 + $1.readers.count }, ordering: .relaxed)
+        self = KeyReaders()
     }
 }

@@ -4,7 +4,7 @@ import A2CRDT
 import A2Keyspace
 import Synchronization
 
-public struct WaitedKey: Hashable, Sendable {
+public struct WaitedKey: Hashable, Comparable, Sendable {
     public let database: Int
     public let name: [UInt8]
 
@@ -14,6 +14,10 @@ public struct WaitedKey: Hashable, Sendable {
     }
 
     public var partition: Int { name.withView { Slots.partition(of: $0) } }
+
+    public static func < (left: WaitedKey, right: WaitedKey) -> Bool {
+        left.name == right.name ? left.database < right.database : left.name.lexicographicallyPrecedes(right.name)
+    }
 }
 
 public final class Waiter: @unchecked Sendable {

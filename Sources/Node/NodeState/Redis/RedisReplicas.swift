@@ -96,7 +96,9 @@ public final class ChangeFeed: Sendable {
         }
     }
 
-    public func changedKeys(in partition: Int) -> [WaitedKey] { state.withLock { Array($0.changes[partition].keys) } }
+    public func changedKeys(in partition: Int) -> [WaitedKey] {
+        state.withLock { Array($0.changes[partition].keys) }.sorted()
+    }
 
     fileprivate func noteFlush() { state.withLock { Self.breakOff(&$0, "a database was flushed") } }
 

@@ -56,7 +56,7 @@ public final class RoutingStatus: Sendable {
     public func nodesToNotify(of partition: Int, own: UInt8, holdersNotify: Bool) -> [UInt8] {
         state.withLock { state in
             guard !state.homes.isEmpty, state.homes[partition] == own else { return [] }
-            return state.neighbours.filter { !holdersNotify || !$0.value.contains(partition) }.map(\.key)
+            return state.neighbours.filter { !holdersNotify || !$0.value.contains(partition) }.keys.sorted()
         }
     }
 

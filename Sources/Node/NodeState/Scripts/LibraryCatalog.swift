@@ -114,13 +114,13 @@ public final class LibraryCatalog: Sendable {
             }
         }
         if let staleFields {
-            for field in staleFields { field.withBytes { stored?.visit(named: $0, read) } }
+            for field in staleFields.sorted() { field.withBytes { stored?.visit(named: $0, read) } }
         } else {
             stored?.forEach(read)
         }
         changed.sort { $0.precedes($1) }
         contents.withLock { [removed, changed] contents in
-            for field in removed { contents.remove(field) }
+            for field in removed.sorted() { contents.remove(field) }
             for library in changed { contents.insert(library) }
             contents.loadedScripts = loadedScripts
             contents.generation = generation

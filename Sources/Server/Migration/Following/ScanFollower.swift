@@ -69,7 +69,8 @@ final class ScanFollower {
             }
             before = now
             changedBytes = 0
-            for (database, keys) in Dictionary(grouping: exchange(&changed, with: []), by: \.database) {
+            let byDatabase = Dictionary(grouping: exchange(&changed, with: []).sorted(), by: \.database)
+            for (database, keys) in byDatabase.sorted(by: { $0.key < $1.key }) {
                 for start in stride(from: 0, to: keys.count, by: 256) {
                     try copy(keys[start..<min(start + 256, keys.count)].map(\.name), in: database)
                 }

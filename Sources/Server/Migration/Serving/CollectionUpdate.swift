@@ -30,7 +30,7 @@ struct Outline {
 struct CollectionUpdate {
     let key: [UInt8]
     let collection: CollectionHandle
-    let changed: Set<[UInt8]>
+    let changed: [[UInt8]]
     let commands: ReplicaCommands
 
     /// False if no commands express the change.
@@ -171,7 +171,7 @@ struct CollectionUpdate {
                 let verb = group.has(consumer: consumer) ? "CREATECONSUMER" : "DELCONSUMER"
                 commands.append("XGROUP", Array(verb.utf8), key, group.name, consumer)
             }
-            for rest in Set(rests(.pending) + rests(.reclaimed)) {
+            for rest in Set(rests(.pending) + rests(.reclaimed)).sorted(by: { $0.lexicographicallyPrecedes($1) }) {
                 guard send(pending: rest.withView(StreamID.init(endOf:)), of: group) else { return false }
             }
             // The group's position also depends on the entries.

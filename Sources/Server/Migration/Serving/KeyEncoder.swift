@@ -118,7 +118,7 @@ final class KeyEncoder {
     }
 
     private func send(_ deadlines: [[UInt8]: Int64], of key: WaitedKey) {
-        for (field, deadline) in deadlines {
+        for (field, deadline) in deadlines.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
             commands.select(key.database)
             commands.expire(field, of: key.name, at: deadline)
         }
@@ -217,7 +217,8 @@ final class KeyEncoder {
         else { return false }
         commands.select(key.database)
         let update = CollectionUpdate(
-            key: key.name, collection: collection, changed: change.elements, commands: commands)
+            key: key.name, collection: collection, changed: change.elements.sorted { $0.lexicographicallyPrecedes($1) },
+            commands: commands)
         guard update.send(since: outline) else { return false }
         let deadline = handle.deadlineMilliseconds
         if let deadline, deadline != outline.deadline { commands.append("PEXPIREAT", key.name, then: ["\(deadline)"]) }

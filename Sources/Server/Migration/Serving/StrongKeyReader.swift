@@ -104,7 +104,9 @@ final class StrongKeyReader {
 
     func forEachChanged(_ visit: Visitor) throws(ReplicaFailure) {
         changedBytes = 0
-        for (database, names) in exchange(&changed, with: [:]) { try read(Array(names), in: database, visit) }
+        for (database, names) in exchange(&changed, with: [:]).sorted(by: { $0.key < $1.key }) {
+            try read(names.sorted { $0.lexicographicallyPrecedes($1) }, in: database, visit)
+        }
     }
 
     private func read(_ names: [[UInt8]], in database: Int, _ visit: Visitor) throws(ReplicaFailure) {

@@ -84,7 +84,7 @@ struct LoginPool {
 
     /// Updates all members, and returns those whose time to log in began before the given one.
     mutating func findOverdue(startedBeforeMilliseconds: Int64) -> [UnsafeMutablePointer<Connection>] {
-        let connections = members.values.map(\.connection)
+        let connections = members.sorted { $0.key < $1.key }.map(\.value.connection)
         for connection in connections { update(connection) }
         return connections.filter { connection in
             // A pause or a slow disk is not the client's delay.
