@@ -1,4 +1,5 @@
-/// Whole nodes with the shipping replication between them: a simulated network, simulated clocks, one seed.
+/// The module Replication alone, on a simulated network with simulated clocks, from one seed. Its checks read version
+/// vectors and cuts, which no client can see. Anything that involves a server's threads belongs in WholeNodeTests.
 ///
 /// The work that a process would do for its node is done here: dialling, moving bytes, calling `turn` when it is
 /// wanted. What goes wrong is in `Cluster+Faults`, the clients in `Cluster+Clients`, what must hold in
@@ -221,9 +222,11 @@ public final class Cluster {
 
     /// Lets happen what is due until then.
     func advance(to end: Int64) {
-        while failures.isEmpty, let time = queue.nextTime, time <= end, let (_, event) = queue.next() {
-            now = max(now, time)
-            happen(event)
+        Invariants.observe(fail) {
+            while failures.isEmpty, let time = queue.nextTime, time <= end, let (_, event) = queue.next() {
+                now = max(now, time)
+                happen(event)
+            }
         }
         now = max(now, end)
     }

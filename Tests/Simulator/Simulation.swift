@@ -114,13 +114,9 @@ public struct Simulation {
     // MARK: the schedule
 
     public mutating func run() {
-        #if DEBUG
-            var violations: [String] = []
-            Invariants.observe({ violations.append($0) }, during: { runSteps() })
-            for text in violations { fail(text) }
-        #else
-            runSteps()
-        #endif
+        var violations: [String] = []
+        Invariants.observe({ violations.append($0) }, during: { runSteps() })
+        for text in violations { fail(text) }
     }
 
     private mutating func runSteps() {

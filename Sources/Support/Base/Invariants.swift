@@ -47,5 +47,10 @@ public enum Invariants {
             }
             return try body()
         }
+    #else
+        /// In a release build every violation ends the process.
+        public static func observe<Result>(_: (String) -> Void, during body: () throws -> Result) rethrows -> Result {
+            try body()
+        }
     #endif
 }

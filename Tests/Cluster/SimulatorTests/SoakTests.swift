@@ -120,6 +120,5 @@ import Testing
         }
         print("\(clusters) clusters were judged, \(counts.namesReused) nodes were restarted for a name used before")
         if getenv("A2_SIM_COUNTS") != nil { print(counts) }
-        for name in ProbeList.unreached() { print("never reached: \(name)") }
     }
 }

@@ -65,11 +65,28 @@ import Testing
     }
 
     @Test("A rolling restart causes no error and no stale answer") func rollingRestart() {
-        simulate(layout) { cluster in
-            // Requests are on their way when a node stops.
-            for path in cluster.nodes.flatMap(cluster.paths) { path.delayMicroseconds = 20_000 }
+        // With the delay, requests are on their way when a node stops.
+        simulate(
+            Layout(copies: 2, delayMicroseconds: 20_000), mutation: RoutingFaults.omitsEndOfForwarding,
+            symptom: "UNCERTAIN"
+        ) { cluster in
             cluster.serving([.sessions(.spread)], thinkMilliseconds: 10) {
                 for node in cluster.nodes { cluster.restart(node) }
+            }
+        }
+    }
+
+    @Test("A write that reaches a restarted home before it accepts writes is sent again") func recoveringHome() {
+        simulate(Layout(copies: 1, fsync: "everysec")) { cluster in
+            cluster[3].process?.kill()
+            cluster.pass(milliseconds: 50)
+            counting(at: 1, cluster) {
+                // The node accepts writes once it has heard from both peers.
+                cluster.cutting(cluster.paths(cluster[2], cluster[3])) {
+                    cluster.start(cluster[3])
+                    cluster.pass(milliseconds: 1000)
+                }
+                cluster.awaitReady([cluster[3]])
             }
         }
     }

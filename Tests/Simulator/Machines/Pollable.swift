@@ -13,11 +13,11 @@ enum ReadyFlags {
 }
 
 class Pollable {
-    let scheduler: Scheduler
+    let scheduler: SimScheduler
     var waiters: [SimThread] = []
     fileprivate var watches: [SimPoller.Watch] = []
 
-    init(_ scheduler: Scheduler) { self.scheduler = scheduler }
+    init(_ scheduler: SimScheduler) { self.scheduler = scheduler }
 
     var readiness: UInt32 { 0 }
 

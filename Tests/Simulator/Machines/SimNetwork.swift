@@ -13,19 +13,19 @@ public final class SimNetwork {
         public var bytesPerMillisecond: Int?
         /// The number of faults that block the path.
         public var cuts = 0
-        /// Whether the bytes are part of `Scheduler.trace`.
+        /// Whether the bytes are part of `SimScheduler.trace`.
         public var isTraced = true
     }
 
     /// The unread bytes after which a sender has to wait.
     public var windowBytes = 256 << 10
-    let scheduler: Scheduler
+    let scheduler: SimScheduler
     var machinesWithoutPower: Set<Int> = []
     fileprivate var listeners: [SimAddress: SimListener] = [:]
     fileprivate var sockets: [SimSocket] = []
     private var paths: [[Int]: Path] = [:]
 
-    public init(_ scheduler: Scheduler) { self.scheduler = scheduler }
+    public init(_ scheduler: SimScheduler) { self.scheduler = scheduler }
 
     public func path(from: Int, to: Int) -> Path {
         let path = paths[[from, to]] ?? Path()

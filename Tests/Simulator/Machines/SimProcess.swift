@@ -37,7 +37,7 @@ public final class SimProcess: SystemCalls {
     public var onOutput: (String) -> Void = { _ in }
     public var onExit: (Int32) -> Void = { _ in }
     let machine: SimMachine
-    let scheduler: Scheduler
+    let scheduler: SimScheduler
     var files: [Int32: (file: DiskFile, path: String)] = [:]
     private let mutations: Mutations
     private lazy var hooks = SystemHooks(self, mutations: mutations)

@@ -120,7 +120,7 @@ public final class VotingWorld {
         run(milliseconds: plan.faultsEndMilliseconds)
         hasFaults = false
         hasHadFaults = true
-        observingInvariants { faults.end() }
+        Invariants.observe(fail) { faults.end() }
         // After the loss of a folder, too few voters may remain.
         let mayStall =
             faults.hasLostFolder && (plan.faults.contains(.changeOfVoters) || plan.namedNodes?.count ?? 3 < 3)
@@ -134,15 +134,7 @@ public final class VotingWorld {
     /// Returns whether the condition came true. It is checked every 5 ms.
     @discardableResult
     public func run(milliseconds: Int, until isDone: () -> Bool = { false }) -> Bool {
-        observingInvariants { runEvents(milliseconds: milliseconds, until: isDone) }
-    }
-
-    private func observingInvariants<Result>(_ body: () -> Result) -> Result {
-        #if DEBUG
-            Invariants.observe(fail, during: body)
-        #else
-            body()
-        #endif
+        Invariants.observe(fail) { runEvents(milliseconds: milliseconds, until: isDone) }
     }
 
     private func runEvents(milliseconds: Int, until isDone: () -> Bool) -> Bool {

@@ -10,3 +10,8 @@ void **a2_invariant_observer(void) {
     static _Thread_local void *observer;
     return &observer;
 }
+
+void **a2_simulation_hooks(void) {
+    static _Thread_local void *hooks;
+    return &hooks;
+}

@@ -8,6 +8,8 @@ enum Fault: CaseIterable, Sendable {
     /// A node's weight changes, so that partitions move.
     case reweigh
     case join, leave
+    /// The power fails just after the reply to A2.LEAVE.
+    case interruptedLeave
     case kill, pause, isolation
     /// The power of one machine fails, or that of all.
     case powerLoss, blackout
@@ -19,14 +21,20 @@ enum Fault: CaseIterable, Sendable {
 
     static let orderly: [Fault] = [.restart, .snapshot, .changeOwner, .reweigh, .join, .leave]
     /// These may happen during another fault.
-    static let transient = allCases.filter { ![.reweigh, .join, .leave, .expel, .blackout].contains($0) }
+    static let transient = allCases.filter {
+        ![.reweigh, .join, .leave, .interruptedLeave, .expel, .blackout].contains($0)
+    }
 }
 
 extension SimulatedCluster {
     func inject(_ fault: Fault) {
-        let free = members.filter { !$0.isBusy && (![.leave, .expel].contains(fault) || isDispensable($0)) }
+        let free = members.filter {
+            !$0.isBusy && (![.leave, .interruptedLeave, .expel].contains(fault) || isDispensable($0))
+        }
         guard !free.isEmpty else { return }
-        let node = pick(free)
+        // Some faults do their harm only at the next start of the same node.
+        let node = free.first { $0 === lastVictim && random(below: 2) == 0 } ?? pick(free)
+        lastVictim = node
         let milliseconds = pick([50, 500, 1500, 3000, 6000, 15_000])
         note("\(fault) of node \(node.id), \(milliseconds) ms")
         node.isBusy = true
@@ -40,7 +48,7 @@ extension SimulatedCluster {
             pass(milliseconds: 1000)
             awaitPlacement()
         case .join: join(inRegion: node.region)
-        case .leave: leave(node, losesPower: false)
+        case .leave, .interruptedLeave: leave(node, losesPower: fault == .interruptedLeave)
         case .expel: expel(node, afterMilliseconds: milliseconds)
         case .kill, .powerLoss: crash([node], losesPower: fault == .powerLoss) { pass(milliseconds: milliseconds) }
         case .blackout: crash(members, losesPower: true) { pass(milliseconds: 100) }
@@ -134,6 +142,7 @@ extension SimulatedCluster {
             ask(node, "A2.LEAVE")
             if losesPower {
                 node.process?.losePower()
+                if layout.fsync != "always" { guarantees.lossMilliseconds.append(nowMilliseconds) }
                 start(node)
             }
             awaitDeparture(of: node)

@@ -49,6 +49,7 @@ extension Scenario {
         ])
         layout.fsync = pick(["always", "always", "everysec"])
         layout.hasKeyspace = pick([true, true, false])
+        layout.delayMicroseconds = pick([100, 100, 5000])
         let service: Service = layout.copies == nil ? .local : .spread
         clients = [.sessions(service), .ledger, .queue(service)]
         if layout.hasKeyspace { clients += [.linearizable, pick([.sessions(.strong), .queue(.strong), .watch])] }
@@ -61,6 +62,10 @@ extension Scenario {
             return [.blackout, .expel].contains(fault) || random.below(3) > 0 ? [fault] : [fault, other]
         }
     }
+}
+
+extension Scenario: CustomStringConvertible {
+    var description: String { "\(layout), \(faults.map { $0.map { "\($0)" }.joined(separator: "+") })" }
 }
 
 protocol ClientWorkload: AnyObject {

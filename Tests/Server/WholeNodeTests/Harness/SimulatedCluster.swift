@@ -20,6 +20,8 @@ struct Layout: Sendable {
     /// Keys with `strongPrefix` are in a keyspace with the name "s".
     var hasKeyspace = false
     var options: [String] = []
+    /// Between the nodes of one region, in each direction.
+    var delayMicroseconds = 100
 
     static let strongPrefix = "s:"
 }
@@ -55,8 +57,9 @@ final class SimulatedCluster {
     var guarantees = Guarantees()
     /// Parts of the lines that the nodes may log as errors.
     var expectedErrors: [String] = []
+    var lastVictim: SimulatedNode?
     private(set) var nodes: [SimulatedNode] = []
-    private let scheduler: Scheduler
+    private let scheduler: SimScheduler
     private let mutations: Mutations
     private let hasSecret: Bool
     private var clients: SimProcess?
@@ -76,7 +79,7 @@ final class SimulatedCluster {
             cluster.scheduler.isStopped = true
             return 0
         }
-        cluster.scheduler.run()
+        Invariants.observe(cluster.fail, during: cluster.scheduler.run)
         cluster.clients?.kill()
         for node in cluster.nodes {
             node.process?.kill()
@@ -88,7 +91,7 @@ final class SimulatedCluster {
     private init(_ layout: Layout, seed: UInt64, mutations: Mutations) {
         self.layout = layout
         self.mutations = mutations
-        scheduler = Scheduler(seed: seed)
+        scheduler = SimScheduler(seed: seed)
         network = SimNetwork(scheduler)
         hasSecret = seed % 4 == 3
         network.windowBytes = pick([16 << 10, 256 << 10])
@@ -160,8 +163,9 @@ final class SimulatedCluster {
         node.machine.syncMicroseconds = pick([300, 300, 3000])
         node.machine.wallOffsetMilliseconds = Int64(random(below: 5))
         node.machine.disk.setBytes(Array("the secret of a simulated cluster".utf8), of: "/secret")
-        for other in nodes where other.region != region {
-            for path in paths(node, other) { path.delayMicroseconds = Self.regionDelayMicroseconds }
+        for other in nodes {
+            let delay = other.region == region ? layout.delayMicroseconds : Self.regionDelayMicroseconds
+            for path in paths(node, other) { path.delayMicroseconds = delay }
         }
         // The memory figures of INFO depend on the block sizes that malloc happens to return.
         network.path(from: node.id, to: 0).isTraced = false
@@ -194,6 +198,8 @@ final class SimulatedCluster {
         }
         process.onOutput = { [self] line in
             note("[\(node.id)] \(line.dropLast())")
+            expect(
+                !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
             expect(
                 !line.hasPrefix("<3>") || expectedErrors.contains(where: line.contains), "node \(node.id) logs \(line)")
         }

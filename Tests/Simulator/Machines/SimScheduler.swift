@@ -6,7 +6,7 @@ import A2Base
 import A2CFibers
 import A2OS
 
-public final class Scheduler {
+public final class SimScheduler {
     private enum Event {
         /// Ignored if that wait has ended for another reason.
         case resume(SimThread, wait: Int)
