@@ -213,7 +213,7 @@ final class ForwardedBatch {
             body.append(flags.union(watchFlag).union(.isTransaction).rawValue)
             body.append(varint: transaction.queue.count)
             transaction.forEach { command, arguments in
-                if CommandReach(command) == .select { isComplete = true }
+                if command.pointee.reach == .select { isComplete = true }
                 appendCommand(command, arguments: arguments, code: &code, executor: &executor)
             }
             piece.mayWrite = transaction.hasWrites
@@ -223,7 +223,7 @@ final class ForwardedBatch {
                 isComplete = true
             }
             executor.unwatch(session)
-        } else if CommandReach(command) == .watch {
+        } else if command.pointee.reach == .watch {
             piece.bytes = encode(watchFlag) { $0.append(command: arguments) }
             piece.watchRole = isWatching ? .furtherWatch : .firstWatch
             if case .slot(let slot) = target { session.pointee.spread.watch = (slot, false) }

@@ -120,7 +120,7 @@ public final class HostedSession {
         var hasStarted = true
         body.withNextCommand { command, arguments in
             guard let command, mayRun(command, request) else { return refuseCommand() }
-            if CommandReach(command) == .watch {
+            if command.pointee.reach == .watch {
                 if !flags.contains(.usesWatch) { host.unwatch() }
                 // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
                 if flags.contains(.usesWatch), !session.pointee.isWatching { return reply.pointee.ok() }
@@ -145,7 +145,7 @@ public final class HostedSession {
         var isSupported = true
         for _ in 0..<count {
             body.withNextCommand { command, arguments in
-                guard let command, command.pointee.hasKeys || [.anyNode, .select].contains(CommandReach(command))
+                guard let command, command.pointee.hasKeys || [.anyNode, .select].contains(command.pointee.reach)
                 else { return isSupported = false }
                 session.pointee.transaction?.append(command, arguments)
             }

@@ -208,7 +208,7 @@ public final class RemoteSession {
         session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, now: Int64
     ) {
         let client = client(of: session)
-        let reach = CommandReach(command)
+        let reach = command.pointee.reach
         let watch = session.pointee.strong.watch?.keyspace
         var request = makeRequest(for: watch ?? keyspaces[0].id, session, reply)
         var body = ByteBuffer()

@@ -123,7 +123,7 @@ final class RequestBuilder {
                 session.pointee.watchedBytes = 0
             }
         } else {
-            plan.endsWithWatch = CommandReach(command) == .watch
+            plan.endsWithWatch = command.pointee.reach == .watch
             // The owner holds the keys, but only this node can evict the client.
             if plan.endsWithWatch {
                 session.pointee.watchedBytes += arguments.totalBytes + (arguments.count - 1) * Session.registrationBytes

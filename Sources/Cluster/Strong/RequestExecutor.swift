@@ -156,7 +156,7 @@ final class RequestExecutor {
 
     /// The origin has checked all this, unless it runs another version.
     private func refusal(_ command: Command.Reference?, _ run: ItemRun) -> CommandError? {
-        guard let command, CommandReach(command) != .thisNode, CommandReach(command) != .crdtKeys,
+        guard let command, command.pointee.reach != .thisNode, command.pointee.reach != .crdtKeys,
             run.mayWrite || !command.pointee.flags.mayWrite
         else { return .fixed("ERR the keyspace's owner does not support this command") }
         guard command.pointee.flags.contains(.denyOutOfMemory), node.memory.isFullForStrongKeys else { return nil }
@@ -172,7 +172,7 @@ final class RequestExecutor {
         let reply = client.reply
         if let refusal = refusal(command, run) { return executor.refuse(refusal, reply) }
         guard let command else { return }
-        if CommandReach(command) == .watch {
+        if command.pointee.reach == .watch {
             guard let ballot = run.ballot else { return executor.refuse(.noQuorum, reply) }
             if !flags.contains(.usesWatch) {
                 unwatch(session.pointee.id, &watch)

@@ -13,7 +13,7 @@ let connectionCommands: [Command] = [
         since: "1.0.0", group: "connection",
         complexity: "O(N) for a user with N passwords.", handler: authenticate),
     Command(
-        name: "ECHO", arity: 2, flags: [.loading, .stale, .fast, .informative], arguments: "message",
+        name: "ECHO", arity: 2, flags: [.loading, .stale, .fast, .informative], reach: .anyNode, arguments: "message",
         summary: "Replies with its argument, unchanged.", since: "1.0.0", group: "connection", handler: echo),
     Command(
         name: "HELLO", arity: -1, flags: handshakeFlags,
@@ -21,7 +21,8 @@ let connectionCommands: [Command] = [
         summary: "Selects RESP2 or RESP3 and describes the server. Can also log in and name the connection.",
         since: "6.0.0", group: "connection", handler: hello),
     Command(
-        name: "PING", arity: -1, flags: [.fast, .allowSubscriber, .reportsBusy, .informative], arguments: "[message]",
+        name: "PING", arity: -1, flags: [.fast, .allowSubscriber, .reportsBusy, .informative], reach: .anyNode,
+        arguments: "[message]",
         summary: "Replies PONG, or with its argument, to show that the connection works.", since: "1.0.0",
         group: "connection",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: ping),
@@ -35,7 +36,7 @@ let connectionCommands: [Command] = [
             "Puts this connection back in its initial state: RESP2, database 0, the default user, and no transaction, subscription or tracking.",
         since: "6.2.0", group: "connection", handler: reset),
     Command(
-        name: "SELECT", arity: 2, flags: [.loading, .stale, .fast, .stateful], arguments: "index",
+        name: "SELECT", arity: 2, flags: [.loading, .stale, .fast, .stateful], reach: .select, arguments: "index",
         summary: "Chooses the numbered database that this connection's later commands use.", since: "1.0.0",
         group: "connection", handler: select),
 ]

@@ -11,7 +11,8 @@ private let flags: CommandFlags = [.admin, .loading, .walks]
 
 let a2Commands: [Command] = [
     Command(
-        name: "A2.EXPORT", arity: -2, flags: flags.union(.readsAllKeys), arguments: "<partition | KEYSPACE name>",
+        name: "A2.EXPORT", arity: -2, flags: flags.union(.readsAllKeys), reach: .export,
+        arguments: "<partition | KEYSPACE name>",
         summary:
             "Exports one partition or one strong keyspace, including its replication metadata, in the snapshot format.",
         since: "0.9.0",
@@ -19,7 +20,8 @@ let a2Commands: [Command] = [
         complexity: "O(N) for N keys and elements in the partition.",
         conflict: "merging it with another export of the partition loses no write of either", handler: export),
     Command(
-        name: "A2.META", arity: -2, flags: [.readOnly, .admin], keys: [.one("RO", at: 1)], arguments: "key [element]",
+        name: "A2.META", arity: -2, flags: [.readOnly, .admin, .relayable], spread: .copy, keys: [.one("RO", at: 1)],
+        arguments: "key [element]",
         summary:
             "Shows the replication metadata of a key, field, member or list index: type, timestamp, writing replica, concurrent values, expiration time and size.",
         since: "0.9.0", group: "a2", conflict: "shows every concurrent value that has not been compacted yet",
@@ -30,7 +32,7 @@ let a2Commands: [Command] = [
             "Reads a string and the Unix time of its last write in milliseconds. Replies null if the key is missing.",
         since: "0.9.0", group: "a2", handler: getWithTime),
     Command(
-        name: "A2.VERSIONS", arity: -1, flags: flags, arguments: "[partition]",
+        name: "A2.VERSIONS", arity: -1, flags: [flags, .relayable], arguments: "[partition]",
         summary:
             "Shows the version vector of one partition or of all: the latest timestamp that this node has applied from each replica.",
         since: "0.9.0", group: "a2", complexity: "O(R) per partition, for R replicas.",

@@ -13,11 +13,11 @@ let clusterCommands: [Command] = [
         group: "cluster", complexity: "See each subcommand.",
         subcommands: [
             row(
-                "COUNTKEYSINSLOT", flags: .walks, arity: 3, arguments: "slot",
+                "COUNTKEYSINSLOT", flags: .walks, spread: .slotScan, arity: 3, arguments: "slot",
                 summary: "Counts the keys of the selected database that hash to a slot.",
                 complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", handler: keysInSlot),
             row(
-                "GETKEYSINSLOT", flags: .walks, arity: 4, arguments: "slot count",
+                "GETKEYSINSLOT", flags: .walks, spread: .slotScan, arity: 4, arguments: "slot count",
                 summary: "Lists up to count keys of the selected database that hash to a slot.",
                 complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", handler: keysInSlot),
             row("HELP", flags: [], arity: 2, arguments: "", summary: "Lists the subcommands with their arguments.") {
@@ -85,11 +85,13 @@ let clusterCommands: [Command] = [
 ]
 
 private func row(
-    _ name: StaticString, flags: CommandFlags, arity: Int, arguments: StaticString, summary: StaticString,
+    _ name: StaticString, flags: CommandFlags, spread: SpreadRule? = nil, arity: Int, arguments: StaticString,
+    summary: StaticString,
     complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: flags.union(.stale), arguments: arguments, summary: summary, since: "3.0.0",
+        name: name, arity: arity, flags: flags.union(.stale), spread: spread, arguments: arguments, summary: summary,
+        since: "3.0.0",
         group: "cluster", complexity: complexity, handler: handler)
 }
 

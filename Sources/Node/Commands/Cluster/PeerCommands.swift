@@ -37,7 +37,7 @@ let peerCommands: [Command] = [
         summary: "Takes the links to a peer down, brings them up, or delays their incoming messages. Meant for tests.",
         since: "0.9.0", group: "a2", conflict: "affects only this node's end of the links", handler: link),
     Command(
-        name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative],
+        name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative, .relayable],
         summary: "Shows each peer's identity, membership, link state, replication lag and unacknowledged writes.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N peers.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: peers),
@@ -58,7 +58,7 @@ let peerCommands: [Command] = [
                 summary: "Shifts the time of day that this process sees, by up to an hour. 0 ends the shift.",
                 since: "0.9.0", group: "a2", conflict: "affects only this node, until it restarts", handler: shiftClock),
             Command(
-                name: "CORRUPT", arity: 3, flags: [.admin, .noScript, .protected],
+                name: "CORRUPT", arity: 3, flags: [.admin, .noScript, .protected], reach: .crdtKeys, spread: .copy,
                 keys: [.one("RW UPDATE", at: 2)], arguments: "key",
                 summary: "Alters a value on this node without replicating the change, to test anti-entropy.",
                 since: "0.9.0", group: "a2",

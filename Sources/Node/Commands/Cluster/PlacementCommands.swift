@@ -21,7 +21,8 @@ let placementCommands: [Command] = [
         call.reply.ok()
     },
     Command(
-        name: "A2.PLACEMENT", arity: -1, flags: [.admin, .loading, .stale, .informative], arguments: "[partition]",
+        name: "A2.PLACEMENT", arity: -1, flags: [.admin, .loading, .stale, .informative, .relayable],
+        arguments: "[partition]",
         summary:
             "Shows the members with their zones and weights, and for each partition its planned holders in this region, the phase of every copy, and what a move of this node waits for.",
         since: "0.9.0", group: "a2", complexity: "O(N) per partition, for N members.",

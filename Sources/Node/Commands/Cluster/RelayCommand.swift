@@ -18,20 +18,12 @@ let relayCommands: [Command] = [
 public struct RelayedCommand {
     public let call: Transaction
 
-    /// None of them writes, blocks, or depends on a connection.
-    private static let names: Set<String> = [
-        "info", "dbsize", "slowlog|get", "memory|usage", "a2.peers", "a2.digest", "a2.versions", "a2.history",
-        "a2.events", "a2.hot", "a2.meta", "a2.metrics", "a2.ready", "type", "exists", "pttl", "pexpiretime", "strlen",
-        "getrange", "llen", "lrange", "scard", "smembers", "sscan", "hlen", "hgetall", "hscan", "zcard", "zrange",
-        "xlen", "xrange", "xinfo|stream", "quotaget", "a2.keyspace|list", "a2.keyspace|info", "a2.placement",
-    ]
-
     public init(_ words: [[UInt8]]) throws(CommandError) {
         let found = words[0].withView { CommandTable.shared.find($0) }
         let row =
             found?.pointee.isContainer == true && words.count > 1
             ? words[1].withView { found?.pointee.subcommand(named: $0) } : found
-        guard let row, Self.names.contains(row.pointee.fullName) else {
+        guard let row, row.pointee.flags.contains(.relayable) else {
             throw words[0].withView { .quoting("ERR '", $0, "' cannot be relayed: connect to that node") }
         }
         guard row.pointee.accepts(argumentCount: words.count) else { throw .wrongArity(row.pointee.fullName) }

@@ -35,7 +35,7 @@ private func row(
     arguments: StaticString = "key cursor [MATCH pattern] [COUNT count]", handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: -3, flags: [.readOnly], keys: [.one("RO ACCESS")],
+        name: name, arity: -3, flags: [.readOnly, .relayable], keys: [.one("RO ACCESS")],
         arguments: arguments, summary: summary, since: "2.8.0", group: group,
         complexity:
             "O(COUNT) per call. A collection of up to 128 elements is returned in one call.",

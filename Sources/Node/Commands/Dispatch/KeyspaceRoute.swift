@@ -4,44 +4,7 @@ import A2Consensus
 import A2Keyspace
 import A2NodeState
 
-/// The data that a command needs beyond the keys that it names.
-public enum CommandReach: Sendable {
-    case keys
-    /// The command has keys, and depends on CRDT state that a strong partition lacks.
-    case crdtKeys
-    case watch, script, move, copy, sort, migrate
-    /// The command has the same effect on any node.
-    case anyNode
-    /// The command concerns this node or this connection.
-    case thisNode
-    case multi, select
-    case keysMatching, randomKey, scan, range, debug
-    /// The command reads the whole database, and is content with the CRDT keys unless all keys are strong.
-    case database
-    case flushDatabase, flushAll, digest, export, drop
-    /// The command stops a script here, or else at the owner of any keyspace.
-    case kill
-
-    private static let named: [String: CommandReach] = [
-        "script|kill": .kill, "function|kill": .kill,
-        "watch": .watch, "move": .move, "copy": .copy, "sort": .sort, "sort_ro": .sort, "multi": .multi,
-        "select": .select, "ping": .anyNode, "echo": .anyNode, "time": .anyNode, "publish": .anyNode,
-        "spublish": .anyNode, "unwatch": .anyNode, "keys": .keysMatching, "scan": .scan, "a2.scan": .range,
-        "dbsize": .database, "randomkey": .randomKey, "flushdb": .flushDatabase, "flushall": .flushAll,
-        "a2.digest": .digest, "a2.export": .export, "migrate": .migrate,
-        "a2.keyspace|drop": .drop, "debug": .debug, "a2.debug|corrupt": .crdtKeys,
-    ]
-
-    /// By `CommandSpec.index`.
-    private static let all: [CommandReach] = CommandTable.shared.allRows.map { row in
-        if let reach = named[row.pointee.fullName] { return reach }
-        if row.pointee.flags.contains(.runsScript) { return .script }
-        guard row.pointee.hasKeys else { return .thisNode }
-        return row.pointee.group.description == "quota" ? .crdtKeys : .keys
-    }
-
-    public init(_ command: Command.Reference) { self = Self.all[command.pointee.index] }
-
+extension CommandReach {
     public static func mayBlock(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
         guard command.pointee.flags.contains(.blocking) else { return false }
         return !command.pointee.flags.contains(.blocksByOption) || hasStreamOption("block", arguments)
@@ -91,7 +54,7 @@ public struct KeyspaceRoute {
         var keyspaceRoute = KeyspaceRoute(map, database: session.database)
         guard command.pointee.flags.contains(.runsTransaction) else {
             keyspaceRoute.add(command, arguments)
-            guard CommandReach(command) == .watch else { return keyspaceRoute.result }
+            guard command.pointee.reach == .watch else { return keyspaceRoute.result }
             keyspaceRoute.addWatches(of: session)
             // The handler rejects a WATCH inside MULTI.
             return session.transaction == nil ? keyspaceRoute.result : .local
@@ -123,7 +86,7 @@ public struct KeyspaceRoute {
     }
 
     public mutating func add(_ command: Command.Reference, _ arguments: Arguments) {
-        let reach = CommandReach(command)
+        let reach = command.pointee.reach
         switch reach {
         case .anyNode, .multi: break
         case .thisNode: needsThisNode = true

@@ -9,12 +9,7 @@ import A2PeerWire
 import A2RESP
 
 public enum SlotRoute {
-    /// How the replies of a command's parts become one.
-    public enum Merge: Sendable {
-        /// An array with one element for each key.
-        case values
-        case sum, allSucceed, anySucceeds, concatenation, anyKey
-    }
+    public typealias Merge = SpreadRule.Merge
 
     /// The command needs no partition, or only the one that every node holds.
     case nodeAsked
@@ -31,48 +26,21 @@ public enum SlotRoute {
     case writtenHomes
     case refused(CommandError)
 
-    private enum Kind: Sendable {
-        case keys, quota, sort
-        /// The command describes this node's copy of a key, if there is one.
-        case copy
-        case split(Merge, step: Int)
-        case everyHome(Merge)
-        case scan, clusterScan, slotScan, wait, keyless
-    }
-
-    private static let named: [String: Kind] = [
-        "mget": .split(.values, step: 1), "mset": .split(.allSucceed, step: 2), "del": .split(.sum, step: 1),
-        "delete": .split(.sum, step: 1),
-        "unlink": .split(.sum, step: 1), "exists": .split(.sum, step: 1), "touch": .split(.sum, step: 1),
-        "keys": .everyHome(.concatenation), "dbsize": .everyHome(.sum), "randomkey": .everyHome(.anyKey),
-        "flushdb": .everyHome(.allSucceed), "flushall": .everyHome(.allSucceed), "scan": .scan,
-        "clusterscan": .clusterScan, "cluster|countkeysinslot": .slotScan, "cluster|getkeysinslot": .slotScan,
-        "wait": .wait, "waitaof": .wait, "sort": .sort, "sort_ro": .sort, "a2.meta": .copy, "a2.debug|corrupt": .copy,
-        "script|kill": .everyHome(.anySucceeds), "function|kill": .everyHome(.anySucceeds),
-    ]
-
-    /// By `CommandSpec.index`.
-    private static let kinds: [Kind] = CommandTable.shared.allRows.map { row in
-        if let kind = named[row.pointee.fullName] { return kind }
-        guard row.pointee.hasKeys, !row.pointee.flags.contains(.pubsub) else { return .keyless }
-        return row.pointee.group.description == "quota" ? .quota : .keys
-    }
-
     private static var sharedTag: ByteView { ByteView("a2") }
 
     /// Whether a command with a single key may run wherever that key's home is.
     public static func followsKey(_ command: Command.Reference) -> Bool {
-        if case .keys = kinds[command.pointee.index] { true } else { false }
+        if case .keys = command.pointee.spread { true } else { false }
     }
 
     /// Whether any node that serves the key answers for itself.
     public static func describesCopy(_ command: Command.Reference) -> Bool {
-        if case .copy = kinds[command.pointee.index] { true } else { false }
+        if case .copy = command.pointee.spread { true } else { false }
     }
 
     /// Whether cluster clients send it to every node and combine the replies.
     public static func isSentToEveryNode(_ command: Command.Reference) -> Bool {
-        switch kinds[command.pointee.index] {
+        switch command.pointee.spread {
         case .scan, .everyHome(.concatenation), .everyHome(.sum), .everyHome(.anySucceeds): true
         default: false
         }
@@ -80,7 +48,7 @@ public enum SlotRoute {
 
     /// Whether it names no key, and covers the partitions of `SpreadSession.scope`.
     public static func takesScope(_ command: Command.Reference) -> Bool {
-        switch kinds[command.pointee.index] {
+        switch command.pointee.spread {
         case .everyHome, .scan, .clusterScan, .slotScan, .wait: true
         default: false
         }
@@ -88,7 +56,7 @@ public enum SlotRoute {
 
     /// Whether its reply is that of SCAN, whose second argument is a number.
     public static func isPlainScan(_ command: Command.Reference) -> Bool {
-        if case .scan = kinds[command.pointee.index] { true } else { false }
+        if case .scan = command.pointee.spread { true } else { false }
     }
 
     /// The partition at which a SCAN continues, and how many keys it asks for; nil for an invalid call.
@@ -141,7 +109,7 @@ public enum SlotRoute {
     public static func isShared(_ key: ByteView) -> Bool { Slots.tag(of: key) == sharedTag }
 
     private static func alone(_ command: Command.Reference, _ arguments: Arguments) -> SlotRoute {
-        switch kinds[command.pointee.index] {
+        switch command.pointee.spread {
         case .split(let merge, let step):
             // The handler rejects a key without its value.
             guard (arguments.count - 1) % step == 0 else { return .nodeAsked }
@@ -160,7 +128,7 @@ public enum SlotRoute {
 
     /// For a command inside a transaction or a script, which runs on one node.
     private static func nested(_ command: Command.Reference, _ arguments: Arguments) -> SlotRoute {
-        switch kinds[command.pointee.index] {
+        switch command.pointee.spread {
         case .keyless: return .nodeAsked
         case .keys, .copy, .split: return ofKeys(command, arguments)
         case .sort: return ofKeys(command, arguments).joined(with: ofPatterns(arguments))
@@ -183,8 +151,8 @@ public enum SlotRoute {
         var ofThisNode: Command.Reference?
         transaction.forEach { command, arguments in
             slotRoute = slotRoute.joined(with: nested(command, arguments))
-            guard case .keyless = kinds[command.pointee.index] else { return }
-            let reach = CommandReach(command)
+            guard case .keyless = command.pointee.spread else { return }
+            let reach = command.pointee.reach
             if reach != .anyNode, reach != .select { ofThisNode = ofThisNode ?? command }
         }
         guard let name = ofThisNode?.pointee.fullName else { return slotRoute }

@@ -6,6 +6,7 @@ import A2RESP
 let transactionCommands: [Command] = [
     Command(
         name: "MULTI", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful],
+        reach: .multi,
         summary: "Begins queuing this connection's commands, until EXEC runs them or DISCARD drops them.",
         since: "1.2.0", group: "transactions", handler: multi),
     Command(
@@ -23,12 +24,13 @@ let transactionCommands: [Command] = [
         complexity: "O(N) for N queued commands and watched keys.", handler: discard),
     Command(
         name: "WATCH", arity: -2, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful],
+        reach: .watch,
         keys: [KeySpec(1, -1, "RO")], arguments: "key [key ...]",
         summary: "Makes the next EXEC fail if any of these keys changes on this node before it runs.", since: "2.2.0",
         group: "transactions", complexity: "O(1) per key.",
         conflict: "EXEC also fails if a replicated write has changed the key", handler: watch),
     Command(
-        name: "UNWATCH", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .stateful],
+        name: "UNWATCH", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .stateful], reach: .anyNode,
         summary: "Cancels every WATCH of this connection.", since: "2.2.0", group: "transactions",
         complexity: "O(N) for N watched keys.",
         handler: unwatch),

@@ -52,7 +52,7 @@ let hashCommands: [Command] = [
         name: "HEXISTS", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key field",
         summary: "Replies 1 if a hash contains the field, otherwise 0.", since: "2.0.0", group: "hash", handler: exists),
     Command(
-        name: "HLEN", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
+        name: "HLEN", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
         summary: "Reports how many fields a hash has, not counting expired ones.", since: "2.0.0", group: "hash",
         handler: { (call) throws(CommandError) in call.reply.integer(try call.collection(1, .hash)?.count ?? 0) }),
     Command(

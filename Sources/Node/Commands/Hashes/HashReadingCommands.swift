@@ -35,7 +35,8 @@ private func row(
     _ name: StaticString, _ summary: StaticString, _ complexity: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: 2, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key", summary: summary,
+        name: name, arity: 2, flags: [.readOnly, .relayable], keys: [.one("RO ACCESS")], arguments: "key",
+        summary: summary,
         since: "2.0.0", group: "hash", complexity: complexity, tips: "nondeterministic_output_order", handler: handler)
 }
 

@@ -8,7 +8,8 @@ import Synchronization
 
 let keyCommands: [Command] = [
     Command(
-        name: "DEL", arity: -2, flags: [.write], keys: [KeySpec(1, -1, "RM DELETE")], arguments: "key [key ...]",
+        name: "DEL", arity: -2, flags: [.write], spread: .split(.sum, step: 1), keys: [KeySpec(1, -1, "RM DELETE")],
+        arguments: "key [key ...]",
         summary:
             "Removes keys of any type and replies with how many existed. The memory of a large collection is freed in the background.",
         since: "1.0.0", group: "generic",
@@ -17,14 +18,16 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "DELETE", arity: -2, flags: [.write], keys: [KeySpec(1, -1, "RM DELETE")], arguments: "key [key ...]",
+        name: "DELETE", arity: -2, flags: [.write], spread: .split(.sum, step: 1), keys: [KeySpec(1, -1, "RM DELETE")],
+        arguments: "key [key ...]",
         summary: "Works exactly like DEL, for the clients of a2db.", since: "0.10.0", group: "generic",
         complexity:
             "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "UNLINK", arity: -2, flags: [.write, .fast], keys: [KeySpec(1, -1, "RM DELETE")],
+        name: "UNLINK", arity: -2, flags: [.write, .fast], spread: .split(.sum, step: 1),
+        keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary: "Works exactly like DEL, which already frees large collections in the background.", since: "4.0.0",
         group: "generic",
@@ -33,14 +36,16 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "EXISTS", arity: -2, flags: [.readOnly, .fast], keys: [KeySpec(1, -1, "RO")],
+        name: "EXISTS", arity: -2, flags: [.readOnly, .fast, .relayable], spread: .split(.sum, step: 1),
+        keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
         summary: "Counts how many of the given keys are present. A key that is named twice counts twice.",
         since: "1.0.0",
         group: "generic", complexity: "O(1) per key.",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: exists),
     Command(
-        name: "TOUCH", arity: -2, flags: [.readOnly, .fast, .touches], keys: [KeySpec(1, -1, "RO")],
+        name: "TOUCH", arity: -2, flags: [.readOnly, .fast, .touches], spread: .split(.sum, step: 1),
+        keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
         summary:
             "Marks keys as recently used for eviction, and replies with how many of them are present.",
@@ -48,7 +53,7 @@ let keyCommands: [Command] = [
         conflict: "access times are not replicated", tips: "request_policy:multi_shard response_policy:agg_sum",
         handler: touch),
     Command(
-        name: "TYPE", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
+        name: "TYPE", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
         summary: "Names the data type of a key, or replies none if the key is missing.", since: "1.0.0",
         group: "generic", handler: type),
     Command(
@@ -71,7 +76,7 @@ let keyCommands: [Command] = [
         conflict: "NX is checked on this node only; at the destination, the later string wins and collections merge",
         handler: renameIfAbsent),
     Command(
-        name: "COPY", arity: -3, flags: [.write, .copiesElements, .denyOutOfMemory],
+        name: "COPY", arity: -3, flags: [.write, .copiesElements, .denyOutOfMemory], reach: .copy,
         keys: [KeySpec(1, 1, "RO ACCESS"), KeySpec(2, 2, "OW UPDATE")],
         arguments: "source destination [DB destination-db] [REPLACE]",
         summary:
@@ -81,7 +86,7 @@ let keyCommands: [Command] = [
             "O(1) for a string, O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
         conflict: "counts as a new write: the later string wins, and collections merge", handler: copy),
     Command(
-        name: "MOVE", arity: 3, flags: [.write, .copiesElements, .fast], keys: [.one("RW ACCESS UPDATE")],
+        name: "MOVE", arity: 3, flags: [.write, .copiesElements, .fast], reach: .move, keys: [.one("RW ACCESS UPDATE")],
         arguments: "key db",
         summary:
             "Transfers a key and its TTL from the selected database to another one, unless the key already exists there.",

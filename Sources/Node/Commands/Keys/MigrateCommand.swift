@@ -8,7 +8,7 @@ import A2RESP
 
 let migrateCommands: [Command] = [
     Command(
-        name: "MIGRATE", arity: -6, flags: [.write, .movableKeys, .noMulti, .noScript],
+        name: "MIGRATE", arity: -6, flags: [.write, .movableKeys, .noMulti, .noScript], reach: .migrate,
         keys: [KeySpec(migratedAt: 3, "RW ACCESS DELETE"), KeySpec(migratedAt: 7, "RW ACCESS DELETE")],
         arguments:
             "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] [KEYS key [key ...]]",

@@ -9,7 +9,7 @@ import A2RESP
 
 let scanCommands: [Command] = [
     Command(
-        name: "SCAN", arity: -2, flags: [.readOnly, .walks],
+        name: "SCAN", arity: -2, flags: [.readOnly, .walks], reach: .scan, spread: .scan,
         arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         summary:
             "Lists the next batch of keys and a cursor to continue from. A key that is present throughout the scan appears exactly once.",
@@ -18,7 +18,7 @@ let scanCommands: [Command] = [
             "O(COUNT) per call, and O(N) to scan a database of N keys.",
         tips: "nondeterministic_output request_policy:special", handler: scan),
     Command(
-        name: "CLUSTERSCAN", arity: -2, flags: [.readOnly, .walks],
+        name: "CLUSTERSCAN", arity: -2, flags: [.readOnly, .walks], spread: .clusterScan,
         arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]",
         summary:
             "Works like SCAN with a cursor that is valid on every node. A key may appear twice if the scan moves to another node.",

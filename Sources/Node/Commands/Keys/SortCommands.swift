@@ -10,7 +10,8 @@ private let complexity: StaticString =
 
 let sortCommands: [Command] = [
     Command(
-        name: "SORT", arity: -2, flags: [.write, .copiesElements, .denyOutOfMemory, .movableKeys],
+        name: "SORT", arity: -2, flags: [.write, .copiesElements, .denyOutOfMemory, .movableKeys], reach: .sort,
+        spread: .sort,
         keys: [
             .one("RO ACCESS"), KeySpec(patternsFrom: 2, "RO ACCESS"), KeySpec(behind: "STORE", from: 2, "OW UPDATE"),
         ],
@@ -22,7 +23,7 @@ let sortCommands: [Command] = [
         categories: "@set @sortedset @list @dangerous",
         handler: { (call) throws(CommandError) in try sort(&call, stores: true) }),
     Command(
-        name: "SORT_RO", arity: -2, flags: [.readOnly, .movableKeys],
+        name: "SORT_RO", arity: -2, flags: [.readOnly, .movableKeys], reach: .sort, spread: .sort,
         keys: [.one("RO ACCESS"), KeySpec(patternsFrom: 2, "RO ACCESS")],
         arguments: "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]",
         summary: "Works like SORT without STORE, and therefore counts as a read.", since: "7.0.0", group: "generic",

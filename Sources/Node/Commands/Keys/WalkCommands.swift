@@ -8,7 +8,8 @@ import A2RESP
 
 let walkCommands: [Command] = [
     Command(
-        name: "KEYS", arity: 2, flags: [.readOnly, .walks], arguments: "pattern",
+        name: "KEYS", arity: 2, flags: [.readOnly, .walks], reach: .keysMatching, spread: .everyHome(.concatenation),
+        arguments: "pattern",
         summary:
             "Searches the whole selected database for keys that fit a glob pattern. Other clients are served during the search.",
         since: "1.0.0", group: "generic",
@@ -16,17 +17,19 @@ let walkCommands: [Command] = [
             "O(N) pattern matches for a database of N keys.",
         categories: "@dangerous", tips: "request_policy:all_shards nondeterministic_output_order", handler: keys),
     Command(
-        name: "RANDOMKEY", arity: 1, flags: [.readOnly, .walks],
+        name: "RANDOMKEY", arity: 1, flags: [.readOnly, .walks], reach: .randomKey, spread: .everyHome(.anyKey),
         summary: "Picks a key of the selected database at random, among those that the user may see.", since: "1.0.0",
         group: "generic",
         complexity: "Usually O(1). O(N) for N keys if nearly all have expired or are hidden from the user.",
         tips: "request_policy:all_shards nondeterministic_output", handler: randomKey),
     Command(
-        name: "DBSIZE", arity: 1, flags: [.readOnly, .fast, .walks],
+        name: "DBSIZE", arity: 1, flags: [.readOnly, .fast, .walks, .relayable], reach: .database,
+        spread: .everyHome(.sum),
         summary: "Reports how many keys the selected database holds.", since: "1.0.0", group: "server",
         categories: "@keyspace", tips: "request_policy:all_shards response_policy:agg_sum", handler: databaseSize),
     Command(
-        name: "FLUSHDB", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
+        name: "FLUSHDB", arity: -1, flags: [.write, .walks], reach: .flushDatabase, spread: .everyHome(.allSucceed),
+        arguments: "[ASYNC | SYNC]",
         summary:
             "Empties the selected database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
@@ -35,7 +38,8 @@ let walkCommands: [Command] = [
         categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushDatabase),
     Command(
-        name: "FLUSHALL", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
+        name: "FLUSHALL", arity: -1, flags: [.write, .walks], reach: .flushAll, spread: .everyHome(.allSucceed),
+        arguments: "[ASYNC | SYNC]",
         summary: "Empties every database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
         complexity: "O(N) for N keys in total.",

@@ -94,7 +94,8 @@ private func publishing(
     _ name: StaticString, kind: Topic.Kind, arguments: StaticString, summary: StaticString
 ) -> Command {
     Command(
-        name: name, arity: 3, flags: always.union([.fast, .mayReplicate]), arguments: arguments, summary: summary,
+        name: name, arity: 3, flags: always.union([.fast, .mayReplicate]), reach: .anyNode, arguments: arguments,
+        summary: summary,
         since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
         complexity: "O(S + P) for S receivers and P subscribed patterns.",
         conflict:

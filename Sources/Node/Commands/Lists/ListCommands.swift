@@ -33,7 +33,7 @@ let listCommands: [Command] = [
         "RPOP", "Takes one element, or up to count, from the tail of a list. An empty list ceases to exist.",
         .right),
     Command(
-        name: "LLEN", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
+        name: "LLEN", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
         summary: "Reports how many elements a list has, or 0 for a missing key.", since: "1.0.0", group: "list",
         handler: length),
     Command(
@@ -43,7 +43,8 @@ let listCommands: [Command] = [
             "O(log N) at any position of a list of N elements.",
         handler: element),
     Command(
-        name: "LRANGE", arity: 4, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key start stop",
+        name: "LRANGE", arity: 4, flags: [.readOnly, .relayable], keys: [.one("RO ACCESS")],
+        arguments: "key start stop",
         summary: "Reads the list elements between two inclusive positions. Negative positions count from the tail.",
         since: "1.0.0", group: "list",
         complexity:

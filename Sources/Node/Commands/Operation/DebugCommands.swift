@@ -10,6 +10,7 @@ import Synchronization
 let debugCommands: [Command] = [
     Command(
         name: "DEBUG", arity: -2, flags: [.admin, .noScript, .loading, .stale, .protected, .walks, .mayReplicate],
+        reach: .debug,
         arguments: "subcommand [arg [arg ...]]",
         summary: "Provides test aids, which DEBUG HELP lists. Available only if enable-debug-command allows it.",
         since: "1.0.0",

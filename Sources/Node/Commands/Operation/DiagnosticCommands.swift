@@ -14,7 +14,7 @@ let diagnosticCommands: [Command] = [
         complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "GET", arity: -2, flags: [.admin, .loading, .stale], arguments: "[count]",
+                name: "GET", arity: -2, flags: [.admin, .loading, .stale, .relayable], arguments: "[count]",
                 summary: "Shows the most recent slow commands, newest first: 10 by default, or all for a count of -1.",
                 since: "2.2.12", group: "server",
                 complexity: "O(1) per entry in the reply.",

@@ -11,7 +11,8 @@ import Synchronization
 
 let infoCommands: [Command] = [
     Command(
-        name: "INFO", arity: -1, flags: [.loading, .stale, .walks, .informative], arguments: "[section [section ...]]",
+        name: "INFO", arity: -1, flags: [.loading, .stale, .walks, .informative, .relayable],
+        arguments: "[section [section ...]]",
         summary: "Reports this node's state and counters as field:value lines, grouped in sections.", since: "1.0.0",
         group: "server",
         categories: "@dangerous",

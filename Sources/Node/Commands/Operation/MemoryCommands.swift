@@ -43,7 +43,7 @@ let memoryCommands: [Command] = [
                 since: "4.0.0",
                 group: "server", tips: about, handler: memoryStatistics),
             Command(
-                name: "USAGE", arity: -3, flags: [.readOnly], keys: [.one("RO", at: 2)],
+                name: "USAGE", arity: -3, flags: [.readOnly, .relayable], keys: [.one("RO", at: 2)],
                 arguments: "key [SAMPLES count]",
                 summary: "Reports about how many bytes a key and its value occupy. SAMPLES is accepted and ignored.",
                 since: "4.0.0",

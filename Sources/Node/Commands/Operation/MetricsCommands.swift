@@ -10,7 +10,7 @@ import Synchronization
 
 let metricsCommands: [Command] = [
     Command(
-        name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor],
+        name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor, .relayable],
         summary: "Reports this node's metrics in the Prometheus text format, as /metrics does.", since: "0.9.0",
         group: "a2",
         categories: "@dangerous"
@@ -21,7 +21,7 @@ let metricsCommands: [Command] = [
             })
     },
     Command(
-        name: "A2.READY", arity: 1, flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor],
+        name: "A2.READY", arity: 1, flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor, .relayable],
         summary: "Replies OK if this node is ready for clients, otherwise with an error that gives the reason.",
         since: "0.9.0",
         group: "a2",

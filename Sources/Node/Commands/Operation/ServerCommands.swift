@@ -32,17 +32,17 @@ let serverCommands: [Command] = [
         group: "server", conflict: "the other nodes keep serving, and this node remains a member",
         handler: shutdown),
     Command(
-        name: "TIME", arity: 1, flags: [.loading, .stale, .fast, .informative],
+        name: "TIME", arity: 1, flags: [.loading, .stale, .fast, .informative], reach: .anyNode,
         summary: "Reads this node's wall clock, as Unix seconds and microseconds.",
         since: "2.6.0", group: "server", tips: "nondeterministic_output", handler: time),
     Command(
-        name: "WAIT", arity: 3, flags: [.stateful], arguments: "numreplicas timeout",
+        name: "WAIT", arity: 3, flags: [.stateful], spread: .wait, arguments: "numreplicas timeout",
         summary:
             "Waits until numreplicas peers have applied this node's earlier writes, or for timeout milliseconds. Replies with how many have.",
         since: "3.0.0", group: "generic", conflict: "counts peers that have applied this connection's writes",
         categories: "@connection", tips: "request_policy:all_shards response_policy:agg_min", handler: wait),
     Command(
-        name: "WAITAOF", arity: 4, flags: [.stateful], arguments: "numlocal numreplicas timeout",
+        name: "WAITAOF", arity: 4, flags: [.stateful], spread: .wait, arguments: "numlocal numreplicas timeout",
         summary:
             "Waits until this node's earlier writes are on its own disk (numlocal 1) and on the disks of numreplicas peers, or for timeout milliseconds. Replies with both counts.",
         since: "7.2.0", group: "generic", conflict: "counts peers that have this connection's writes on disk",

@@ -14,7 +14,8 @@ let quotaCommands: [Command] = [
         since: "0.9.0", group: "quota", conflict: "quotas with the same name merge, and the later definition wins",
         handler: set),
     Command(
-        name: "QUOTAGET", arity: -2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key [DETAILS]",
+        name: "QUOTAGET", arity: -2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO ACCESS")],
+        arguments: "key [DETAILS]",
         summary:
             "Reports a quota's limit, window and remaining tokens. DETAILS adds its state and each node's share.",
         since: "0.9.0", group: "quota", tips: "nondeterministic_output", handler: get),

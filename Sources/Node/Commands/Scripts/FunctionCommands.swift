@@ -34,7 +34,8 @@ let functionCommands: [Command] = [
                 "HELP", arity: 2, flags: [.loading, .stale], arguments: "",
                 summary: "Lists the subcommands with their arguments.", conflict: "", handler: help),
             row(
-                "KILL", arity: 2, flags: [.noScript, .allowBusy], arguments: "",
+                "KILL", arity: 2, flags: [.noScript, .allowBusy], reach: .kill, spread: .everyHome(.anySucceeds),
+                arguments: "",
                 summary: "Stops a long-running function on this node and rolls back its writes.", conflict: "",
                 handler: kill),
             row(
@@ -59,11 +60,13 @@ let functionCommands: [Command] = [
 ]
 
 private func row(
-    _ name: StaticString, arity: Int, flags: CommandFlags, arguments: StaticString, summary: StaticString,
+    _ name: StaticString, arity: Int, flags: CommandFlags, reach: CommandReach? = nil, spread: SpreadRule? = nil,
+    arguments: StaticString, summary: StaticString,
     complexity: StaticString = "O(1)", conflict: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: "7.0.0",
+        name: name, arity: arity, flags: flags, reach: reach, spread: spread, arguments: arguments, summary: summary,
+        since: "7.0.0",
         group: "scripting", complexity: complexity, conflict: conflict, handler: handler)
 }
 

@@ -62,7 +62,7 @@ let scriptCommands: [Command] = [
                 summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "scripting",
                 handler: help),
             Command(
-                name: "KILL", arity: 2, flags: [.noScript, .allowBusy],
+                name: "KILL", arity: 2, flags: [.noScript, .allowBusy], reach: .kill, spread: .everyHome(.anySucceeds),
                 summary: "Stops a long-running script on this node and rolls back its writes.", since: "2.6.0",
                 group: "scripting",
                 handler: kill),

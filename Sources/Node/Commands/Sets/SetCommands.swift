@@ -41,10 +41,10 @@ let setCommands: [Command] = [
         since: "6.2.0", group: "set",
         complexity: "O(1) per member.", handler: areMembers),
     Command(
-        name: "SCARD", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
+        name: "SCARD", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
         summary: "Reports the size of a set, or 0 for a missing key.", since: "1.0.0", group: "set", handler: count),
     Command(
-        name: "SMEMBERS", arity: 2, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key",
+        name: "SMEMBERS", arity: 2, flags: [.readOnly, .relayable], keys: [.one("RO ACCESS")], arguments: "key",
         summary: "Reads a whole set, in no particular order.", since: "1.0.0", group: "set",
         complexity: "O(N) for a set of N members.", tips: "nondeterministic_output_order", handler: members),
 ]

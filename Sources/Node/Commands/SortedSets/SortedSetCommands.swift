@@ -40,7 +40,7 @@ let sortedSetCommands: [Command] = [
         conflict: "a concurrent ZADD or increment of the member survives",
         handler: remove),
     Command(
-        name: "ZCARD", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
+        name: "ZCARD", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
         summary: "Reports the size of a sorted set, or 0 for a missing key.", since: "1.2.0", group: "sorted-set",
         handler: count),
     Command(

@@ -10,7 +10,7 @@ private let rangeComplexity: StaticString =
 
 let sortedSetRangeCommands: [Command] = [
     Command(
-        name: "ZRANGE", arity: -4, flags: [.readOnly], keys: [.one("RO ACCESS")],
+        name: "ZRANGE", arity: -4, flags: [.readOnly, .relayable], keys: [.one("RO ACCESS")],
         arguments: "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
         summary:
             "Reads part of a sorted set, selected by rank, by score (BYSCORE) or by name (BYLEX). REV reverses the order.",

@@ -22,7 +22,7 @@ let streamInfoCommands: [Command] = [
                 complexity: "O(W log N) per group, for a stream of N entries written by W nodes.", handler: groups),
             streamHelpRow,
             streamRow(
-                "STREAM", arity: -3, flags: [.readOnly], key: .one("RO ACCESS", at: 2),
+                "STREAM", arity: -3, flags: [.readOnly, .relayable], key: .one("RO ACCESS", at: 2),
                 arguments: "key [FULL [COUNT count]]",
                 summary: "Shows a stream's length, IDs, and first and last entry. FULL adds entries and groups.",
                 complexity:

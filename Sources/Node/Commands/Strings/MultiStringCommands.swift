@@ -6,14 +6,16 @@ import A2RESP
 
 let multiStringCommands: [Command] = [
     Command(
-        name: "MGET", arity: -2, flags: [.readOnly, .fast], keys: [KeySpec(1, -1, "RO ACCESS")],
+        name: "MGET", arity: -2, flags: [.readOnly, .fast], spread: .split(.values, step: 1),
+        keys: [KeySpec(1, -1, "RO ACCESS")],
         arguments: "key [key ...]",
         summary:
             "Reads several strings at one point in time. A missing key, or one that holds a collection, yields null.",
         since: "1.0.0", group: "string", complexity: "O(1) per key.",
         tips: "request_policy:multi_shard", handler: getMany),
     Command(
-        name: "MSET", arity: -3, flags: [.write, .denyOutOfMemory], keys: [KeySpec(1, -1, step: 2, "OW UPDATE")],
+        name: "MSET", arity: -3, flags: [.write, .denyOutOfMemory], spread: .split(.allSucceed, step: 2),
+        keys: [KeySpec(1, -1, step: 2, "OW UPDATE")],
         arguments: "key value [key value ...]",
         summary: "Stores several strings. Clients of this node see all of the new values or none.", since: "1.0.1",
         group: "string", complexity: "O(1) per key.",

@@ -6,7 +6,7 @@ import A2RESP
 
 let stringRangeCommands: [Command] = [
     Command(
-        name: "STRLEN", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
+        name: "STRLEN", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
         summary: "Reports the size of a string in bytes, or 0 for a missing key.", since: "2.2.0", group: "string",
         handler: length),
     Command(
@@ -21,7 +21,8 @@ let stringRangeCommands: [Command] = [
             "all appends apply in timestamp order, except one that would exceed 512 MB; a concurrent SET replaces them",
         handler: append),
     Command(
-        name: "GETRANGE", arity: 4, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key start end",
+        name: "GETRANGE", arity: 4, flags: [.readOnly, .relayable], keys: [.one("RO ACCESS")],
+        arguments: "key start end",
         summary: "Reads the bytes of a string between two inclusive offsets. Negative offsets count from the end.",
         since: "2.4.0", group: "string",
         complexity: "O(M) for M bytes in the reply.", handler: range),

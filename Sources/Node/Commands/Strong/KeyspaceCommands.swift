@@ -21,7 +21,7 @@ let keyspaceCommands: [Command] = [
                 since: "0.9.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "of two overlapping keyspaces at most one is created", handler: create),
             Command(
-                name: "DROP", arity: -3, flags: changing.union(.mayReplicate), arguments: "name [FORCE]",
+                name: "DROP", arity: -3, flags: changing.union(.mayReplicate), reach: .drop, arguments: "name [FORCE]",
                 summary:
                     "Deletes a keyspace and its keys. With FORCE it needs no quorum, and nodes that have not heard of the drop may still acknowledge writes.",
                 since: "0.9.0", group: "a2", handler: drop),
@@ -30,12 +30,13 @@ let keyspaceCommands: [Command] = [
                 summary: "Lists the subcommands with their arguments.", since: "0.9.0", group: "a2"
             ) { $0.replyHelpFromRows() },
             Command(
-                name: "INFO", arity: 3, flags: showing, arguments: "name",
+                name: "INFO", arity: 3, flags: [showing, .relayable], arguments: "name",
                 summary: "Shows a keyspace's owner, its voters with their lag, and the failures that they survive.",
                 since: "0.9.0", group: "a2", conflict: "shows the keyspace as this node sees it",
                 categories: "@dangerous", tips: "nondeterministic_output", handler: info),
             Command(
-                name: "LIST", arity: 2, flags: showing, summary: "Shows every keyspace, as A2.KEYSPACE INFO does.",
+                name: "LIST", arity: 2, flags: [showing, .relayable],
+                summary: "Shows every keyspace, as A2.KEYSPACE INFO does.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N keyspaces.",
                 conflict: "shows the keyspaces as this node sees them", categories: "@dangerous",
                 tips: "nondeterministic_output", handler: list),

@@ -28,7 +28,8 @@ let versionCommands: [Command] = [
             "Deletes a key in a strong keyspace. With IFVER it fails like A2.SET unless the key is a string with that version.",
         since: "0.9.0", group: "a2", conflict: linearizable, categories: "@string", handler: delete),
     Command(
-        name: "A2.SCAN", arity: -3, flags: [.readOnly], arguments: "start-key end-key [LIMIT count] [REV]",
+        name: "A2.SCAN", arity: -3, flags: [.readOnly], reach: .range,
+        arguments: "start-key end-key [LIMIT count] [REV]",
         summary:
             "Lists the keys from start-key to before end-key in byte order, within the strong keyspace of start-key; an empty end-key means all the rest. REV descends, within the keyspace of end-key if that is longer than its prefix. The reply ends with the next start-key, or with REV the next end-key.",
         since: "0.9.0", group: "a2",

@@ -131,7 +131,7 @@ struct Admission {
 
     // MARK: Rejecting
 
-    private var isFlush: Bool { CommandReach(command) == .flushAll || CommandReach(command) == .flushDatabase }
+    private var isFlush: Bool { command.pointee.reach == .flushAll || command.pointee.reach == .flushDatabase }
 
     /// A flush empties one keyspace after the other, and the CRDT keys last. Once it has begun, its error must not be
     /// one of those that promise that nothing has changed.
@@ -221,7 +221,7 @@ struct Admission {
         }
         if case .local = target { return nil }
         // A script on this node has to be killable without a quorum.
-        if CommandReach(command) == .kill, node.scripts.isAnyLong { return nil }
+        if command.pointee.reach == .kill, node.scripts.isAnyLong { return nil }
         if case .spanning = target, isQueued || !canWait && !flags.mayWrite { return nil }
         try checkClient(protocolVersion)
         if node.isLoading { throw .loading }
@@ -237,7 +237,7 @@ struct Admission {
 
     /// MULTI and queued commands change only the session, so they may run ahead of the request.
     private func joinsRequest(for open: KeyspaceID, _ target: KeyspaceTarget) -> Bool {
-        if isQueued || CommandReach(command) == .multi { return true }
+        if isQueued || command.pointee.reach == .multi { return true }
         guard case .keyspace(let keyspace) = target else { return false }
         return keyspace.id == open && !CommandReach.mayBlock(command, arguments)
     }

@@ -67,7 +67,7 @@ public struct KeyspaceRouter: ~Copyable {
             return arguments.count <= command.pointee.firstKey
                 || !mayBeStrong(arguments[command.pointee.firstKey], database)
         }
-        switch CommandReach(command) {
+        switch command.pointee.reach {
         case .anyNode, .thisNode, .multi: return true
         case .keys, .script:
             var isPlain = !mayBeStrong(.empty, database)

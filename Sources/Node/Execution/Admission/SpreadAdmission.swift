@@ -19,7 +19,7 @@ public struct SpreadAdmission {
     /// Nil if the command runs or is queued here.
     var route: Route? {
         // MIGRATE has run at the owner of its strong keys.
-        if session.pointee.strong.gathered != nil, CommandReach(command) == .migrate { return nil }
+        if session.pointee.strong.gathered != nil, command.pointee.reach == .migrate { return nil }
         let slotRoute = SlotRoute(command, arguments, session.pointee)
         if case .refused(let error) = slotRoute { return .reject(error) }
         if isQueued { return nil }
@@ -63,7 +63,7 @@ public struct SpreadAdmission {
 
     /// Commands for this node's own partitions join too, so that the parts of a pipeline run side by side.
     private func joinBatch(_ slotRoute: SlotRoute) -> Route? {
-        if CommandReach(command) == .multi { return nil }
+        if command.pointee.reach == .multi { return nil }
         let hasOtherRoutes = Self.hasOtherRoutes(session, node, routes) || SlotRoute.describesCopy(command)
         switch slotRoute {
         case .slot, .shared, .split:

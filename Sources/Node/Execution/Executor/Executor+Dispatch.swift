@@ -140,7 +140,7 @@ extension Executor {
         let isPlain =
             command.pointee.flags.contains(.runsTransaction)
             ? session.pointee.transaction?.hasOnlySingleKeys == true
-            : session.pointee.transaction == nil && CommandReach(command) == .multi
+            : session.pointee.transaction == nil && command.pointee.reach == .multi
         guard isPlain, arguments.count == 1 else { return nil }
         return .some(run(command, arguments, reply: reply, session: session))
     }

@@ -70,6 +70,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let informative = CommandFlags(rawValue: 1 << 47)
     /// Has `blocking`, but blocks only with the option BLOCK.
     public static let blocksByOption = CommandFlags(rawValue: 1 << 48)
+    /// Allowed in A2.RELAY. Such a command does not write, block, or depend on its connection.
+    public static let relayable = CommandFlags(rawValue: 1 << 49)
     /// Subcommands have these flags if their command has them.
     static let inherited: CommandFlags = [.managesClients, .managesFunctions]
 
@@ -204,6 +206,7 @@ public struct CommandSpec: Sendable {
     /// Exactly one key at a fixed position: the common case, executed without bookkeeping. Stored, because calling a
     /// getter from another module copies the whole row.
     public let hasSingleKey: Bool
+    public let reach: CommandReach
     /// The key range over all specs; 0 if it depends on the arguments.
     public let firstKey: Int
     public let lastKey: Int
@@ -214,6 +217,7 @@ public struct CommandSpec: Sendable {
     /// Uppercase. For a subcommand, without the parent's name.
     public let name: StaticString
     public let keys: [KeySpec]
+    public let spread: SpreadRule
     /// Redis' notation: `key value [NX | XX] [EX seconds | KEEPTTL]`.
     public let arguments: StaticString
     public let summary: StaticString
@@ -237,7 +241,8 @@ public struct CommandSpec: Sendable {
     }
 
     public init(
-        name: StaticString, arity: Int, flags: CommandFlags, keys: [KeySpec], arguments: StaticString,
+        name: StaticString, arity: Int, flags: CommandFlags, reach: CommandReach? = nil, spread: SpreadRule? = nil,
+        keys: [KeySpec], arguments: StaticString,
         summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString,
         conflict: StaticString, categories: StaticString, tips: StaticString,
         subcommands: [CommandSpec]
@@ -247,6 +252,10 @@ public struct CommandSpec: Sendable {
         self.flags = flags
         self.keys = keys
         hasKeys = !keys.isEmpty
+        let isQuota = group.description == "quota"
+        let reachOfKeys: CommandReach = keys.isEmpty ? .thisNode : isQuota ? .crdtKeys : .keys
+        self.reach = reach ?? (flags.contains(.runsScript) ? .script : reachOfKeys)
+        self.spread = spread ?? (keys.isEmpty || flags.contains(.pubsub) ? .keyless : isQuota ? .quota : .keys)
         let fixed = keys.filter { if case .range = $0.search { true } else { false } }
         firstKey = fixed.first?.first ?? 0
         lastKey = fixed.last?.last ?? 0

@@ -66,7 +66,7 @@ final class QuorumClient {
         switch (route, command) {
         case (.reject, _), (.queue, _): return route
         case (.run, let command?):
-            if CommandReach(command) == .multi { return route }
+            if command.pointee.reach == .multi { return route }
             scope = QuorumScope(
                 command, arguments, connection.session.pointee, isSpread: loop.node.cluster.holdings.isSpread)
         default: break
@@ -88,7 +88,7 @@ final class QuorumClient {
     private static func mayFollowWrites(_ command: Command.Reference, _ arguments: Arguments, _ loop: EventLoop) -> Bool
     {
         let flags = command.pointee.flags
-        if flags.contains(.walks) || CommandReach(command) == .migrate { return false }
+        if flags.contains(.walks) || command.pointee.reach == .migrate { return false }
         if CommandReach.mayBlock(command, arguments) { return false }
         return flags.isDisjoint(with: [.runsScript, .runsTransaction]) || loop.node.cluster.keyspaces.generation == 0
     }
