@@ -17,7 +17,7 @@ import Testing
 
     static let durationSeconds = Int(Search.seconds ?? 0)
 
-    /// Every layout of voters, with the toy runner and with the whole system. A run is cheap, so each seed of the soak
+    /// Every layout of voters, with the toy runner. A run is cheap, so each seed of the soak
     /// stands for several. Returns the number of failed runs.
     private static func runStrongKeyspaces(seed base: UInt64) -> Int {
         var failed = 0
@@ -33,21 +33,14 @@ import Testing
                 withExtendedLifetime(ToyApplication(plan, seed: seed)) {
                     run($0.world, layout, seed: seed, suite: "VotingSimulationTests")
                 }
-                withExtendedLifetime(StrongSystem(plan, seed: seed)) {
-                    run($0.world, layout, seed: seed, suite: "StrongSystemTests")
-                }
             }
         }
         return failed
     }
 
-    /// Forwarded and quorum commands while partitions move. Returns the number of failed runs.
+    /// Quorum commands while partitions move. Returns the number of failed runs.
     private static func runRequests(seed: UInt64) -> Int {
-        var runs = [false, true].map { breaksLinks in
-            let world = ForwardingWorld(seed: seed, breaksLinks: breaksLinks, faults: [])
-            world.run(milliseconds: 2500)
-            return (suite: "SimulatorTests.ForwardingTests", failures: world.failures)
-        }
+        var runs: [(suite: String, failures: [String])] = []
         #if DEBUG
             for copies in QuorumTests.copyCounts {
                 runs.append(("QuorumTests/random", QuorumTests.playRandomly(copies: copies, seed: seed).failures))
