@@ -41,11 +41,11 @@ let modules: [Module] = [
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 
     .swift("Cluster/Replication", .pure, .hot, uses: ["Execution"]),
-    .swift("Cluster/Strong", .pure, .hot, uses: ["Execution"], isOptimizedInTests: false),
-    .swift("Cluster/Remote", .pure, .hot, uses: ["Strong"], isOptimizedInTests: false),
+    .swift("Cluster/Remote", .pure, .hot, uses: ["Execution"], isOptimizedInTests: false),
+    .swift("Cluster/Strong", .pure, .hot, uses: ["Remote"], isOptimizedInTests: false),
 
     .swift("Server/Migration", .system, .warm, uses: ["Execution", "RESPClient"]),
-    .swift("Server/Server", .system, .hot, uses: ["Replication", "Remote", "Storage", "Migration", "GRPC", "CYAML"]),
+    .swift("Server/Server", .system, .hot, uses: ["Replication", "Strong", "Storage", "Migration", "GRPC", "CYAML"]),
 
     .swift("Tools/Client", .system, .warm, uses: ["RESPClient"]),
     .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
@@ -60,7 +60,7 @@ let modules: [Module] = [
     .executable("a2", uses: ["Server", "Admin", "Bench", "Console", "Manual"]),
 
     .testLibrary("TestSupport"),
-    .testLibrary("Simulator", uses: ["Replication", "Remote", "Storage"]),
+    .testLibrary("Simulator", uses: ["Replication", "Strong", "Storage"]),
     .tests("Support/BaseTests", uses: ["Base", "CIntrinsics"]),
     .tests("Support/OptionsTests", uses: ["Options", "TestSupport"]),
     .tests("Support/OSTests", uses: ["OS", "TestSupport"]),
@@ -71,7 +71,7 @@ let modules: [Module] = [
     .tests("Data/CRDTTests", uses: ["CRDT", "TestSupport"], isOptimizedInTests: true),
     .tests("Data/KeyspaceTests", uses: ["Keyspace", "TestSupport"]),
     .tests("Data/StorageTests", uses: ["Simulator", "TestSupport", "CIntrinsics"]),
-    .tests("Node/CommandsTests", uses: ["Replication", "Remote", "TestSupport"]),
+    .tests("Node/CommandsTests", uses: ["Replication", "Strong", "TestSupport"]),
     .tests("Cluster/ConsensusTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/ReplicationTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"]),

@@ -15,7 +15,10 @@ extension EndToEnd {
         @Test("An acknowledged A2.LEAVE or A2.EXPEL survives kill -9")
         func durableRemoval() throws { try runSteps("durable_removal", of: "forwarding.py") }
 
-        @Test("Setting copies disconnects the clients that track by prefix")
+        @Test("The transcripts get the same replies locally, forwarded and in a strong keyspace")
+        func transcripts() throws { try runSteps("transcripts", of: "forwarding.py") }
+
+        @Test("A client that tracks by prefix keeps hearing of all writes when the data becomes spread")
         func becomingSpread() throws { try runSteps("becoming_spread", of: "forwarding.py") }
 
         @Test("With cluster-enabled, the nodes' answers to SCAN, KEYS and DBSIZE add up")

@@ -123,13 +123,6 @@ public struct MessageMaker {
         }
     }
 
-    mutating func relayRequest() -> RelayRequest {
-        let names = ["INFO", "A2.DIGEST", "A2.META", "SLOWLOG", "HGETALL", "LRANGE", "FLUSHALL", ""]
-        return RelayRequest(
-            database: UInt8(random.below(16)), protocolVersion: flag() ? 2 : 3,
-            commands: list { [Array(names[$0.random.below(names.count)].utf8)] + $0.list { $0.bytes(4) } })
-    }
-
     mutating func digestRequest() -> DigestRequest {
         let levels: [DigestRequest.Level] = [
             .partitions(isPaced: true), .partitions(isPaced: false), .buckets(partition: random.below(256)),
@@ -202,8 +195,6 @@ public struct MessageMaker {
                         QuorumAnswer(
                             round: request,
                             copies: versions().map { .init($0, phase: HoldingPhase.allCases[random.below(5)]) }))
-                case .relayRequest: .relayRequest(request: request, relayRequest())
-                case .relayReply: .relayReply(request: request, body: view)
                 }
             return try use(message)
         }

@@ -1,4 +1,4 @@
-/// Rules that look at several files at once: the size of a type, its stored properties, and names in comments.
+/// Rules that look at several files at once: the coupling of a type, its stored properties, and names in comments.
 
 /// A type or an extension at the top level of a file. Nested types count for the type that contains them.
 struct Declaration {
@@ -10,7 +10,6 @@ struct Declaration {
     let range: ClosedRange<Int>
 
     var line: Int { file.tokens[range.lowerBound].line }
-    var lineCount: Int { file.tokens[range.upperBound].line - line + 1 }
 
     static func all(in file: SourceFile) -> [Declaration] {
         let keywords: Set = ["struct", "class", "enum", "actor", "protocol", "extension"]
@@ -61,25 +60,18 @@ struct Declaration {
 }
 
 enum StructureRules {
-    static let typeLinesMax = 1800
-    /// How far a listed type may shrink before its number has to follow.
-    private static let slackLines = 100
-
-    /// Measures each type over all its extensions within a module. `exceptions` has higher limits by "Module.Type".
-    static func typeSizes(_ files: [SourceFile], exceptions: [String: Int]) -> [String] {
-        var sizes = exceptions.mapValues { _ in 0 }
-        for declaration in files.flatMap(Declaration.all) {
-            sizes["\(declaration.file.target ?? "").\(declaration.type)", default: 0] += declaration.lineCount
+    /// A type that takes or holds its owner can reach all of its state, so dividing the owner that way hides nothing.
+    /// Outside `allowed`, the owner may only be declared, extended and created. It conforms to no protocol, under whose
+    /// name it could be passed.
+    static func coupling(to owner: String, allowed: Set<String>, in file: SourceFile) -> [Violation] {
+        let tokens = file.tokens
+        let exempt = Declaration.all(in: file).filter { allowed.contains($0.type) }.map(\.range)
+        return tokens.indices.dropFirst().filter { index in
+            guard tokens[index].isWord(owner), !exempt.contains(where: { $0.contains(index) }) else { return false }
+            let isDeclared = tokens[index - 1].isWord("class") || tokens[index - 1].isWord("extension")
+            return tokens[(index + 1)...].first?.isSign(isDeclared ? "{" : "(") != true
         }
-        return sizes.sorted { $0.key < $1.key }.compactMap { name, lines in
-            let limit = exceptions[name] ?? typeLinesMax
-            if lines > limit {
-                return "\(name) has \(lines) lines; at most \(limit): give some of its state to a new type"
-            }
-            guard exceptions[name] != nil else { return nil }
-            if lines <= typeLinesMax { return "\(name) has \(lines) lines: remove its exception" }
-            return lines < limit - slackLines ? "\(name) has \(lines) lines: lower its exception" : nil
-        }
+        .map { Violation(file, tokens[$0].line, "depends on the whole \(owner): pass the parts that it needs") }
     }
 
     static func storedProperties(of type: String, atMost limit: Int, in file: SourceFile) -> [Violation] {

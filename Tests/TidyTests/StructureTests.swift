@@ -1,16 +1,18 @@
-/// Types stay small, Commands holds commands, and comments name things that exist. Each rule also meets planted violations.
+/// Types do not reach into their owners, Commands holds commands, and comments name things that exist. Each rule also meets planted violations.
 import Testing
 
 @Suite struct StructureTests {
-    /// Types above `StructureRules.typeLinesMax`. These numbers may only fall, and no entry may be added.
-    private static let largeTypes: [String: Int] = [:]
-
     private func source(_ text: String, path: String = "Sources/Support/Base/Planted.swift") -> SourceFile {
         SourceFile(path: path, text: text)
     }
 
-    @Test("Types are small, measured over all their extensions") func typeSizes() {
-        report(StructureRules.typeSizes(SourceTree.swift.filter { !$0.isTest }, exceptions: Self.largeTypes))
+    @Test(
+        "Only Batch takes the event loop, and no type takes another thread's state",
+        arguments: [("EventLoop", ["Batch"]), ("VotingThread", []), ("RunnerThread", [])] as [(String, Set<String>)])
+    func coupling(owner: String, allowed: Set<String>) {
+        let files = SourceTree.swift.filter { !$0.isTest && $0.text.contains(owner) }
+        #expect(!files.isEmpty)
+        report(files.flatMap { StructureRules.coupling(to: owner, allowed: allowed, in: $0) }.map(\.description))
     }
 
     @Test("Node has at most 20 stored properties") func nodeProperties() throws {
@@ -34,36 +36,17 @@ import Testing
 
     // MARK: Planted violations
 
-    private func declaration(_ head: String, lines: Int, path: String = "Sources/Support/Base/Planted.swift")
-        -> SourceFile
-    {
-        source(
-            "import struct X.Y\n\(head) {" + String(repeating: "\n", count: lines - 1) + "}\nfunc f() {\n}", path: path)
-    }
-
     @Test(
-        "An extension counts for its type, also through a pointer",
+        "An owner is not taken, held or renamed",
         arguments: [
-            ("extension Big", true), ("extension Big.Part: Sendable", true),
-            ("extension UnsafeMutablePointer<Big>", true),
-            ("extension UnsafePointer where Pointee == Big", true), ("extension Bigger", false),
-            ("extension Array<Big>", false),
+            ("final class Owner {}\nextension Owner {}\nlet made = Owner()", 0),
+            ("struct Friend { let owner: Owner }", 0),
+            ("struct Part { func step(_ owner: Owner) {} }", 1), ("class Part { unowned let owner: Owner }", 1),
+            ("func step(_ owner: Owner?) {}", 1), ("extension Owner { struct Part { let owner: Owner } }", 1),
+            ("extension Owner: Host {}", 1), ("typealias Host = Owner", 1),
         ])
-    func plantedExtension(head: String, counts: Bool) {
-        let type = declaration("public final class Big<T>: Sendable", lines: 1000)
-        func findings(_ other: SourceFile) -> Int { StructureRules.typeSizes([type, other], exceptions: [:]).count }
-        #expect(findings(declaration(head, lines: 800)) == 0)
-        #expect(findings(declaration(head, lines: 801)) == (counts ? 1 : 0))
-        #expect(findings(declaration(head, lines: 801, path: "Sources/Other/Planted.swift")) == 0)
-    }
-
-    @Test(
-        "An exception is a limit, and has to follow a type that shrinks",
-        arguments: [(2001, "at most 2000"), (2000, nil), (1900, nil), (1899, "lower"), (1800, "remove")]
-            as [(Int, String?)])
-    func plantedException(lines: Int, finding: String?) {
-        let found = StructureRules.typeSizes([declaration("struct Big", lines: lines)], exceptions: ["Base.Big": 2000])
-        #expect(found.map { $0.contains(finding ?? "") } == (finding == nil ? [] : [true]))
+    func plantedCoupling(text: String, count: Int) {
+        #expect(StructureRules.coupling(to: "Owner", allowed: ["Friend"], in: source(text)).count == count)
     }
 
     @Test("Stored properties are counted; computed, static, nested and local ones are not") func plantedProperties() {

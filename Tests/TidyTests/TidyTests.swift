@@ -113,8 +113,8 @@ import Testing
             "Sources/Server/Server/Process/PartitionLocks.swift": "the locks themselves",
             "Sources/Server/Server/Scripts/ScriptThread.swift":
                 "a job belongs to one thread at a time, and travels by mail",
-            "Sources/Server/Server/Strong/DirectSocket.swift":
-                "it travels by mail, and its TLS session is behind a lock",
+            "Sources/Server/Server/Peers/DirectLinkTable.swift":
+                "a link travels by mail, and then belongs to one thread",
             "Sources/Server/Server/Log/Store.swift": "of a directory's own nothing ever changes",
             "Sources/Data/Storage/Directory/Disk.swift": "bytes of a file, which never change",
             "Tests/Node/CommandsTests/NodeHarness.swift": "one thread runs the commands under test",

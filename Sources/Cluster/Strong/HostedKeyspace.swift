@@ -5,6 +5,7 @@ import A2Execution
 import A2Keyspace
 import A2Membership
 import A2NodeState
+import A2Remote
 import Synchronization
 
 final class HostedKeyspace {
@@ -212,7 +213,7 @@ final class HostedKeyspace {
 
     private func outcome(ofStaleRead queued: QueuedRequest) -> Outcome {
         if state.isClosed { return .refused(CommandError.keyspaceNotOpen.text) }
-        guard runner.hasScripts(for: queued.request) else { return .needsScripts }
+        guard queued.request.context.loadScripts(on: runner.node) else { return .needsScripts }
         var watch: WatchToken?
         switch runner.run(queued.request, queued.id, watch: &watch, ballot: nil) {
         case .finished(let outcome): return outcome

@@ -8,6 +8,7 @@ import A2Consensus
 import A2Execution
 import A2Keyspace
 import A2NodeState
+import A2Remote
 
 /// A request that waits for its turn at a voter.
 struct QueuedRequest {
@@ -181,9 +182,9 @@ final class KeyspaceOwner {
         case .run: break
         }
         if let failure = state.isClosed ? .keyspaceNotOpen : failure { return .refused(failure.text) }
-        guard runner.hasScripts(for: request) else { return .needsScripts }
+        guard request.context.loadScripts(on: runner.node) else { return .needsScripts }
         noteEvents(request.events, of: client.id.node)
-        scope.writes.writer = request.quietClient == 0 ? nil : (client.id.node, request.quietClient)
+        scope.writes.writer = request.context.quietClient == 0 ? nil : (client.id.node, request.context.quietClient)
         defer { scope.writes.writer = nil }
         switch runner.run(request, client.id, watch: &client.watch, ballot: ballot) {
         case .finished(let outcome): return outcome

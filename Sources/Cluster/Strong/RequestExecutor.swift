@@ -6,6 +6,7 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2RESP
+import A2Remote
 
 final class RequestExecutor {
     enum Result {
@@ -22,18 +23,18 @@ final class RequestExecutor {
     private var body = BodyReader()
     private var replies = ByteBuffer()
     private let exec = Transaction.exec
-    private var users: [[UInt8]: User] = [:]
+    private let restorer: SessionRestorer
     /// The version vector of the stored libraries, as last read.
     private var codeVersions = VersionVector()
     /// Rises through the life of the process, because a keyspace may be served twice under one ballot.
     private var watchCount = 0
 
-    private static let usersMax = 256
     /// A few kilobytes of commands can ask for gigabytes, from a client that reads none of them.
     private static let splitBytes = 4 << 20
 
     init(node: Node, locking: KeyspaceLocking, statistics: LoopStatistics, random: SeededRandom) {
         self.node = node
+        restorer = SessionRestorer(node)
         executor = Executor(node: node, locking: locking, statistics: statistics, random: random, batch: frames)
         executor.longScripts = .inKeyspace(.script)
         client = ScratchClient(limitedBy: node)
@@ -49,24 +50,12 @@ final class RequestExecutor {
 
     // MARK: Code
 
-    /// Remembers the texts that the request has brought. Returns whether all its scripts are known now.
-    func hasScripts(for request: StrongRequest) -> Bool {
-        node.scripts.knows(request.scriptHashes, afterAdding: request.scriptTexts)
-    }
-
     func hasLibraries(for request: StrongRequest) -> Bool {
-        if codeVersions.covers(request.codeVersions) { return true }
+        if codeVersions.covers(request.context.codeVersions) { return true }
         executor.locking.acquire(StoredCode.partition)
         codeVersions = node.partitions[StoredCode.partition].pointee.versions
         executor.locking.release(StoredCode.partition)
-        return codeVersions.covers(request.codeVersions)
-    }
-
-    private func user(_ rules: [UInt8]) -> User? {
-        if let known = users[rules] { return known }
-        if users.count >= Self.usersMax { users.removeAll() }
-        users[rules] = node.users.user(portableRules: rules)
-        return users[rules]
+        return codeVersions.covers(request.context.codeVersions)
     }
 
     // MARK: Running
@@ -77,23 +66,17 @@ final class RequestExecutor {
         let session = client.session
         let reply = client.reply
         session.pointee = Session(id: id.slotKey, isAuthenticated: true)
-        session.pointee.database = request.database
         session.pointee.strong.isHosted = true
         session.pointee.migration = request.migration
         if request.reportsReads { session.pointee.tracking = Tracking() }
-        executor.monitoredCalls = request.reportsCalls ? [] : nil
+        executor.monitoredCalls = request.context.reportsCalls ? [] : nil
         session.pointee.strong.isShortOfMemory = request.isOriginFull || node.memory.isFullForStrongKeys
-        if !request.user.isEmpty {
-            guard let user = user(request.user) else {
-                return .finished(.refused(Array("NOPERM the keyspace's owner cannot read this user's rules".utf8)))
-            }
-            session.pointee.user = user
+        guard restorer.restore(request.context, to: session, reply: reply) else {
+            return .finished(.refused(Array("NOPERM the keyspace's owner cannot read this user's rules".utf8)))
         }
-        reply.pointee.protocolVersion = request.protocolVersion
         replies.removeAll()
         defer { reply.pointee.removeAll(release: ReplyWriter.release) }
         var run = ItemRun(token: request.watch, ballot: ballot, mayWrite: request.mayWrite)
-        run.isNoTouch = request.isNoTouch
         executor.startTiming()
         request.body.withView { bytes in
             body.begin(bytes)
@@ -115,7 +98,7 @@ final class RequestExecutor {
 
     /// Returns the script calls and read keys of the last request.
     func takeDetails() -> RunDetails {
-        var details = RunDetails(calls: executor.monitoredCalls.take()?.map(\.words) ?? [])
+        var details = RunDetails(calls: executor.monitoredCalls.take() ?? [])
         if let scope = executor.keyspaces.scope, !scope.readKeys.isEmpty {
             details.readKeys = exchange(&scope.readKeys, with: []).sorted { $0.lexicographicallyPrecedes($1) }
         }
@@ -134,7 +117,6 @@ final class RequestExecutor {
         var token: WatchToken?
         let ballot: Ballot?
         let mayWrite: Bool
-        var isNoTouch = false
         var waiter: Waiter?
     }
 
@@ -183,7 +165,7 @@ final class RequestExecutor {
             // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
             guard watch == run.token else { return reply.pointee.ok() }
         }
-        context.pointee.leavesAccessAlone = run.isNoTouch && !command.pointee.flags.contains(.touches)
+        context.pointee.leavesAccessAlone = session.pointee.isNoTouch && !command.pointee.flags.contains(.touches)
         defer { context.pointee.leavesAccessAlone = false }
         switch executor.run(command, arguments, reply: reply, session: session) {
         case .walk(let walk):

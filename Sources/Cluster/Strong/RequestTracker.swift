@@ -5,11 +5,12 @@
 import A2Base
 import A2Consensus
 import A2NodeState
+import A2Remote
 import Synchronization
 
 final class RequestTracker {
     enum Progress {
-        case blocked
+        case blocked(timeoutMilliseconds: Int64)
         case answered(StrongReply)
         /// No outcome came in time. The request is nil if it never left this node.
         case unanswered(sent: StrongRequest?)
@@ -19,22 +20,20 @@ final class RequestTracker {
         var request: StrongRequest
         let readMode: ReadMode
         let scripts: [Script]
-        let startMilliseconds: Int64
         var sendCount = 0
         /// Nil while the owner has a waiter for it.
         var giveUpMilliseconds: Int64?
-        /// The end of a blocking command's own timeout, or the next repetition of a stale read.
-        var timerMilliseconds = Int64.max
+        /// The next repetition of a stale read.
+        var repeatMilliseconds = Int64.max
         /// When to ask the owner whether the request's script is still running, and its last answer.
         var probeMilliseconds = Int64.max
         var overdueScript: ScriptKind?
         var startUnixMilliseconds: Int64 = 0
 
-        init(_ request: StrongRequest, _ readMode: ReadMode, _ scripts: [Script], startMilliseconds: Int64) {
+        init(_ request: StrongRequest, _ readMode: ReadMode, _ scripts: [Script]) {
             self.request = request
             self.readMode = readMode
             self.scripts = scripts
-            self.startMilliseconds = startMilliseconds
         }
     }
 
@@ -61,8 +60,6 @@ final class RequestTracker {
         nextNumber = firstNumber
     }
 
-    func isPending(requestSlot: Int) -> Bool { requestSlot < pending.count && pending[requestSlot] != nil }
-
     /// `scripts` are those that the request names, in case the voter asks for their texts.
     func start(
         _ request: consuming StrongRequest, _ readMode: ReadMode = .consistent, scripts: [Script] = [], now: Int64
@@ -71,7 +68,7 @@ final class RequestTracker {
         request.number = takeNumber()
         while pending.count <= requestSlot { pending.append(nil) }
         precondition(pending[requestSlot] == nil, "a request slot has two requests under way")
-        let started = Pending(request, readMode, scripts, startMilliseconds: now)
+        let started = Pending(request, readMode, scripts)
         pending[requestSlot] = started
         pendingCount += 1
         awaitOutcome(of: started, now: now)
@@ -122,7 +119,10 @@ final class RequestTracker {
     }
 
     private func send(_ pending: Pending, now: Int64) {
-        if pending.request.allowsStaleState { setTimer(of: pending, to: now + Self.staleReadRepeatMilliseconds) }
+        if pending.request.allowsStaleState {
+            pending.repeatMilliseconds = now + Self.staleReadRepeatMilliseconds
+            nextTickMilliseconds = min(nextTickMilliseconds, pending.repeatMilliseconds)
+        }
         guard let destination = destination(of: pending, routes[pending.request.keyspace]) else { return }
         if pending.sendCount > 0, pending.request.intent != .cancel {
             node.cluster.keyspaces.retries.add(1, ordering: .relaxed)
@@ -131,17 +131,18 @@ final class RequestTracker {
         messages.append(AddressedMessage(node: destination, bytes: pending.request.encoded))
     }
 
-    private func setTimer(of pending: Pending, to milliseconds: Int64) {
-        pending.timerMilliseconds = milliseconds
-        nextTickMilliseconds = min(nextTickMilliseconds, milliseconds)
-    }
-
     /// Ends the wait of a blocking command. Only the owner can say whether it has been served meanwhile.
-    func cancel(requestSlot: Int, now: Int64) {
-        guard let pending = pending[requestSlot], pending.request.intent == .run else { return }
+    func cancel(requestSlot: Int, isTimeout: Bool, now: Int64) {
+        guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.intent == .run else {
+            return
+        }
+        if isTimeout, faults.contains(.timesOutAtOrigin) {
+            let reply = StrongReply(
+                requestSlot: pending.request.requestSlot, number: 0, index: 0, keyCount: 0, outcome: .cancelled)
+            return finish(pending, .answered(reply))
+        }
         pending.request.intent = .cancel
         pending.request.body = []
-        pending.timerMilliseconds = .max
         awaitOutcome(of: pending, now: now)
         send(pending, now: now)
     }
@@ -168,14 +169,10 @@ final class RequestTracker {
             guard pending.request.intent == .run, sender == routes[pending.request.keyspace]?.owner else { return }
             pending.request.body = body
             pending.giveUpMilliseconds = nil
-            // Add one, because the first millisecond was partly over.
-            if timeoutMilliseconds > 0 {
-                setTimer(of: pending, to: pending.startMilliseconds + timeoutMilliseconds + 1)
-            }
-            progress.append((requestSlot, pending.request.keyspace, .blocked))
+            progress.append((requestSlot, pending.request.keyspace, .blocked(timeoutMilliseconds: timeoutMilliseconds)))
         case .needsScripts:
-            guard pending.request.scriptTexts.isEmpty else { return }
-            pending.request.scriptTexts = pending.scripts.map(\.text)
+            guard pending.request.context.scriptTexts.isEmpty else { return }
+            pending.request.context.scriptTexts = pending.scripts.map(\.text)
             send(pending, now: now)
         case .outdated(let latest):
             // An earlier process on this node has used higher numbers, as after its clock was set back.
@@ -204,7 +201,7 @@ final class RequestTracker {
         let requestSlot = request.requestSlot.index
         request.intent = .cancel
         request.body = []
-        let orphan = Pending(request, .consistent, [], startMilliseconds: now)
+        let orphan = Pending(request, .consistent, [])
         orphan.giveUpMilliseconds = now + RequestRows.keptMilliseconds / 2
         orphan.sendCount = 1
         nextTickMilliseconds = min(nextTickMilliseconds, now + RequestRows.keptMilliseconds / 2)
@@ -221,21 +218,11 @@ final class RequestTracker {
                 finish(pending, .unanswered(sent: pending.sendCount > 0 ? pending.request : nil))
                 continue
             }
-            if now >= pending.timerMilliseconds { fireTimer(of: pending, now: now) }
+            if now >= pending.repeatMilliseconds { send(pending, now: now) }
             if now >= pending.probeMilliseconds { probeScript(of: pending, now: now) }
-            next = min(next, pending.giveUpMilliseconds ?? .max, pending.timerMilliseconds, pending.probeMilliseconds)
+            next = min(next, pending.giveUpMilliseconds ?? .max, pending.repeatMilliseconds, pending.probeMilliseconds)
         }
         nextTickMilliseconds = max(next, now + Self.tickMillisecondsMin)
     }
 
-    private func fireTimer(of pending: Pending, now: Int64) {
-        let request = pending.request
-        if request.allowsStaleState { return send(pending, now: now) }
-        guard faults.contains(.timesOutAtOrigin) else {
-            return cancel(requestSlot: request.requestSlot.index, now: now)
-        }
-        let reply = StrongReply(
-            requestSlot: request.requestSlot, number: request.number, index: 0, keyCount: 0, outcome: .cancelled)
-        finish(pending, .answered(reply))
-    }
 }

@@ -7,6 +7,7 @@ import A2Base
 import A2Consensus
 import A2NodeState
 import A2PeerWire
+import A2Remote
 
 enum StrongMessageKind: UInt8 {
     case request = 1
@@ -109,8 +110,7 @@ struct RequestID {
 /// The details of a run that its origin has asked for. Rows do not store them.
 struct RunDetails {
     var readKeys: [[UInt8]] = []
-    /// The commands that scripts have called.
-    var calls: [[[UInt8]]] = []
+    var calls: ScriptCalls = []
 }
 
 struct StrongReply {
@@ -134,8 +134,7 @@ struct StrongReply {
         bytes.append(varint: index)
         bytes.append(varint: keyCount)
         bytes.append(words: details.readKeys)
-        bytes.append(varint: details.calls.count)
-        for call in details.calls { bytes.append(words: call) }
+        bytes.append(calls: details.calls)
         bytes.append(outcome)
         return AddressedMessage(node: id.node, bytes: bytes.array)
     }
@@ -150,7 +149,7 @@ extension StrongReply {
         index = reader.figure()
         keyCount = reader.figure()
         details.readKeys = reader.words()
-        details.calls = (0..<reader.count()).map { _ in reader.words() }
+        details.calls = reader.calls()
         guard let outcome = Outcome(reading: &reader), reader.isValid else { return nil }
         self.outcome = outcome
     }

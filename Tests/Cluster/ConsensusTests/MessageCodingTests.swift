@@ -1,5 +1,6 @@
 /// Messages read back as written, and no damaged or extreme message is misread or traps.
 import A2Base
+import A2Replication
 import Testing
 
 @testable import A2Consensus
@@ -131,9 +132,9 @@ import Testing
             node.begin(nowMilliseconds: step * 300)
             for message in Self.examples({ [0, 0, 1, 2, 3, 1 << 60 - 1][random.below(6)] }) where random.below(3) > 0 {
                 var bytes = encoded(message)
-                if random.below(3) == 0 { bytes[16 + random.below(bytes.count - 16)] = UInt8(random.below(256)) }
-                let crc = bytes.withView { crc32c($0.dropFirst(16)) }
-                for index in 0..<4 { bytes[12 + index] = UInt8(truncatingIfNeeded: crc >> (8 * index)) }
+                if random.below(3) == 0 { bytes[13 + random.below(bytes.count - 13)] = UInt8(random.below(256)) }
+                let crc = bytes.withView { crc32c($0.dropFirst(12)) }
+                for index in 0..<4 { bytes[8 + index] = UInt8(truncatingIfNeeded: crc >> (8 * index)) }
                 if let message = try? decoded(bytes) { node.receive(message, from: 2) }
                 _ = node.finish()
             }

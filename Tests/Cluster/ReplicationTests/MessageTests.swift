@@ -16,7 +16,6 @@ private func describe(_ message: LinkMessage) -> String {
         "state \(request) \(partition) \(isLast) \(body.array)"
     case .digestReply(let request, let body): "digests \(request) \(body.array)"
     case .keyStates(let request, let body): "states \(request) \(body.array)"
-    case .relayReply(let request, let body): "relayed \(request) \(body.array)"
     case .keyStatesRequest(let request, let partition, let keys):
         "keys \(request) \(partition) \(keys.map { "\($0.database) \($0.name.array)" })"
     default: "\(message)"

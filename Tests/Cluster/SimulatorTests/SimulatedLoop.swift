@@ -63,7 +63,7 @@ final class SimulatedLoop {
         case .look(let key, let partitions):
             if core.node.shutGate == nil { core.executor.look(at: key, with: partitions) }
         case .message(let message): messages.append(String(decoding: message.payload, as: UTF8.self))
-        case .invalidate(_, let key, _): invalidated.append(String(decoding: key, as: UTF8.self))
+        case .invalidate(_, let key, _, _): invalidated.append(String(decoding: key, as: UTF8.self))
         case .invalidateAll, .redirected: break
         }
     }

@@ -1,8 +1,15 @@
 """Clients of a cluster that spreads its data: forwarding.py BINARY NAME.
 
 `commands` is part of every test run. With one copy no delay can change a home. The others run in .ci/nightly."""
-import json, threading, time, urllib.request
+import glob, json, re, threading, time, urllib.request
 from nodes import *
+
+TRANSCRIPTS = os.path.abspath(os.path.join(__file__, "../../../Transcripts"))
+sys.path.append(TRANSCRIPTS)
+import record
+
+# These are about the node that is asked, or keys that only it serves.
+TRANSCRIPTS_OF_ONE_NODE = "operation-valkey9.txt", "hotkeys-redis8.txt", "quotas.txt"
 
 
 def patiently(condition, seconds=900):
@@ -196,7 +203,6 @@ def check_listeners(cluster, here, far):
     listener, reader = Client(first.port), Client(first.port)
     assert reader(f"CLIENT TRACKING ON REDIRECT {listener('CLIENT ID')}") == b"OK"
     listener("SUBSCRIBE __redis__:invalidate")
-    assert "BCAST" in Client(first.port)("CLIENT TRACKING ON BCAST")
     reader(f"GET {far}c")
     home.call(f"SET {far}c 1")
     until(lambda: listener.read()[2] == [f"{far}c".encode()])
@@ -206,6 +212,43 @@ def check_listeners(cluster, here, far):
     subscriber("SUBSCRIBE __keyevent@0__:set")
     until(lambda: home.call(f"SET {far}e 1") and subscriber.wire.can_read(0.05))
     assert subscriber.read()[2] == f"{far}e".encode()
+
+
+def broadcast_client(node, options=""):
+    """A client with BCAST, and a function that returns its next invalidation."""
+    listener, tracker = Client(node.port), Client(node.port)
+    number = listener("CLIENT ID")
+    listener("SUBSCRIBE __redis__:invalidate")
+    assert tracker(f"CLIENT TRACKING ON REDIRECT {number} BCAST {options}") == b"OK"
+    return tracker, lambda: listener.read()[2]
+
+
+def check_broadcast(cluster, here, far):
+    """Each write is reported once, however many nodes hold the key."""
+    first, home = cluster.nodes[:2]
+    tracker, invalidation = broadcast_client(first, "PREFIX b: NOLOOP")
+    for tag in far, here, "{a2}", far:
+        assert pipeline(tracker, f"SET b:{far}own 1", f"SET b:{tag}own 1") == [b"OK"] * 2
+        assert pipeline(home.call, f"SET c:{tag} 1", f"SET b:{tag} 1") == [b"OK"] * 2
+        assert invalidation() == [f"b:{tag}".encode()]
+    # The whole cache is dropped when the subscription ends, and again once it has been renewed.
+    assert home.call("CLIENT KILL LIB-NAME a2-forwarded") > 0 and [invalidation(), invalidation()] == [None, None]
+    assert home.call(f"SET b:{far} 2") == b"OK" and invalidation() == [f"b:{far}".encode()]
+    assert tracker("CLIENT TRACKING OFF") == b"OK"
+    until(lambda: all(info(node)["tracking_total_prefixes"] == "0" for node in cluster.nodes))
+
+
+def check_monitor(cluster, here, far):
+    first, home = cluster.nodes[:2]
+    monitors = [Client(first.port), Client(home.port)]
+    assert [monitor("MONITOR") for monitor in monitors] == [b"OK"] * 2
+    lines = [f"SET {far}m 1", f"MGET {far}m {here}m", "MULTI", f"INCR {far}m", "EXEC", f"BLPOP {here}m 0.01", f"EVAL redis.call('get',KEYS[1]) 1 {far}m"]
+    pipeline(first.call, *lines)
+    for node, monitor, expected in zip(cluster.nodes, monitors, [lines + [f"get {far}m"], []]):
+        node.call("ECHO end")
+        shown = list(iter(lambda: monitor.read().decode().split("] ", 1)[1].replace('"', ""), "ECHO end"))
+        assert shown == expected, shown
+        monitor.wire.disconnect()
 
 
 def check_cluster_clients(cluster, far):
@@ -233,6 +276,8 @@ def commands():
     assert "permission" in denied or "can't run" in denied, denied
     check_script_kill(first, cluster.nodes[1], far)
     check_listeners(cluster, here, far)
+    check_broadcast(cluster, here, far)
+    check_monitor(cluster, here, far)
     check_cluster_clients(cluster, far)
     first.call("CONFIG SET redirect no")
     check_cursors_across_restart(cluster, far)
@@ -250,6 +295,7 @@ def quorum():
     check_keys(first.call, here, far, other)
     check_transactions(first.call, cluster.nodes[2].call, here, far, other)
     check_listeners(cluster, here, far)
+    check_broadcast(cluster, here, far)
 
     def rounds():
         return sum(int(info(node, "placement")["a2_quorum_rounds"]) for node in cluster.nodes)
@@ -358,11 +404,59 @@ def frozen():
 
 
 def becoming_spread():
-    """A BCAST client is disconnected, because it would miss the writes at other nodes."""
-    node = Node()
-    tracker = Client(node.port)
-    assert tracker("CLIENT TRACKING ON BCAST") == b"OK" and node.call("CONFIG SET copies 1") == b"OK"
-    until(lambda: tracker("PING") == "closed")
+    cluster = Cluster(2, "--ephemeral", peers="earlier")
+    first, home = cluster.nodes
+    tracker, invalidation = broadcast_client(first)
+    assert [node.call("CONFIG SET copies 1") for node in cluster.nodes] == [b"OK"] * 2
+    patiently(lambda: all(map(is_placed, cluster.nodes)) and home.port in homes(first).values() and homes(first) == homes(home))
+    key = SpreadCluster.tag(cluster, home)
+    # The read follows the subscription on the same link.
+    assert tracker(f"GET {key}") is None and home.call(f"SET {key} 1") == b"OK"
+    assert invalidation() is None
+    until(lambda: invalidation() == [key.encode()])
+
+
+def replay(node, requests, is_pipelined):
+    assert node.call("FLUSHALL") == b"OK" and node.call("SCRIPT FLUSH") == b"OK"
+    with socket.create_connection(("127.0.0.1", node.port), timeout=40) as wire, wire.makefile("rb") as stream:
+        for group in [requests] if is_pipelined else [[request] for request in requests]:
+            wire.sendall(b"".join(map(record.encoded, group)))
+            yield from (record.shown(record.read_reply(stream)) for _ in group)
+
+
+def transcripts():
+    """All keys get one hash tag, which replies may repeat, so a node that runs the commands itself gives the expected
+    replies. For spread data that is the home, whose stream IDs and rules for scripts differ from a single node's."""
+    spread = SpreadCluster(2, "--ephemeral --copies 1")
+    tag = spread.tag(spread.nodes[1])
+    local = Node("--ephemeral", 3)
+    owner = Node("", 4)
+    asked = Node(f"--peer 127.0.0.1:{owner.peer_port}", 5)
+    until(lambda: asked.call("A2.READY") == b"OK")
+    until(lambda: owner.call("A2.KEYSPACE CREATE all PREFIX", "", "VOTERS", 4) == b"OK")
+    until(lambda: asked.call("A2.KEYSPACE OF k") == b"all" and asked.call("GET k") is None)
+
+    def tagged(request):
+        name, *words = request.split()
+        keys = local.call("COMMAND GETKEYS " + request)
+        return " ".join([name] + [tag + word if isinstance(keys, list) and word.encode() in keys else word for word in words])
+
+    differences = []
+    for name in sorted(name for name in os.listdir(TRANSCRIPTS) if name.endswith(".txt") and name not in TRANSCRIPTS_OF_ONE_NODE):
+        with open(os.path.join(TRANSCRIPTS, name)) as file:
+            requests = [tagged(line.partition(" => ")[0]) for line in file.read().splitlines() if line and line[0] != "#"]
+        in_one_keyspace = [request for request in requests if not re.match("MOVE |COPY .* DB ", request)]
+        for place, node, reference, requests in ("forwarded", *spread.nodes, requests), ("strong", asked, local, in_one_keyspace):
+            expected = list(replay(reference, requests, is_pipelined=False))
+            for is_pipelined in False, True:
+                differences += [f"{name}, {place}: {request} => {reply}, not {wanted}"
+                                for reply, request, wanted in zip(replay(node, requests, is_pipelined), requests, expected)
+                                if reply != wanted and request != "HELLO 3"]
+    assert not differences, "\n".join(dict.fromkeys(differences))
+    assert int(info(spread.nodes[0])["a2_forwarded_requests"]) > 1000
+    for node in *spread.nodes, asked:
+        threads = [open(path).read() for path in glob.glob(f"/proc/{node.process.pid}/task/*/comm")]
+        assert ("a2-voting\n" in threads) == (node is asked), threads
 
 
 def own_slots():

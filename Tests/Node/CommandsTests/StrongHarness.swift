@@ -8,6 +8,7 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2RESP
+import A2Remote
 import A2Strong
 
 final class StrongHarness {
@@ -16,6 +17,7 @@ final class StrongHarness {
         /// The replies so far, with line ends shown as spaces.
         var output = ""
         var isBlocked = false
+        var deadlineMilliseconds = Int64.max
 
         init(_ id: UInt64) { scratch = ScratchClient(client: id) }
     }
@@ -32,6 +34,7 @@ final class StrongHarness {
     static let id = KeyspaceID(rawValue: 0x700)
     let base: NodeHarness
     let remoteSession: RemoteSession
+    let destination: KeyspaceDestination
     private(set) var voters: [Voter] = []
     private(set) var log: [[UInt8]] = []
     /// Sent by the origin, and not yet delivered.
@@ -52,8 +55,10 @@ final class StrongHarness {
     init(faults: StrongFaults = [], voters count: Int = 3) throws {
         base = NodeHarness(databaseCount: Limits.storedDatabases)
         let statistics = base.executor.statistics
-        remoteSession = RemoteSession(node: base.node, loop: 0, statistics: statistics, leaseMilliseconds: 1)
-        remoteSession.faults = faults
+        destination = KeyspaceDestination(node: base.node, loop: 0, leaseMilliseconds: 1)
+        remoteSession = RemoteSession(
+            node: base.node, destinations: [destination], statistics: statistics, random: SeededRandom(seed: 1))
+        destination.faults = faults
         var catalog = KeyspaceCatalog()
         let voter = A2Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")
         let first = Configuration(VoterSet(zones: [[voter]], zoneFailures: 0), scope: .automatic, founder: 1)
@@ -117,7 +122,7 @@ final class StrongHarness {
         route.owner = hasOwner ? UInt8(owner + 1) : nil
         route.epoch = epoch
         route.nearest = UInt8(reader + 1)
-        remoteSession.handle(.route(Self.id, route), now: steadyMilliseconds)
+        destination.handle(.route(Self.id, route), now: steadyMilliseconds)
         collectFromOrigin()
     }
 
@@ -156,7 +161,7 @@ final class StrongHarness {
 
     func deliverReplies() {
         for message in exchange(&replies, with: []) {
-            remoteSession.handle(
+            destination.handle(
                 .received(message.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: steadyMilliseconds)
         }
         collectFromOrigin()
@@ -172,7 +177,10 @@ final class StrongHarness {
     /// Lets time pass at the origin.
     func pass(milliseconds: Int64) {
         steadyMilliseconds += milliseconds
-        remoteSession.tick(now: steadyMilliseconds)
+        for client in clients where client.isBlocked && client.deadlineMilliseconds <= steadyMilliseconds {
+            remoteSession.unblock(client.scratch.session.pointee.id, .timeout, now: steadyMilliseconds)
+        }
+        destination.tick(now: steadyMilliseconds)
         collectFromOrigin()
     }
 
@@ -198,19 +206,16 @@ final class StrongHarness {
                 let route = base.executor.route(
                     command, arguments, session, from: .client(protocolVersion: 2, LoopConditions()))
                 switch route {
-                case .propose(let keyspace):
-                    _ = remoteSession.append(
-                        command, arguments, for: keyspace, session: session, reply: reply, &base.executor)
+                case .propose:
+                    remoteSession.append(
+                        command, arguments, route: route, from: (session, reply), executor: &base.executor)
                 case .gather(let keyspaces):
-                    remoteSession.gather(
-                        command, arguments, from: keyspaces, session: session, reply: reply, now: steadyMilliseconds)
+                    remoteSession.gather(command, arguments, in: keyspaces, from: (session, reply))
                 default: _ = base.executor.follow(route, command, arguments, reply: reply, session: session)
                 }
             }
         }
-        if session.pointee.strong.openKeyspace != nil {
-            remoteSession.send(session: session, reply: reply, now: steadyMilliseconds)
-        }
+        if remoteSession.isBatchOpen { remoteSession.send(from: (session, reply), now: steadyMilliseconds) }
         client.output += Self.shown(reply.pointee.takeAll())
         collectFromOrigin()
     }
@@ -231,18 +236,24 @@ final class StrongHarness {
     }
 
     private func collectFromOrigin() {
-        requests += remoteSession.takeMessages()
-        for event in remoteSession.takeEvents() {
+        for (address, event) in remoteSession.takeEvents(now: steadyMilliseconds) {
+            let client = clients[Int(address.client) - 1]
             switch event {
-            case .blocked(let address): clients[Int(address.client) - 1].isBlocked = true
-            case .completed(let address, let completion):
-                let client = clients[Int(address.client) - 1]
-                completion.update(&client.scratch.session.pointee)
+            case .blocked(let untilMilliseconds):
+                client.isBlocked = true
+                client.deadlineMilliseconds = untilMilliseconds
+            case .progressed(let output):
+                client.output += Self.shown(output)
+                remoteSession.resume(address.client, now: steadyMilliseconds)
+            case .completed(let batch, let output):
+                batch.update(&client.scratch.session.pointee)
                 let gathered = client.scratch.session.pointee.strong.gathered.take() ?? []
-                client.output += Self.shown((completion.output ?? []) + gathered.joined())
+                client.output += Self.shown((output ?? []) + gathered.joined())
                 client.isBlocked = false
+            case .invalidated: break
             }
         }
+        requests += destination.takeMessages()
     }
 
     private static func shown(_ bytes: [UInt8]) -> String {

@@ -1,7 +1,8 @@
-/// The rules of the origin and the runner. Each has a scenario that passes, and fails when the rule is left out.
 import A2Base
 import A2Consensus
 import A2NodeState
+/// The rules of the origin and the runner. Each has a scenario that passes, and fails when the rule is left out.
+import A2Remote
 import A2Strong
 import Testing
 
@@ -143,7 +144,7 @@ import Testing
             try world.deliverRequests()
             world.disconnect(client)
             _ = try world.finish(other)
-            #expect(world.remoteSession.isIdle)
+            #expect(world.remoteSession.isIdle && world.destination.isIdle)
             return try world.run(other, "LRANGE q 0 -1")
         }
     }

@@ -4,6 +4,7 @@
 /// addressed message ends the connection, because the origins rely on hearing of that.
 import A2Base
 import A2Consensus
+import A2Replication
 
 final class VotingNetwork {
     private final class Connection {

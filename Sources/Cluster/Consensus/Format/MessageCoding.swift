@@ -1,19 +1,13 @@
 /// The bytes of the messages on a direct link.
 ///
-///     length   u64   of the bytes after the checksums
-///     check    u32   CRC32C of the length, so that a flipped bit cannot make the reader wait for ever
-///     crc      u32   CRC32C of everything after it
 ///     kind     u8
 ///     keyspace u64   for voting messages
 ///     fields         in the order of their declaration, but entries and chunks last; see `ValueCoding`
-///
-/// A message that ends with a large entry, chunk or payload is sent in pieces, each in an envelope of its own. The
-/// first has the length of those bytes and the message without them, and the others have the bytes.
 import A2Base
 
 enum DirectMessageKind: UInt8 {
     case ping = 1
-    case pong, addressed, piece, lastPiece, relayed
+    case pong, addressed, relayed
     case probe = 16
     case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
     case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
@@ -21,34 +15,12 @@ enum DirectMessageKind: UInt8 {
 
 private typealias Kind = DirectMessageKind
 
-private let prefixBytes = 16
-
-extension ByteBuffer {
-    mutating func beginEnvelope() -> Int {
-        append(littleEndian: UInt128(0))
-        return count - prefixBytes
-    }
-
-    mutating func endEnvelope(_ start: Int) {
-        patch(littleEndian: UInt64(count - start - prefixBytes), at: start)
-        patch(littleEndian: crc32c(view.slice(start, 8)), at: start + 8)
-        patch(littleEndian: crc32c(view.dropFirst(start + prefixBytes)), at: start + 12)
-    }
-}
-
 extension DirectMessage {
-    public struct Malformed: Error {}
-
-    private static let envelopeBytesMax: UInt64 = 64 << 20
-
-    /// In one envelope.
-    public func encode(into out: inout ByteBuffer) {
-        let start = out.beginEnvelope()
-        appendBody(to: &out)
-        out.endEnvelope(start)
+    public struct Malformed: Error {
+        public init() {}
     }
 
-    func appendBody(to out: inout ByteBuffer) {
+    public func appendBody(to out: inout ByteBuffer) {
         switch self {
         case .ping(let milliseconds):
             out.append(Kind.ping.rawValue)
@@ -72,24 +44,11 @@ extension DirectMessage {
         }
     }
 
-    /// The verified contents of the first envelope in `bytes`, and its whole size. Nil if it is incomplete.
-    static func openEnvelope(_ bytes: ByteView) throws(Malformed) -> (body: ByteView, byteCount: Int)? {
-        guard bytes.count >= prefixBytes else { return nil }
-        let length = bytes.word64(at: 0).littleEndian
-        guard crc32c(bytes.slice(0, 8)) == bytes.word32(at: 8).littleEndian, 1...envelopeBytesMax ~= length else {
-            throw Malformed()
-        }
-        guard bytes.count - prefixBytes >= Int(length) else { return nil }
-        let body = bytes.slice(prefixBytes, Int(length))
-        guard crc32c(body) == bytes.word32(at: 12).littleEndian else { throw Malformed() }
-        return (body, prefixBytes + body.count)
-    }
-
-    init(body: ByteView) throws(Malformed) {
+    public init(body: ByteView) throws(Malformed) {
         var reader = ByteReader(body)
         self =
             switch Kind(rawValue: reader.byte()) {
-            case nil, .piece, .lastPiece: throw Malformed()
+            case nil: throw Malformed()
             case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
             case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
             case .addressed: .addressed(reader.view(reader.remaining).array)
@@ -258,7 +217,7 @@ extension ByteBuffer {
 extension ByteReader {
     fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
         switch kind {
-        case .probe, .ping, .pong, .addressed, .piece, .lastPiece, .relayed: .probe
+        case .probe, .ping, .pong, .addressed, .relayed: .probe
         case .probeReply: .probeReply(voterID(), promised: ballot())
         case .prepare: .prepare(ballot())
         case .promise:
@@ -323,5 +282,38 @@ extension ByteReader {
         }
         let nodes = lengthPrefixed().array
         return .voters(nodes.isEmpty ? nil : nodes)
+    }
+}
+
+extension DirectMessage {
+    /// The bytes with which the encoding ends. Only they can be large, because a large entry or chunk ends its message.
+    public var tail: [UInt8]? {
+        switch self {
+        case .addressed(let bytes): bytes
+        case .voting(_, .accept(let accept)): accept.items.last?.payload
+        case .voting(_, .entries(_, _, let items)): items.last?.payload
+        case .voting(_, .snapshotPiece(_, let piece)): piece.chunks.last
+        case .relayed(let relayed): if case .message(_, let message) = relayed.content { message.tail } else { nil }
+        default: nil
+        }
+    }
+
+    public func with(tail: [UInt8]) -> DirectMessage {
+        switch self {
+        case .voting(let keyspace, .accept(var accept)):
+            accept.items[accept.items.count - 1].content = .payload(tail)
+            return .voting(keyspace, .accept(accept))
+        case .voting(let keyspace, .entries(let ballot, let previous, var items)):
+            items[items.count - 1].content = .payload(tail)
+            return .voting(keyspace, .entries(ballot, previous: previous, items))
+        case .voting(let keyspace, .snapshotPiece(let ballot, var piece)):
+            piece.chunks[piece.chunks.count - 1] = tail
+            return .voting(keyspace, .snapshotPiece(ballot, piece))
+        case .relayed(var relayed):
+            guard case .message(let number, let message) = relayed.content else { return self }
+            relayed.content = .message(number: number, message.with(tail: tail))
+            return .relayed(relayed)
+        default: return .addressed(tail)
+        }
     }
 }

@@ -51,8 +51,6 @@ public enum ConsensusEvent: Sendable {
     case changed(ticket: UInt64, failure: String?)
     case received([UInt8], from: LinkEnd)
     case route(KeyspaceID, VoterRoute)
-    /// A direct link has opened. Links through a relay are not announced.
-    case linkOpened(LinkEnd)
     /// Messages in either direction may have been lost.
     case linkClosed(LinkEnd)
     case notice(String)

@@ -1,6 +1,7 @@
 /// The part of a log that is kept in memory: every entry's ballot, the configurations, and the most recent entries.
 ///
 /// Only committed entries are evicted. They never change, so they can be read from the disk at any later time.
+import A2Base
 
 public struct LogOutline: Sendable {
     public private(set) var snapshot: SnapshotMark?

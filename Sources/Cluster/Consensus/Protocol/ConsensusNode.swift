@@ -226,7 +226,6 @@ public final class ConsensusNode {
         closeLink(end.node)
         context.links[Int(end.node)] = ProtocolContext.Link(end: end, heardMilliseconds: context.now, relay: relay)
         context.linkedNodes = (context.linkedNodes + [end.node]).sorted()
-        if relay == nil { context.output.events.append(.linkOpened(end)) }
         context.send(.ping(sentMilliseconds: context.now), to: end.node)
         for participant in participants { participant.linkOpened(end.node) }
     }

@@ -2,6 +2,7 @@
 ///
 /// Every Accept carries a round number, which the answer repeats. A Q2 that answers a round proves that no other owner
 /// existed when the round began. That makes reads linearizable without leases.
+import A2Base
 
 /// The owner's view of one node that receives its log.
 final class FollowerProgress {

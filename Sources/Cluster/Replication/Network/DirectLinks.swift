@@ -1,17 +1,18 @@
-/// Opens one direct link between each pair of members, and hands it to the voting thread.
+/// Opens the direct links between members, and hands each to the thread that uses it.
 ///
-/// The peer thread can wait a minute for a script's partition, which must not cause an election. So it only dials and
-/// authenticates these links, on the peer port and like any other. The member with the lower node id dials, once it
-/// wants direct links and its ordinary link shows that the other is up.
+/// The peer thread can wait a minute for a script's partition, which must delay neither a vote nor a command. So it only
+/// dials and authenticates these links, on the peer port and like any other, once a thread wants them and the ordinary
+/// link shows that the other member is up. The member with the lower node id dials the link for votes. A link for
+/// commands is dialled for the event loop that sends them.
 import A2Base
 import A2Consensus
 import A2Membership
 import A2NodeState
 import A2PeerWire
 
-/// From the thread that uses the direct links.
+/// From a thread that uses direct links.
 public enum DirectLinkNotice: Equatable, Sendable {
-    case wanted
+    case wanted(LinkPurpose)
     case closed(link: Int)
     /// While true, this node may not leave the cluster.
     case holdsVotes(Bool)
@@ -29,6 +30,7 @@ public struct DirectPeers: Equatable, Sendable {
 
 public struct OpenedDirectLink: Sendable {
     public let end: LinkEnd
+    public let purpose: LinkPurpose
     public let isDialler: Bool
     /// Nil without a secret, and over TLS.
     public let seal: LinkSeal?
@@ -43,47 +45,86 @@ public enum DirectLinkAction: Sendable {
 }
 
 struct DirectLinks {
-    private struct Dial {
-        var backoff = Backoff(millisecondsMin: 50, millisecondsMax: 1000)
-        /// Nil while a connection is being opened or is in use.
-        var dueMilliseconds: Int64? = 0
-        var link: Int?
+    struct Target: Hashable {
+        let node: UInt8
+        let purpose: LinkPurpose
+
+        /// The numbers of other dial targets are not negative.
+        var number: Int { -(Int(purpose.number) << 8 | Int(node)) }
     }
 
-    private var isWanted = false
+    private struct Dial {
+        enum Stage: Equatable {
+            case due(milliseconds: Int64)
+            case opening, open
+        }
+
+        let purpose: LinkPurpose
+        var stage = Stage.due(milliseconds: 0)
+        var backoff = Backoff(millisecondsMin: 50, millisecondsMax: 1000)
+    }
+
+    private var wanted: [LinkPurpose] = []
     private(set) var holdsVotes = false
-    private var dials: [UInt8: Dial] = [:]
+    /// By node.
+    private var dials = [[Dial]](repeating: [], count: 256)
+    /// By link.
+    private(set) var dialled: [Int: Target] = [:]
     private var announced: (tableVersion: UInt64, node: UInt8, isStaying: Bool)?
 
-    /// Dial targets are not negative, so these cannot be confused with them.
-    static func target(of node: UInt8) -> Int { -Int(node) }
-    static func node(ofTarget target: Int) -> UInt8? { target < 0 ? UInt8(-target) : nil }
+    /// For each node. All loops of all members dial a restarted node, which limits its unauthenticated connections.
+    private static let openingMax = 4
+
+    static func target(numbered number: Int) -> Target? {
+        number < 0 ? Target(node: UInt8(-number & 255), purpose: LinkPurpose(number: UInt16(-number >> 8))) : nil
+    }
 
     mutating func take(_ notice: DirectLinkNotice, _ random: inout SeededRandom, _ now: Moment) {
         switch notice {
-        case .wanted: isWanted = true
+        case .wanted(let purpose): if !wanted.contains(purpose) { wanted.append(purpose) }
         case .holdsVotes(let holds): holdsVotes = holds
-        case .closed(let link): if let node = dialledNode(of: link) { retry(node, &random, now) }
+        case .closed(let link): if let target = dialled.removeValue(forKey: link) { retry(target, &random, now) }
         }
     }
 
-    func dialledNode(of link: Int) -> UInt8? { dials.first { $0.value.link == link }?.key }
+    mutating func noteDialled(_ target: Target, link: Int) { dialled[link] = target }
 
-    mutating func noteDialled(_ node: UInt8, link: Int) { dials[node]?.link = link }
-
-    mutating func noteOpened(_ node: UInt8) { dials[node]?.backoff.succeeded() }
-
-    mutating func retry(_ node: UInt8, _ random: inout SeededRandom, _ now: Moment) {
-        guard var dial = dials[node] else { return }
-        dial.link = nil
-        dial.dueMilliseconds = now.monotonicMilliseconds + dial.backoff.failed(&random)
-        dials[node] = dial
+    /// The node's other links stop waiting too, so that the loops agree on its reachability.
+    mutating func noteOpened(_ target: Target) {
+        let node = Int(target.node)
+        for (index, dial) in dials[node].enumerated() {
+            if dial.purpose == target.purpose {
+                dials[node][index] = Dial(purpose: dial.purpose, stage: .open)
+            } else if case .due = dial.stage {
+                dials[node][index].stage = .due(milliseconds: 0)
+            }
+        }
     }
 
-    /// Nil if the node is not to be dialled.
-    func dueMilliseconds(_ node: UInt8) -> Int64? { isWanted ? dials[node, default: Dial()].dueMilliseconds : nil }
+    mutating func retry(_ target: Target, _ random: inout SeededRandom, _ now: Moment) {
+        let node = Int(target.node)
+        guard let index = dials[node].firstIndex(where: { $0.purpose == target.purpose }) else { return }
+        let delay = dials[node][index].backoff.failed(&random)
+        dials[node][index].stage = .due(milliseconds: now.monotonicMilliseconds + delay)
+    }
 
-    mutating func noteDialling(_ node: UInt8) { dials[node, default: Dial()].dueMilliseconds = nil }
+    /// The links to dial now, and when the next one is due.
+    mutating func takeDue(to peer: UInt8, from own: UInt8, _ now: Moment) -> (due: [Target], nextMilliseconds: Int64) {
+        let node = Int(peer)
+        for purpose in wanted.dropFirst(dials[node].count) { dials[node].append(Dial(purpose: purpose)) }
+        var due: [Target] = []
+        var next = Int64.max
+        for (index, dial) in dials[node].enumerated() {
+            guard case .due(let milliseconds) = dial.stage, dial.purpose != .votes || own < peer else { continue }
+            if milliseconds > now.monotonicMilliseconds {
+                next = min(next, milliseconds)
+            } else if dial.purpose == .votes || dials[node].count(where: { $0.stage == .opening }) < Self.openingMax {
+                dials[node][index].stage = .opening
+                due.append(Target(node: peer, purpose: dial.purpose))
+            }
+        }
+        return (due, next)
+    }
 
     /// Returns whether the members have to be announced again.
     mutating func noteState(tableVersion: UInt64, node: UInt8, isStaying: Bool) -> Bool {
@@ -103,16 +144,11 @@ extension PeerNetwork {
             actions.append(.direct(.peers(directPeers)))
         }
         var next = Int64.max
-        for link in upstreams {
-            guard let node = link.peer?.replica.node, node > replica.node, let target = link.target,
-                let due = directLinks.dueMilliseconds(node)
-            else { continue }
-            if due > now.monotonicMilliseconds {
-                next = min(next, due)
-            } else {
-                directLinks.noteDialling(node)
-                actions.append(.dial(target: DirectLinks.target(of: node), address: targets[target].address))
-            }
+        for link in upstreams where formation.isMember {
+            guard let node = link.peer?.replica.node, node != replica.node, let target = link.target else { continue }
+            let (due, nextMilliseconds) = directLinks.takeDue(to: node, from: replica.node, now)
+            for direct in due { actions.append(.dial(target: direct.number, address: targets[target].address)) }
+            next = min(next, nextMilliseconds)
         }
         return next
     }
@@ -129,44 +165,47 @@ extension PeerNetwork {
         return peers
     }
 
-    func dialledDirect(_ node: UInt8, link number: Int, socket: String, _ now: Moment) {
-        let address = upstreams.first { $0.peer?.replica.node == node }?.place ?? socket
+    func dialledDirect(_ target: DirectLinks.Target, link number: Int, socket: String, _ now: Moment) {
+        let address = upstreams.first { $0.peer?.replica.node == target.node }?.place ?? socket
         let link = PeerLink(
             number: number, target: nil, place: address, handshake: handshake(.dialler),
             sealed: sealedConnection(.dialler, LinkPlace(name: address, socket: socket)), tableVersion: members.version,
             now)
         links.append(link)
-        directLinks.noteDialled(node, link: number)
+        directLinks.noteDialled(target, link: number)
         if let sealed = link.sealed { sealed.start() } else { greet(link) }
     }
 
-    func greetDirect(_ node: UInt8, on link: PeerLink) {
+    func greetDirect(_ target: DirectLinks.Target, on link: PeerLink) {
         guard let clusterID = formation.clusterID else { return close(link) }
         var greeting = DirectGreeting(
-            clusterID: clusterID, sender: replica.node, incarnation: incarnation, receiver: node)
+            clusterID: clusterID, sender: replica.node, incarnation: incarnation, receiver: target.node)
+        greeting.purpose = target.purpose
         greeting.protocolVersion = formatLevel.peerProtocol
         link.send(.direct(greeting))
     }
 
     /// Both ends must be members that have an ordinary link, whose handshake has checked everything else.
     func receive(_ greeting: DirectGreeting, _ link: PeerLink) {
-        let dialled = directLinks.dialledNode(of: link.number)
+        let dialled = directLinks.dialled[link.number]
+        let target = DirectLinks.Target(node: greeting.sender, purpose: greeting.purpose)
         let isLinked = links.contains {
             $0.isEstablished && $0.peer?.replica.node == greeting.sender && $0.peer?.incarnation == greeting.incarnation
         }
         guard isLinked, formation.isMember, greeting.clusterID == formation.clusterID,
             greeting.receiver == replica.node,
             greeting.protocolVersion <= spokenProtocols.upperBound, greeting.sender != replica.node,
-            dialled.map({ $0 == greeting.sender }) ?? link.handshake.awaitsHello
+            dialled.map({ $0 == target }) ?? link.handshake.awaitsHello
         else { return close(link) }
-        if dialled == nil { greetDirect(greeting.sender, on: link) } else { directLinks.noteOpened(greeting.sender) }
+        if dialled == nil { greetDirect(target, on: link) } else { directLinks.noteOpened(target) }
         let unsent = link.outgoing.pointee.array
         var seal: LinkSeal?
         if case .open(let opened) = link.sealed?.state { seal = opened }
         link.isClosing = true
         links.removeAll { $0 === link }
         let end = LinkEnd(node: greeting.sender, link: link.number)
-        actions.append(
-            .direct(.handOver(OpenedDirectLink(end: end, isDialler: dialled != nil, seal: seal, unsent: unsent))))
+        let opened = OpenedDirectLink(
+            end: end, purpose: target.purpose, isDialler: dialled != nil, seal: seal, unsent: unsent)
+        actions.append(.direct(.handOver(opened)))
     }
 }

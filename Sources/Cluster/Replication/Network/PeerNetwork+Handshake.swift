@@ -34,7 +34,7 @@ extension PeerNetwork {
 
     /// Sends the dialler's first message.
     func greet(_ link: PeerLink) {
-        if let node = directLinks.dialledNode(of: link.number) { return greetDirect(node, on: link) }
+        if let target = directLinks.dialled[link.number] { return greetDirect(target, on: link) }
         guard link.isUpstream else { return }
         guard linksWithPeers else { return introduce(link) }
         link.handshake = handshake(.dialler)
@@ -106,7 +106,7 @@ extension PeerNetwork {
 
     func advance(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {
         if case .direct(let greeting) = message { return receive(greeting, link) }
-        guard directLinks.dialledNode(of: link.number) == nil else { return close(link) }
+        guard directLinks.dialled[link.number] == nil else { return close(link) }
         // The node may have joined a cluster since it accepted the connection.
         if case .hello = message, link.handshake.awaitsHello { link.handshake = handshake(.acceptor) }
         let dialled = link.handshake.dialled

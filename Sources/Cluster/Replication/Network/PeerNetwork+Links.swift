@@ -70,7 +70,7 @@ extension PeerNetwork {
 
     public func dialFailed(target index: Int, reason: String, _ now: Moment) {
         setClock(now)
-        if let node = DirectLinks.node(ofTarget: index) { return directLinks.retry(node, &random, now) }
+        if let direct = DirectLinks.target(numbered: index) { return directLinks.retry(direct, &random, now) }
         let delay = targets[index].backoff.failed(&random)
         targets[index].state = .waiting
         targets[index].finding = .unreachable
@@ -91,8 +91,8 @@ extension PeerNetwork {
     /// `socket` is the other end of the connection, "ip:port".
     public func dialled(target: Int, link number: Int, socket: String = "", _ now: Moment) {
         setClock(now)
-        if let node = DirectLinks.node(ofTarget: target) {
-            return dialledDirect(node, link: number, socket: socket, now)
+        if let direct = DirectLinks.target(numbered: target) {
+            return dialledDirect(direct, link: number, socket: socket, now)
         }
         targets[target].state = .connected
         if targets[target].isUnreachable { targets[target].finding = .nothingWrong }

@@ -17,7 +17,6 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let antiEntropy: AntiEntropy<Locking>
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
-    private let commandRelay: CommandRelay<Locking>
     private let quorums: QuorumExchange<Locking>
     private let freshness: FreshnessCheck<Locking>
     private let planFollower: PlanFollower
@@ -37,7 +36,6 @@ public final class PeerStack<Locking: PartitionLocking> {
         antiEntropy = AntiEntropy(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
-        commandRelay = CommandRelay(replicator)
         reporter = ClusterReporter(replicator)
         quorums = QuorumExchange(replicator)
         freshness = FreshnessCheck(replicator)
@@ -52,7 +50,6 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(antiEntropy)
         network.register(quotas)
         network.register(pubSub)
-        network.register(commandRelay)
         network.register(quorums)
         network.register(reporter)
     }
@@ -120,11 +117,6 @@ public final class PeerStack<Locking: PartitionLocking> {
             replicator.startHandOver(now)
         case .goodbye: goodbye(now)
         }
-    }
-
-    /// A2.RELAY. `deliver` is called exactly once, with the reply for the client.
-    public func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void) {
-        commandRelay.ask(node: node, request, deliver: deliver)
     }
 
     /// `deliver` is called exactly once.

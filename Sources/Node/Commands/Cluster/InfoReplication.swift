@@ -6,6 +6,7 @@ import A2Keyspace
 import A2NodeState
 import A2Options
 import A2PeerWire
+import Synchronization
 
 extension ClusterReport.Peer {
     /// The host and port of its peer address.
@@ -106,7 +107,7 @@ extension InfoReport {
             ("a2_log_bytes_served", "\(cluster.bytesServedFromLog)"),
             ("a2_keys_repaired", "\(cluster.keysRepaired)"), ("a2_keys_diverged", "\(cluster.divergedKeys)"),
             ("a2_digest_rounds", "\(cluster.digestRounds)"), ("a2_links_refused", "\(cluster.refusals)"),
-            ("a2_relayed_requests", "\(cluster.relayedRequests)"),
+            ("a2_relayed_requests", "\(node.cluster.routing.relayedRequests.load(ordering: .relaxed))"),
         ]
     }
 

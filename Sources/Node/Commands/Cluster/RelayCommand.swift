@@ -9,26 +9,25 @@ let relayCommands: [Command] = [
         name: "A2.RELAY", arity: -4, flags: [.admin, .noScript, .noMulti, .loading, .stale],
         arguments: "node-id numwords word [word ...]",
         summary:
-            "Runs read-only inspection commands on a peer, over the peer link, and returns an array of their replies. Each command is preceded by its number of words. The user needs permission for each of them.",
+            "Runs read-only inspection commands on a peer, through its peer port, and returns an array of their replies. Each command is preceded by its number of words. The user needs permission for each of them.",
         since: "0.9.0", group: "a2", complexity: "That of the commands, plus one round trip to the peer.",
         conflict: "shows the state of the named node", tips: "nondeterministic_output", handler: relay)
 ]
 
-/// One command of a `RelayRequest`. Both nodes check it: this is all that a peer will run for another.
-public struct RelayedCommand {
-    public let call: Transaction
+private let commandsMax = 256
+private let wordsPerCommandMax = 16
+private let bytesMax = 1 << 20
 
-    public init(_ words: [[UInt8]]) throws(CommandError) {
-        let found = words[0].withView { CommandTable.shared.find($0) }
-        let row =
-            found?.pointee.isContainer == true && words.count > 1
-            ? words[1].withView { found?.pointee.subcommand(named: $0) } : found
-        guard let row, row.pointee.flags.contains(.relayable) else {
-            throw words[0].withView { .quoting("ERR '", $0, "' cannot be relayed: connect to that node") }
-        }
-        guard row.pointee.accepts(argumentCount: words.count) else { throw .wrongArity(row.pointee.fullName) }
-        call = Transaction(row, words: words)
+private func relayedCall(_ words: [[UInt8]]) throws(CommandError) -> Transaction {
+    let found = words[0].withView { CommandTable.shared.find($0) }
+    let row =
+        found?.pointee.isContainer == true && words.count > 1
+        ? words[1].withView { found?.pointee.subcommand(named: $0) } : found
+    guard let row, row.pointee.flags.contains(.relayable) else {
+        throw words[0].withView { .quoting("ERR '", $0, "' cannot be relayed: connect to that node") }
     }
+    guard row.pointee.accepts(argumentCount: words.count) else { throw .wrongArity(row.pointee.fullName) }
+    return Transaction(row, words: words)
 }
 
 @Sendable
@@ -39,28 +38,26 @@ private func relay(_ call: inout Invocation) throws(CommandError) {
     let now = call.nowMilliseconds
     for words in commands {
         var refusal: CommandError?
-        try RelayedCommand(words).call.forEach {
+        try relayedCall(words).forEach {
             refusal = node.refusal(of: $0, $1, session, in: .topLevel, nowMilliseconds: now)
         }
         if let refusal { throw refusal }
     }
-    let request = RelayRequest(
-        database: UInt8(call.session.database), protocolVersion: call.reply.protocolVersion, commands: commands)
-    call.effect = .host(.relay(node: try call.peer(1), request))
+    call.effect = .host(.relay(node: try call.peer(1), commands: commands))
 }
 
 private func relayedWords(_ arguments: Arguments) throws(CommandError) -> [[[UInt8]]] {
     var commands = [[[UInt8]]]()
     var index = 2
-    guard (2..<arguments.count).reduce(0, { $0 + arguments[$1].count }) <= RelayRequest.bytesMax else {
+    guard (2..<arguments.count).reduce(0, { $0 + arguments[$1].count }) <= bytesMax else {
         throw .fixed("ERR the relayed commands are larger than 1 MB")
     }
     while index < arguments.count {
         let count = try arguments.integer(index)
-        guard count > 0, count <= min(RelayRequest.wordsPerCommandMax, arguments.count - index - 1) else {
+        guard count > 0, count <= min(wordsPerCommandMax, arguments.count - index - 1) else {
             throw .fixed("ERR numwords must be between 1 and 16, and that many words must follow")
         }
-        guard commands.count < RelayRequest.commandsMax else {
+        guard commands.count < commandsMax else {
             throw .fixed("ERR at most 256 commands can be relayed at once")
         }
         commands.append((1...Int(count)).map { arguments[index + $0].array })

@@ -27,7 +27,7 @@ public enum HostRequest {
     /// The subcommands of A2.KEYSPACE that change something.
     indirect case keyspaces(KeyspaceRequest)
     /// A2.RELAY. The peer's answer is the reply.
-    indirect case relay(node: UInt8, RelayRequest)
+    indirect case relay(node: UInt8, commands: [[[UInt8]]])
     /// SAVE and BGSAVE. The reply is already written, unless the client waits for completion.
     case save(SaveRequest)
     /// BGSAVE CANCEL.

@@ -81,7 +81,7 @@ public struct KeyspaceRoute {
 
     private mutating func addWatches(of session: borrowing Session) {
         if session.isWatching || session.spread.watch != nil { touchesCRDTKeys = true }
-        guard let id = session.strong.watch?.keyspace else { return }
+        guard let id = session.strong.watch else { return }
         if let watched = map[id] { note(watched) } else { refusal = .keyspaceNotOpen }
     }
 

@@ -31,9 +31,6 @@ func clientTracking(_ call: inout Invocation) throws(CommandError) {
         )
     }
     try checkOverlap(wanted.prefixes, present?.prefixes ?? [])
-    if broadcasts, call.node.cluster.holdings.isSpread {
-        throw .fixed("ERR BCAST is not available while copies is set, because no node sees the writes to all keys")
-    }
     if broadcasts, wanted.prefixes.isEmpty { wanted.prefixes = [[]] }
     wanted.prefixes = Set(wanted.prefixes + (present?.prefixes ?? [])).sorted { $0.lexicographicallyPrecedes($1) }
     call.node.listeners.tracking.set(wanted, of: call.sessionPointer)

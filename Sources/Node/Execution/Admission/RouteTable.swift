@@ -16,7 +16,7 @@ public final class RouteTable {
         case unreachable
     }
 
-    /// The questions of a handover, which the forwarder sends.
+    /// The questions of a handover, which `HomeDestination` sends.
     public enum Question {
         case askVersions(PartitionSet)
         case awaitVersions([Int: VersionVector])
@@ -56,7 +56,7 @@ public final class RouteTable {
     public var messages: [(link: LinkEnd, id: UInt64, question: Question)] = []
     /// A node may have stopped tracking keys for this loop's clients.
     public var hasLostTracking = false
-    /// See `ForwarderEvent.silent`.
+    /// The links of nodes that send no heartbeats, while other nodes are ready to take over their partitions.
     public var silentLinks: [LinkEnd] = []
     /// The homes in use. While a partition has no holder in reach, its last home.
     private var homes: [UInt8] = []
@@ -89,7 +89,10 @@ public final class RouteTable {
 
     public func isOpen(_ link: LinkEnd) -> Bool { link == .loopback || links[Int(link.node)] == link }
 
-    private func link(to node: UInt8) -> LinkEnd? { node == view.own ? .loopback : links[Int(node)] }
+    /// The link to the home in use, also during a handover.
+    public func homeLink(of partition: Int) -> LinkEnd? { isActive ? link(to: homes[partition]) : .loopback }
+
+    public func link(to node: UInt8) -> LinkEnd? { node == view.own ? .loopback : links[Int(node)] }
 
     // MARK: Changes
 
@@ -277,6 +280,8 @@ public struct RoutingFaults: OptionSet, Sendable {
     public static let skipsHandover = RoutingFaults(rawValue: 1)
     public static let repeatsLostWrites = RoutingFaults(rawValue: 2)
     public static let acceptsLaggingHome = RoutingFaults(rawValue: 4)
+    /// The origin ignores a stopping home's notice that its unanswered requests have not run.
+    public static let omitsEndOfForwarding = RoutingFaults(rawValue: 8)
 }
 
 extension LinkEnd {

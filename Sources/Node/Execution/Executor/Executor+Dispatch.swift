@@ -57,7 +57,7 @@ extension Executor {
         context.pointee.leavesAccessAlone = session.pointee.isNoTouch && !command.pointee.flags.contains(.touches)
         defer { context.pointee.leavesAccessAlone = false }
         guard session.pointee.tracking != nil else { return run(command, arguments, reply: reply, session: session) }
-        writer = session.pointee.id
+        writer = session.pointee.writerID
         let effect = run(command, arguments, reply: reply, session: session)
         writer = nil
         if case .handOver = effect { return effect }

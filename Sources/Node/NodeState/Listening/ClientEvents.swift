@@ -56,8 +56,8 @@ public enum ClientEvent: Sendable {
     /// The key may be ready: serve its blocked clients, also locking these partitions.
     case look(WaitedKey, PartitionSet)
     case message(Publication)
-    /// A tracked key has changed. `prefix` is set only for BCAST.
-    case invalidate(ClientAddress, key: [UInt8], prefix: [UInt8]?)
+    /// A tracked key has changed. `prefix` and `isStrong` are set only for BCAST.
+    case invalidate(ClientAddress, key: [UInt8], prefix: [UInt8]?, isStrong: Bool = false)
     /// To all tracking clients of the loop.
     case invalidateAll
     /// An invalidation for the target of a REDIRECT. Nil means all keys.

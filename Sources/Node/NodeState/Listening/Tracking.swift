@@ -26,16 +26,22 @@ public struct Tracking {
 
 public struct Tracker: Hashable, Sendable {
     public let address: ClientAddress
-    let skipsOwnWrites: Bool
+    /// Under NOLOOP, the client's `Session.writerID`.
+    let skippedWriter: UInt64?
 
-    public func hears(writeOf client: UInt64?) -> Bool { !skipsOwnWrites || address.client != client }
+    public func hears(writeOf client: UInt64?) -> Bool { skippedWriter == nil || skippedWriter != client }
 }
 
 extension Session {
     /// The reply of CLIENT GETREDIR.
     public var redirection: Int64 { tracking.map { Int64($0.redirect ?? 0) } ?? -1 }
 
-    public var tracker: Tracker { Tracker(address: place, skipsOwnWrites: tracking?.skipsOwnWrites ?? false) }
+    /// The client to which NOLOOP attributes this session's writes.
+    public var writerID: UInt64 { spread.loopbackClient ?? id }
+
+    public var tracker: Tracker {
+        Tracker(address: place, skippedWriter: tracking?.skipsOwnWrites == true ? writerID : nil)
+    }
 }
 
 /// Node-wide tracking state. The readers of individual CRDT keys are in `PartitionListeners`.
@@ -92,11 +98,15 @@ public final class TrackingTable: Sendable {
         }
     }
 
-    public func broadcast(_ key: [UInt8], writtenBy client: UInt64?, _ clientEvents: ClientEvents) {
+    public func broadcast(
+        _ key: [UInt8], isStrong: Bool = false, writtenBy client: UInt64?, _ clientEvents: ClientEvents
+    ) {
         state.withLock { state in
             for (prefix, trackers) in state.prefixes where key.starts(with: prefix) {
                 for tracker in trackers where tracker.hears(writeOf: client) {
-                    clientEvents.post(.invalidate(tracker.address, key: key, prefix: prefix), to: tracker.address.loop)
+                    clientEvents.post(
+                        .invalidate(tracker.address, key: key, prefix: prefix, isStrong: isStrong),
+                        to: tracker.address.loop)
                 }
             }
         }
@@ -111,7 +121,7 @@ extension TrackingTable {
 
     public func invalidate(strongKey key: [UInt8], writtenBy client: UInt64?, _ node: Node) {
         strongReaders.withLock { $0.invalidate(key, writtenBy: client, node) }
-        if audience[.tracking] { broadcast(key, writtenBy: client, node.clientEvents) }
+        if audience[.tracking] { broadcast(key, isStrong: true, writtenBy: client, node.clientEvents) }
     }
 
     /// After a flush of strong keys, or when writes to them may have been missed.

@@ -123,8 +123,6 @@ public struct ClusterReport: Sendable {
     public var divergedKeys: UInt64 = 0
     public var digestRounds: UInt64 = 0
     public var refusals: UInt64 = 0
-    /// Calls of A2.RELAY that were sent to a peer.
-    public var relayedRequests: UInt64 = 0
     /// Questions that preceded commands with the consistency `quorum`, and the states that their answers led to.
     public var quorumRounds: UInt64 = 0
     public var quorumRepairs: UInt64 = 0

@@ -19,6 +19,8 @@ public final class RoutingStatus: Sendable {
     /// Requests that this node has sent to other nodes, and that it has run for them. One may have many commands.
     public let forwardedRequests = Atomic<Int>(0)
     public let hostedRequests = Atomic<Int>(0)
+    /// Calls of A2.RELAY.
+    public let relayedRequests = Atomic<Int>(0)
     /// MOVED replies.
     public let redirections = Atomic<Int>(0)
     public let uncertainErrors = Atomic<Int>(0)

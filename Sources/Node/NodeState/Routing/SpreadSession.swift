@@ -23,6 +23,8 @@ public struct SpreadSession: Sendable {
     public var isHosted = false
     /// For such a session: the partitions that a command without keys, such as KEYS or WAIT, has to cover.
     public var scope: PartitionSet?
+    /// For such a session: the id of its client, if that is a client of this node.
+    public var loopbackClient: UInt64?
 
     public init() {}
 }

@@ -35,7 +35,7 @@ public struct StrongSession: Sendable {
     }
 
     public var readMode = ReadMode.consistent
-    public var watch: (keyspace: KeyspaceID, token: WatchToken)?
+    public var watch: KeyspaceID?
     /// The keyspace of the request to which the client's commands are being appended.
     public var openKeyspace: KeyspaceID?
     /// The keyspaces' replies to the next command, which spans them and the CRDT keys.

@@ -3,8 +3,19 @@
 /// The dialler sends it, and the acceptor answers with its own. The acceptor then stays silent until the dialler has
 /// sent more, so that no later byte arrives while the connection changes hands.
 ///
-///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1)
+///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1) purpose(2)
 import A2Base
+
+public enum LinkPurpose: Hashable, Comparable, Sendable {
+    /// Joins the voting threads of two nodes.
+    case votes
+    /// Carries the requests of this event loop of the dialler, and their replies.
+    case commands(loop: Int)
+
+    public init(number: UInt16) { self = number == 0 ? .votes : .commands(loop: Int(number) - 1) }
+
+    public var number: UInt16 { if case .commands(let loop) = self { UInt16(loop + 1) } else { 0 } }
+}
 
 public struct DirectGreeting: Equatable, Sendable {
     public var protocolVersion = Handshake.highestProtocol
@@ -12,6 +23,7 @@ public struct DirectGreeting: Equatable, Sendable {
     public var sender: UInt8
     public var incarnation: UInt128
     public var receiver: UInt8
+    public var purpose = LinkPurpose.votes
 
     public init(clusterID: ClusterID, sender: UInt8, incarnation: UInt128, receiver: UInt8) {
         self.clusterID = clusterID
@@ -27,6 +39,7 @@ public struct DirectGreeting: Equatable, Sendable {
         sender = reader.byte()
         incarnation = reader.littleEndian(UInt128.self)
         receiver = reader.byte()
+        purpose = LinkPurpose(number: reader.littleEndian(UInt16.self))
     }
 
     func encode(to out: inout ByteBuffer) {
@@ -35,5 +48,6 @@ public struct DirectGreeting: Equatable, Sendable {
         out.append(sender)
         out.append(littleEndian: incarnation)
         out.append(receiver)
+        out.append(littleEndian: purpose.number)
     }
 }

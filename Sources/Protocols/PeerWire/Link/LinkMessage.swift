@@ -65,9 +65,6 @@ public enum LinkMessage: Equatable {
     case probeReply(sequence: UInt64, report: PeerReport)
     case quorumQuestion(round: UInt64, partitions: [Int])
     case quorumAnswer(QuorumAnswer)
-    case relayRequest(request: UInt64, RelayRequest)
-    /// One RESP value, which the asking node passes on to its client.
-    case relayReply(request: UInt64, body: ByteView)
 }
 
 public enum MessageKind: UInt8, Sendable, CaseIterable {
@@ -82,8 +79,6 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case holding, statePhase
     case quorumQuestion = 50
     case quorumAnswer
-    case relayRequest = 96
-    case relayReply
 }
 
 /// A queue for messages that are larger than a piece, or that must not overtake such a message.

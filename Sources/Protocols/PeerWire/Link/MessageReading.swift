@@ -21,26 +21,35 @@ public enum MessageFailure: Error, Equatable, Sendable, CustomStringConvertible 
     }
 }
 
+extension MessageEnvelope {
+    /// The verified kind and body of the first message in `bytes`; nil if it is incomplete.
+    @inline(__always)
+    public static func content(of bytes: ByteView, bytesMax: Int) throws(MessageFailure) -> ByteView? {
+        guard bytes.count >= lengthBytes else { return nil }
+        let word = bytes.word32(at: 0).littleEndian
+        guard bytes.word32(at: 4).littleEndian == check(word) else { throw .checksum }
+        let length = Int(word)
+        guard length <= bytesMax else { throw .tooLarge(length: length, limit: bytesMax) }
+        guard bytes.count >= prefixBytes + length else { return nil }
+        let content = bytes.slice(prefixBytes, length)
+        guard crc32c(content) == bytes.word32(at: lengthBytes).littleEndian else { throw .checksum }
+        return content
+    }
+}
+
 extension LinkMessage {
     /// Decodes one message from the front of `bytes`; nil if it is incomplete. `latestStamp` is an upper bound on the
     /// message's stamps and fences. Bulk bodies are not examined.
     public static func decode(
         _ bytes: ByteView, bytesMax: Int
     ) throws(MessageFailure) -> (message: LinkMessage, byteCount: Int, latestStamp: Stamp)? {
-        guard bytes.count >= MessageEnvelope.lengthBytes else { return nil }
-        let word = bytes.word32(at: 0).littleEndian
-        guard bytes.word32(at: 4).littleEndian == MessageEnvelope.check(word) else { throw .checksum }
-        let length = Int(word)
-        guard length <= bytesMax else { throw .tooLarge(length: length, limit: bytesMax) }
-        guard bytes.count >= MessageEnvelope.prefixBytes + length else { return nil }
-        let content = bytes.slice(MessageEnvelope.prefixBytes, length)
-        guard crc32c(content) == bytes.word32(at: MessageEnvelope.lengthBytes).littleEndian else { throw .checksum }
+        guard let content = try MessageEnvelope.content(of: bytes, bytesMax: bytesMax) else { return nil }
         var reader = ByteReader(content)
         let type = reader.byte()
         guard reader.isValid, let kind = MessageKind(rawValue: type) else { throw .unknownType(type) }
         let message = body(kind, &reader)
         guard let message, reader.isValid, reader.isAtEnd else { throw .malformed(kind) }
-        return (message, MessageEnvelope.prefixBytes + length, reader.latestStamp)
+        return (message, MessageEnvelope.prefixBytes + content.count, reader.latestStamp)
     }
 
     /// How many bytes the message at the front takes in all, once its length has arrived.
@@ -90,10 +99,6 @@ extension LinkMessage {
             return reader.list(atMost: Slots.partitionCount) { $0.partition() }
                 .map { .quorumQuestion(round: round, partitions: $0) }
         case .quorumAnswer: return QuorumAnswer(&reader).map { .quorumAnswer($0) }
-        case .relayRequest:
-            let number = reader.varint()
-            return RelayRequest(&reader).map { .relayRequest(request: number, $0) }
-        case .relayReply: return .relayReply(request: reader.varint(), body: reader.rest())
         default: return repair(kind, &reader)
         }
     }

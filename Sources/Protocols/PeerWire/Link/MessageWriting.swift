@@ -146,9 +146,6 @@ extension ByteBuffer {
             append(varint: partitions.count)
             for partition in partitions { append(varint: partition) }
         case .quorumAnswer(let answer): answer.encode(to: &self)
-        case .relayRequest(let number, let request):
-            append(varint: number)
-            request.encode(to: &self)
         default: appendRepair(message)
         }
         endMessage(mark)
@@ -209,8 +206,7 @@ extension ByteBuffer {
             append(varint: request)
             append(phase.rawValue)
         case .digestRequest(let digest): appendBody(of: digest)
-        case .digestReply(let request, let body), .keyStates(let request, let body),
-            .relayReply(let request, let body):
+        case .digestReply(let request, let body), .keyStates(let request, let body):
             append(varint: request)
             append(body)
         case .keyStatesRequest(let request, let partition, let keys):
@@ -393,8 +389,6 @@ extension LinkMessage {
         case .probeReply: .probeReply
         case .quorumQuestion: .quorumQuestion
         case .quorumAnswer: .quorumAnswer
-        case .relayRequest: .relayRequest
-        case .relayReply: .relayReply
         }
     }
 }

@@ -36,7 +36,7 @@ struct Acceptor {
     }
 
     /// Until the next tick: what the system lacks now, it will also lack in the next turn.
-    private mutating func pause(_ poller: borrowing Poller) {
+    mutating func pause(_ poller: borrowing Poller) {
         for listener in listeners { poller.remove(listener) }
         isPaused = true
     }
@@ -69,9 +69,7 @@ struct Acceptor {
     }
 
     /// `adopt` gets the descriptor and the client id of each connection that stays on this loop.
-    mutating func accept(
-        _ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64) -> Void
-    ) {
+    mutating func accept(_ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64) -> Void) {
         // The event may be older than `replace`.
         guard token - Self.firstToken < listeners.count else { return }
         let listener = listeners[Int(token - Self.firstToken)]

@@ -38,7 +38,7 @@ struct Batch: ~Copyable {
     deinit { prepared.deallocate() }
 
     /// Executes the connection's complete requests, until there are no more or one has to wait.
-    borrowing func execute(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+    borrowing func execute(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         while !connection.pointee.isSuspended, !connection.pointee.closesAfterReply {
             if loop.mustSendFirst(connection) {
                 connection.pointee.isBackpressured = true
@@ -46,7 +46,7 @@ struct Batch: ~Copyable {
             }
             guard connection.pointee.blockBytesMissing == 0 else { return }
             let (count, stop) = parse(connection, loop)
-            run(count: count, slot: slot, connection: connection, loop: loop)
+            run(count: count, connection: connection, loop: loop)
             if !connection.pointee.blocks.isEmpty, connection.pointee.parser.hasFinishedCommand {
                 connection.pointee.blocks.releaseAll()
             }
@@ -80,9 +80,7 @@ struct Batch: ~Copyable {
         }
     }
 
-    private borrowing func startBlock(
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
-    ) -> Bool {
+    private borrowing func startBlock(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) -> Bool {
         let outcome = connection.pointee.parser.next(
             connection.pointee.query.view, into: &connection.pointee.arguments, limits: loop.parserLimits)
         guard case .largeBulk(let length, let payloadOffset, let available) = outcome else {
@@ -213,7 +211,7 @@ struct Batch: ~Copyable {
     /// The fast path for MULTI, EXEC and the commands between them. Returns false if it does not apply.
     @inline(__always)
     private borrowing func runInTransaction(
-        _ item: Prepared, arguments: Arguments, slot: Int, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
+        _ item: Prepared, arguments: Arguments, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Bool {
         guard let command = item.command, item.partition >= 0 || command.pointee.flags.contains(.notQueued),
             let effect = loop.executor.followPlainTransaction(
@@ -222,19 +220,18 @@ struct Batch: ~Copyable {
         connection.pointee.lastCommand = command
         connection.pointee.commandCount &+= 1
         if case .none = effect { return true }
-        loop.carryOut(effect, command: command, arguments: arguments, slot: slot, connection: connection)
+        loop.carryOut(effect, command: command, arguments: arguments, connection: connection)
         return true
     }
 
     /// The slow path, and the command's cost for `CommandLog`.
     @inline(never)
     private borrowing func runMeasured(
-        _ found: Command.Reference?, arguments: Arguments, slot: Int,
-        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
+        _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
     ) -> Bool {
         let bytes = connection.pointee.unsentBytes
         let start = SystemClock.monotonicNanoseconds
-        guard loop.runSlowPath(found, arguments: arguments, slot: slot, connection: connection) else { return false }
+        guard loop.runSlowPath(found, arguments: arguments, connection: connection) else { return false }
         guard let found, connection.session.pointee.isAuthenticated else { return true }
         loop.node.statistics.commandLog.note(
             CommandTable.shared.resolve(found, arguments), arguments, connection.session.pointee,
@@ -262,9 +259,7 @@ struct Batch: ~Copyable {
     }
 
     @inline(__always)
-    private borrowing func run(
-        count: Int, slot: Int, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
-    ) {
+    private borrowing func run(count: Int, connection: UnsafeMutablePointer<Connection>, loop: EventLoop) {
         let session = connection.session
         let reply = connection.reply
         let unmeasuredBytesMax = loop.node.statistics.commandLog.unmeasuredBytesMax.load(ordering: .relaxed)
@@ -289,17 +284,16 @@ struct Batch: ~Copyable {
                 let effect = loop.executor.runSingleKey(
                     command, arguments, partition: item.partition, hash: item.hash, reply: reply, session: session)
                 if case .none = effect { continue }
-                loop.carryOut(effect, command: command, arguments: arguments, slot: slot, connection: connection)
+                loop.carryOut(effect, command: command, arguments: arguments, connection: connection)
             } else if isWatched
-                || !runInTransaction(item, arguments: arguments, slot: slot, connection: connection, loop: loop)
+                || !runInTransaction(item, arguments: arguments, connection: connection, loop: loop)
             {
                 let hasRun =
                     isMeasured
-                    ? runMeasured(item.command, arguments: arguments, slot: slot, connection: connection, loop: loop)
+                    ? runMeasured(item.command, arguments: arguments, connection: connection, loop: loop)
                     : loop.spread.isActive
-                        ? loop.spread.runAtHome(
-                            item, arguments: arguments, slot: slot, connection: connection, loop: loop)
-                        : loop.runSlowPath(item.command, arguments: arguments, slot: slot, connection: connection)
+                        ? loop.runAtHome(item, arguments: arguments, connection: connection)
+                        : loop.runSlowPath(item.command, arguments: arguments, connection: connection)
                 guard hasRun else {
                     if connection.pointee.quorum != nil { announce(index + 1..<count, connection, loop) }
                     // The command has not run, and keeps its arguments until it does.

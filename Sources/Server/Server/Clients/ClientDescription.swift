@@ -40,7 +40,7 @@ extension Connection {
         if session.pointee.isMonitor { flags += "O" }
         if session.pointee.isSubscribed { flags += "P" }
         if session.pointee.transaction != nil { flags += "x" }
-        if isSuspended, !awaitsAnotherThread { flags += "b" }
+        if waitTraits.isBlocked || waitTraits.trigger == .turn { flags += "b" }
         if let tracking = session.pointee.tracking {
             flags += "t" + (tracking.isRedirectBroken ? "R" : "") + (tracking.mode == .broadcast ? "B" : "")
         }
@@ -78,7 +78,7 @@ extension Connection {
 
     /// An a2-specific field for a blocked client: its first keys, with characters that would break the line replaced.
     private var waitedKeys: String {
-        guard case .blocked(let waiter) = suspension else { return "" }
+        guard case .keys(let waiter) = suspension else { return "" }
         let names = waiter.keys.prefix(8).map { key in
             String(decoding: key.name.prefix(64).map { 33...126 ~= $0 && $0 != 61 ? $0 : 63 }, as: UTF8.self)
         }

@@ -13,45 +13,36 @@ struct ClientEviction {
     /// By slot.
     private var charges: [Int] = []
     private var totalBytes = 0
-    private var sending: [Int] = []
+    private let shared: ProcessState
+    private let own: LoopCounters
 
-    /// Sends the turn's replies. What the sockets take is not charged.
-    static func flush(_ loop: EventLoop) {
-        loop.eviction.sending.replaceSubrange(loop.eviction.sending.indices, with: loop.scheduled)
-        loop.flushScheduled()
-        enforce(loop, changed: loop.eviction.sending)
+    init(_ shared: ProcessState, loopIndex: Int) {
+        self.shared = shared
+        own = shared.counters[loopIndex]
     }
 
-    /// `changed` are the slots whose memory may have grown.
-    static func enforce(_ loop: EventLoop, changed: some Sequence<Int>) {
-        let own = loop.counters
-        let all = loop.shared.counters
-        var isOverLimit: Bool {
-            own.chargedBytes.store(loop.eviction.totalBytes, ordering: .relaxed)
-            return all.reduce(0) { $0 + $1.chargedBytes.load(ordering: .relaxed) } > loop.limits.clientBytesMax
+    /// The client that this loop has to close now, and its charge.
+    mutating func nextVictim(among connections: borrowing ConnectionTable, bytesMax: Int) -> (slot: Int, bytes: Int)? {
+        guard exceeds(bytesMax), case let largest = recount(connections), exceeds(bytesMax) else {
+            own.largestEvictableBytes.store(-1, ordering: .relaxed)
+            return nil
         }
-        for slot in changed { loop.eviction.charge(slot, loop.connections[slot]) }
-        while isOverLimit {
-            let largest = loop.eviction.recount(loop.connections)
-            guard isOverLimit else { break }
-            let bytes = largest.map { loop.eviction.charges[$0] } ?? 0
-            own.largestEvictableBytes.store(bytes, ordering: .sequentiallyConsistent)
-            let awaited = all.indices.filter {
-                let other = all[$0].largestEvictableBytes.load(ordering: .sequentiallyConsistent)
-                return other < 0 || other > bytes
-            }
-            for index in awaited { loop.shared.mailboxes[index].wakeUp.signal() }
-            guard awaited.isEmpty, let largest, let connection = loop.connections[largest] else { return }
-            loop.warnings.noteClosed(connection, "it uses the most memory", bytes: bytes, limit: .maxmemoryClients)
-            LoopCounters.bump(own.clientsEvicted, 1)
-            loop.closing.removeAll { $0 == largest }
-            loop.close(largest)
-            loop.eviction.charge(largest, nil)
+        let bytes = largest.map { charges[$0] } ?? 0
+        own.largestEvictableBytes.store(bytes, ordering: .sequentiallyConsistent)
+        let awaited = shared.counters.indices.filter {
+            let other = shared.counters[$0].largestEvictableBytes.load(ordering: .sequentiallyConsistent)
+            return other < 0 || other > bytes
         }
-        own.largestEvictableBytes.store(-1, ordering: .relaxed)
+        for index in awaited { shared.mailboxes[index].wakeUp.signal() }
+        return awaited.isEmpty ? largest.map { ($0, bytes) } : nil
     }
 
-    private mutating func charge(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>?) {
+    private func exceeds(_ bytesMax: Int) -> Bool {
+        own.chargedBytes.store(totalBytes, ordering: .relaxed)
+        return shared.counters.reduce(0) { $0 + $1.chargedBytes.load(ordering: .relaxed) } > bytesMax
+    }
+
+    mutating func charge(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>?) {
         if slot >= charges.count { charges += repeatElement(0, count: slot + 1 - charges.count) }
         let bytes = connection.map { $0.pointee.isInLoginPool ? 0 : $0.pointee.chargedBytes } ?? 0
         totalBytes += bytes - exchange(&charges[slot], with: bytes)

@@ -17,13 +17,19 @@ protocol ProtocolDriver: AnyObject {
     var inputBytesMax: Int { get }
     var memoryBytes: Int { get }
     var loginState: LoginState { get }
+    var work: ProtocolWork { get }
 
-    /// The counterpart of `Batch.execute`.
-    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop)
     func tick(at nowMilliseconds: Int64)
     func hasTimedOut(at nowMilliseconds: Int64) -> Bool
     /// The loop is closing the connection.
     func close()
+}
+
+/// The form in which a protocol offers its work to the loop.
+enum ProtocolWork {
+    case commands(any ClientProtocol)
+    case calls(GRPCConnection)
+    case hosted(HostedClient)
 }
 
 /// Runs one command at a time. The loop sends `output` before it asks for another.
@@ -34,23 +40,37 @@ protocol ClientProtocol: ProtocolDriver {
     /// Consumes input and returns the commands that have not run. The first stays the same until `advance`.
     func decode(_ input: inout ByteBuffer) -> CommandQueue
     func advance()
+    /// The loop has run all that it can for now.
+    func endRun()
     /// Consumes the replies, which handlers have written in RESP. False if they cannot be translated.
     func encode(_ replies: inout ReplyWriter) -> Bool
 }
 
 extension ClientProtocol {
-    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
-        loop.executeDecoded(self, slot, connection)
-    }
+    var work: ProtocolWork { .commands(self) }
 
+    func endRun() {}
     func tick(at nowMilliseconds: Int64) {}
     func close() {}
 }
 
 extension EventLoop {
-    func executeDecoded(
-        _ clientProtocol: some ClientProtocol, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
-    ) {
+    /// The counterpart of `Batch.execute`.
+    func execute(_ work: ProtocolWork, _ connection: UnsafeMutablePointer<Connection>) {
+        switch work {
+        case .commands(let clientProtocol):
+            executeDecoded(clientProtocol, connection)
+            clientProtocol.endRun()
+        case .calls(let calls):
+            calls.serve(limits: limits, isStopping: isStopping) { runner in
+                if runner.slot < 0 { attach(runner) }
+                execute(runner)
+            }
+        case .hosted(let client): executeHosted(client)
+        }
+    }
+
+    private func executeDecoded(_ clientProtocol: some ClientProtocol, _ connection: UnsafeMutablePointer<Connection>) {
         while !connection.pointee.isSuspended {
             guard clientProtocol.encode(&connection.reply.pointee) else { return connection.pointee.abort() }
             guard !connection.pointee.closesAfterReply, !connection.output.pointee.hasOutput else { break }
@@ -58,7 +78,7 @@ extension EventLoop {
             guard commands.count > 0 else { break }
             executor.startTiming()
             if commands.withFirstArguments({
-                runSlowPath(CommandTable.shared.find($0[0]), arguments: $0, slot: slot, connection: connection)
+                runSlowPath(CommandTable.shared.find($0[0]), arguments: $0, connection: connection)
             }) {
                 clientProtocol.advance()
             }
@@ -67,7 +87,7 @@ extension EventLoop {
         connection.pointee.isBackpressured = connection.output.pointee.hasOutput
         connection.pointee.query.shrink(to: 2 * Connection.queryBytesKept)
         connection.pointee.queryBytesMax = clientProtocol.inputBytesMax
-        if connection.pointee.mayHaveInput { unread.append(slot) }
+        scheduler.continueReading(connection)
     }
 }
 

@@ -5,6 +5,7 @@ import A2Execution
 import A2Migration
 import A2NodeState
 import A2RESP
+import A2Remote
 
 final class ClientQuery: Sendable {
     enum Question: Sendable {
@@ -72,8 +73,8 @@ final class ClientQuery: Sendable {
 }
 
 extension EventLoop {
-    func ask(_ question: ClientQuery.Question, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        let query = ClientQuery(question, reply: reserveReply(slot, connection), loopCount: shared.mailboxes.count)
+    func ask(_ question: ClientQuery.Question, _ connection: UnsafeMutablePointer<Connection>) {
+        let query = ClientQuery(question, reply: reserveReply(connection), loopCount: shared.mailboxes.count)
         for mailbox in shared.mailboxes { mailbox.post(.query(query)) }
     }
 
@@ -82,7 +83,7 @@ extension EventLoop {
         let now = steadyMilliseconds
         var answer =
             index == 0 ? query.answer(for: shared.replicationClients, nowMilliseconds: now) : ClientQuery.Answer()
-        for case (let slot, let connection?) in connections.slots.enumerated() {
+        for case let connection? in connections.slots {
             let client = connection.session.pointee.id
             switch query.question {
             case .list(let filter):
@@ -94,41 +95,16 @@ extension EventLoop {
                 if client == asker {
                     answer.killsAsker = true
                 } else {
-                    (connection.pointee.clientProtocol as? HostedClient)?.isKilled = true
+                    connection.pointee.hosted?.isKilled = true
                     connection.pointee.abort()
-                    disconnect(slot, connection)
+                    disconnect(connection)
                 }
             case .unblock(let id, let withError):
-                if client == id, unblock(slot, connection, withError) { answer.count += 1 }
+                let error = CommandError.fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+                if client == id, cancelWait(of: connection, withError ? .error(error) : .timeout) { answer.count += 1 }
             }
         }
         query.add(answer)
     }
 
-    /// Only a client that is waiting for an event can be unblocked.
-    private func unblock(
-        _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ withError: Bool
-    ) -> Bool {
-        switch connection.pointee.suspension {
-        case .peers(let wait): if !withError { tell(wait, connection) }
-        case .blocked(let waiter):
-            guard withdraw(waiter) else { return false }
-            if !withError { connection.reply.pointee.nullArray() }
-        case .strong(isBlocked: true):
-            strong.unblock(
-                connection, with: withError ? .fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK") : nil, self)
-            return true
-        case .forwarded(isBlocked: true):
-            spread.unblock(connection, with: withError ? .fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK") : nil)
-            return true
-        default: return false
-        }
-        if withError {
-            connection.reply.pointee.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
-            executor.statistics.countError(ByteView("UNBLOCKED"))
-            if let command = connection.pointee.lastCommand { executor.statistics.countFailure(command.pointee.index) }
-        }
-        resume(slot, connection)
-        return true
-    }
 }

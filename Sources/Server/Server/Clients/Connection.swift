@@ -6,12 +6,15 @@ import A2NodeState
 import A2OS
 import A2Options
 import A2RESP
+import A2Remote
 import A2TLS
 import Synchronization
 
 struct Connection: ~Copyable {
-    /// `noSocket` for a `CallRunner` and a `HostedClient`.
+    /// `noSocket` for a `SocketlessClient`.
     let descriptor: Int32
+    /// In the loop's `ConnectionTable`; negative until it is there.
+    var slot = -1
     var tls: TLSStream?
     /// Nil for RESP, which `Batch` parses in place and whose replies need no translation.
     private(set) var clientProtocol: (any ProtocolDriver)?
@@ -53,7 +56,12 @@ struct Connection: ~Copyable {
     var commandCount = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
-    var suspension = Suspension.none
+    private(set) var suspension: Suspension?
+    /// Both follow from `suspension`, and are stored because reading that counts references.
+    private(set) var isSuspended = false
+    private(set) var waitTraits = Suspension.Traits()
+    /// Among the deadlines of the `Scheduler`.
+    var deadlinePosition: Int?
     /// Under CLIENT REPLY, the start of a waiting command's unwanted reply. The output is truncated to this mark.
     var unwantedReplies: ReplyWriter.Mark?
     /// Answers still outstanding from EXEC, and the reply bytes that follow the current one.
@@ -90,51 +98,6 @@ struct Connection: ~Copyable {
     var peerHasClosed = false
     /// The end of the stream has been read.
     var hasEnded = false
-
-    /// Why the commands of a connection wait.
-    enum Suspension {
-        case none
-        /// CLIENT PAUSE.
-        case paused
-        /// A scan of the partitions is in progress.
-        case walk(Walk, Transaction)
-        /// Until its `PendingReply` is complete.
-        case replies
-        /// The script thread runs its command.
-        case script
-        /// MIGRATE waits for its target, and then runs again.
-        case migration
-        /// DEBUG SLEEP.
-        case timer(untilMilliseconds: Int64)
-        /// Peers have not acknowledged enough.
-        case peers(PeerWait)
-        /// BLPOP and the other blocking commands.
-        case blocked(Waiter)
-        /// A request to a strong keyspace is under way.
-        case strong(isBlocked: Bool)
-        /// A batch for the homes of spread data is under way.
-        case forwarded(isBlocked: Bool)
-        /// The peer thread has a `QuorumRequest` of the client.
-        case quorum
-        /// A peer has been asked for tokens of a quota.
-        case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
-
-        /// The peer thread wakes the loop for it.
-        var awaitsPeers: Bool {
-            switch self {
-            case .peers, .tokens: true
-            default: false
-            }
-        }
-
-        var deadlineMilliseconds: Int64? {
-            switch self {
-            case .timer(let until), .tokens(_, _, let until): until
-            case .peers(let wait): wait.untilMilliseconds
-            case .none, .paused, .walk, .replies, .script, .migration, .quorum, .blocked, .strong, .forwarded: nil
-            }
-        }
-    }
 
     static let noSocket: Int32 = -1
     static let queryBytesKept = 16 * 1024
@@ -231,38 +194,18 @@ struct Connection: ~Copyable {
         session.pointee.isMonitor || session.pointee.isSubscribed ? limits.pubsub : limits.normal
     }
 
-    var isSuspended: Bool {
-        if case .none = suspension { return false }
-        return true
+    /// Only for the `Scheduler`.
+    mutating func setSuspension(_ suspension: Suspension?) {
+        self.suspension = suspension
+        isSuspended = suspension != nil
+        waitTraits = suspension?.traits ?? Suspension.Traits()
     }
 
-    /// Whether INFO counts it as blocked. A command that merely takes several turns does not count, and a
-    /// forwarded one counts on the node that its client has asked.
-    var countsAsBlocked: Bool {
-        if session.pointee.spread.isHosted { return false }
-        return switch suspension {
-        case .none, .walk, .replies, .quorum, .script, .migration: false
-        case .paused, .timer, .peers, .blocked, .tokens: true
-        case .strong(let isBlocked), .forwarded(let isBlocked): isBlocked
-        }
-    }
-
-    /// To clients this looks like an ordinary command that takes a while.
-    var awaitsAnotherThread: Bool {
-        switch suspension {
-        case .replies, .quorum, .script, .migration, .strong(isBlocked: false), .forwarded(isBlocked: false): true
-        default: false
-        }
-    }
+    var hosted: HostedClient? { if case .hosted(let client) = clientProtocol?.work { client } else { nil } }
 
     @inline(__always)
     var defersPushes: Bool {
-        if isAwaitingSync || unwantedReplies != nil || quorum?.mark != nil { return true }
-        switch suspension {
-        case .none, .paused, .blocked, .peers, .tokens, .migration: return false
-        case .walk, .replies, .quorum, .script, .timer: return true
-        case .strong(let isBlocked), .forwarded(let isBlocked): return !isBlocked
-        }
+        isAwaitingSync || unwantedReplies != nil || quorum?.mark != nil || waitTraits.defersPushes
     }
 
     /// The memory used by the connection, its buffers and its queued commands.
@@ -292,6 +235,13 @@ struct Connection: ~Copyable {
 /// Shorthands, and the only form that compiles under ThreadSanitizer, where the compiler crashes on a mutation through
 /// a stored pointer of a noncopyable struct.
 extension UnsafeMutablePointer<Connection> {
+    init(allocating connection: consuming Connection) {
+        self = .allocate(capacity: 1)
+        initialize(to: connection)
+    }
+
+    @inline(__always) var slot: Int { pointee.slot }
+    @inline(__always) var caller: RemoteSession.Caller { (session, reply) }
     @inline(__always) var session: UnsafeMutablePointer<Session> { pointee.session }
     @inline(__always) var reply: UnsafeMutablePointer<ReplyWriter> { pointee.reply }
     @inline(__always) var output: UnsafeMutablePointer<ReplyWriter> { pointee.output }

@@ -12,15 +12,14 @@ struct ConnectionTable: ~Copyable {
 
     private static let slotBits: UInt64 = 24
 
-    mutating func insert(_ connection: consuming Connection) -> Int {
+    /// The table owns the connection from then on.
+    mutating func insert(_ place: UnsafeMutablePointer<Connection>) {
         let slot = freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(nil) }
-        let place = UnsafeMutablePointer<Connection>.allocate(capacity: 1)
-        place.initialize(to: connection)
+        place.pointee.slot = slot
         slots[slot] = place
         count += 1
         if place.pointee.hasSocket { socketCount += 1 }
-        return slot
     }
 
     mutating func remove(_ slot: Int) {

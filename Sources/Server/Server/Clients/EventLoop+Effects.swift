@@ -6,6 +6,7 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2RESP
+import A2Remote
 import Synchronization
 
 extension EventLoop {
@@ -18,7 +19,7 @@ extension EventLoop {
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
     func runSlowPath(
-        _ found: Command.Reference?, arguments: Arguments, slot: Int, connection: UnsafeMutablePointer<Connection>
+        _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
         let session = connection.session
         let reply = connection.reply
@@ -37,65 +38,81 @@ extension EventLoop {
         }
         var route = route(command, arguments, connection)
         if session.pointee.consistency ?? limits.consistency == .quorum {
-            guard
-                let decided = QuorumClient.follow(
-                    route, command: command, arguments: arguments, connection: connection, loop: self)
+            guard let decided = followQuorum(route, command: command, arguments: arguments, connection: connection)
             else { return false }
             route = decided
         }
-        if defers(route, command: command, arguments: arguments, slot: slot, connection: connection) { return false }
+        if defers(route, command: command, arguments: arguments, connection: connection) { return false }
         if command != nil {
             connection.pointee.lastCommand = command
             connection.pointee.commandCount &+= 1
         }
-        executor.monitoredCalls = monitors.isWanted ? [] : nil
+        // The monitors of a client's own node see its commands, wherever they run.
+        let hosted = session.pointee.spread.isHosted ? connection.pointee.hosted?.session : nil
+        executor.monitoredCalls = hosted?.reportsCalls ?? monitors.isWanted ? [] : nil
         // EXEC consumes the queue; monitors see its commands when they run, as in Redis.
         let transaction = session.pointee.transaction
         let mark = reply.pointee.mark
         let modeBefore = session.pointee.replyMode
-        let effect = strong.follow(route, command: command, arguments: arguments, connection: connection, loop: self)
+        let effect = follow(route, command: command, arguments: arguments, connection: connection)
         if case .host(.migrate(let request)) = effect {
-            serve(.migrate(request), slot, connection)
+            serve(.migrate(request), connection)
             return false
         }
         switch (route, found) {
         case (.reject, _): session.pointee.migration = nil
-        case (.run, let found?), (.propose, let found?):
-            if monitors.isWanted {
+        case (.run, let found?), (.propose, let found?), (.forward, let found?):
+            if let hosted {
+                hosted.scriptCalls += executor.monitoredCalls.take() ?? []
+            } else if monitors.isWanted {
                 monitors.publish(
                     found, arguments: arguments, after: transaction, connection: connection,
                     calls: &executor.monitoredCalls)
             }
-            carryOut(effect, command: found, arguments: arguments, slot: slot, connection: connection)
+            carryOut(effect, command: found, arguments: arguments, connection: connection)
         case (.disconnect, _): connection.pointee.abort()
         default: break
         }
         if modeBefore != .on || session.pointee.replyMode != .on {
             suppressReply(since: flags.contains(.subscribes) ? reply.pointee.mark : mark, modeBefore, connection)
         }
-        connection.pointee.quorum?.finishCommand(route, since: mark, isAnswered: modeBefore == .on, connection, self)
-        if spread.isBatchComplete { spread.send(slot, connection, self) }
-        if strong.isRequestComplete { strong.send(slot, connection, self) }
+        connection.pointee.quorum?.finishCommand(route, since: mark, isAnswered: modeBefore == .on)
+        if listens || session.pointee.tracking != nil, !flags.contains(.readOnly) {
+            followTracking(of: connection, replyStart: mark)
+        }
+        if remote.isBatchOpen, remote.isBatchComplete || connection.pointee.clientProtocol != nil {
+            sendBatch(of: connection)
+        }
         if listens { deliverClientEvents() } else { followUsers() }
         return true
+    }
+
+    /// Nil if the command has to wait for other copies, and be routed again.
+    private func followQuorum(
+        _ route: Route, command: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
+    ) -> Route? {
+        let quorum = connection.pointee.quorum ?? QuorumClient(connection, scheduler: scheduler, shared: shared)
+        connection.pointee.quorum = quorum
+        return quorum.follow(
+            route, command: command, arguments: arguments, timeoutMilliseconds: limits.quorumTimeoutMilliseconds)
     }
 
     /// Whether the command has to wait, and be routed again later.
     @inline(__always)
     private func defers(
-        _ route: Route, command: Command.Reference?, arguments: Arguments, slot: Int,
-        connection: UnsafeMutablePointer<Connection>
+        _ route: Route, command: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
-        if spread.follow(route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
-            || strong.defers(
-                route, command: command, arguments: arguments, slot: slot, connection: connection, loop: self)
-        {
-            return true
+        switch (route, command) {
+        case (.wait, _) where remote.isBatchOpen: sendBatch(of: connection)
+        case (.wait(let reason), _):
+            // Clients that have given up must not fill maxclients.
+            if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
+            scheduler.suspend(connection, for: .admission)
+        case (.gather(let keyspaces), let command?):
+            remote.gather(command, arguments, in: keyspaces, from: connection.caller)
+            sendBatch(of: connection)
+        default: return false
         }
-        guard case .wait(let reason) = route else { return false }
-        // Clients that have given up must not fill maxclients.
-        if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
-        suspend(slot, connection, .paused)
         return true
     }
 
@@ -138,93 +155,22 @@ extension EventLoop {
     }
 
     func carryOut(
-        _ effect: Effect, command: Command.Reference, arguments: Arguments, slot: Int,
-        connection: UnsafeMutablePointer<Connection>
+        _ effect: Effect, command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
     ) {
         switch effect {
         case .none, .exec, .watch, .unwatch, .rollBack: break
         case .close: connection.pointee.closesAfterReply = true
-        case .walk(let walk): start(walk, command: command, arguments: arguments, slot: slot, connection: connection)
-        case .host(let request): serve(request, slot, connection)
-        case .block(let waiter): block(waiter, slot, connection)
+        case .walk(let walk): start(walk, command: command, arguments: arguments, connection: connection)
+        case .host(let request): serve(request, connection)
+        case .block(let waiter): block(waiter, connection)
         case .handOver(let partitions):
             handOver(
-                Transaction(keeping: command, arguments), partitions: partitions, slot: slot, connection: connection)
+                Transaction(keeping: command, arguments), partitions: partitions, connection: connection)
         case .awaitTokens(let wait):
-            awaitTokens(wait, command: Transaction(keeping: command, arguments), slot: slot, connection: connection)
+            awaitTokens(wait, command: Transaction(keeping: command, arguments), connection: connection)
         case .hostList(let requests):
             connection.pointee.deferredRequests = requests
-            runDeferred(slot, connection)
-        }
-    }
-
-    // MARK: Suspending clients
-
-    func suspend(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ suspension: Connection.Suspension) {
-        connection.pointee.suspension = suspension
-        if connection.pointee.countsAsBlocked { counters.blockedClients.add(1, ordering: .relaxed) }
-        // Blocked clients are not listed, because there may be ten thousand of them.
-        if case .blocked = suspension { return }
-        if case .strong = suspension { return }
-        if case .forwarded = suspension { return }
-        if case .quorum = suspension { return }
-        if suspension.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
-        if let deadline = suspension.deadlineMilliseconds {
-            nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
-        }
-        if case .walk = suspension {
-            walking.append(slot)
-            walksWait = false
-        } else {
-            suspended.append(slot)
-        }
-    }
-
-    /// Resumes a suspended connection, with the requests that it has already sent.
-    func resume(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        guard connection.pointee.isSuspended else { return }
-        forgetWaiting(connection)
-        connection.pointee.suspension = .none
-        suspended.removeAll { $0 == slot }
-        walking.removeAll { $0 == slot }
-        runDeferred(slot, connection)
-        if let mark = connection.pointee.unwantedReplies {
-            connection.reply.pointee.truncate(to: mark)
-        }
-        connection.pointee.quorum?.resume(connection, self)
-        if connection.pointee.isSuspended { return }
-        connection.pointee.unwantedReplies = nil
-        sendDeferredPushes(slot, connection)
-        if connection.pointee.mayHaveInput { unread.append(slot) }
-        makeReady(slot, connection)
-        schedule(slot, connection)
-    }
-
-    /// Holds the client until another thread has completed its reply.
-    func reserveReply(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) -> PendingReply {
-        suspend(slot, connection, .replies)
-        return PendingReply(client: connection.session.pointee.place, mailbox: shared.mailboxes[index])
-    }
-
-    func complete(_ pending: PendingReply, with bytes: [UInt8], closes: Bool) {
-        guard let connection = connections[pending.client], case .replies = connection.pointee.suspension else {
-            return
-        }
-        deliver(reply: bytes, to: connection)
-        if closes { connection.pointee.closesAfterReply = true }
-        resume(pending.client.slot, connection)
-    }
-
-    /// Produces the outstanding answers of an EXEC in order, until one has to wait.
-    private func runDeferred(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        while !connection.pointee.deferredRequests.isEmpty || !connection.pointee.deferredBytes.isEmpty {
-            deliver(reply: connection.pointee.deferredBytes, to: connection)
-            connection.pointee.deferredBytes = []
-            guard !connection.pointee.deferredRequests.isEmpty else { return }
-            let next = connection.pointee.deferredRequests.removeFirst()
-            connection.pointee.deferredBytes = next.following
-            serve(next.request, slot, connection)
-            if connection.pointee.isSuspended { return }
+            runDeferred(connection)
         }
     }
 
@@ -232,15 +178,14 @@ extension EventLoop {
 
     /// Small scans finish at once; the others keep their arguments and continue between turns.
     private func start(
-        _ walk: Walk, command: Command.Reference, arguments: Arguments, slot: Int,
-        connection: UnsafeMutablePointer<Connection>
+        _ walk: Walk, command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
     ) {
         if advance(walk) {
             executor.finishWalk(
                 walk, command, arguments, reply: connection.reply, session: connection.session)
             return
         }
-        suspend(slot, connection, .walk(walk, Transaction(keeping: command, arguments)))
+        scheduler.suspend(connection, for: .walk(walk, Transaction(keeping: command, arguments)))
     }
 
     /// One slice of at most a millisecond. Returns whether the walk is done.
@@ -253,30 +198,30 @@ extension EventLoop {
     }
 
     func stepWalks() {
-        walksWait = true
-        for slot in walking {
-            guard let connection = connections[slot], case .walk(let walk, let kept) = connection.pointee.suspension
-            else { continue }
-            if waitsForDisk, kept.hasWrites { continue }
-            if let next = walk.partition, executor.reserved.contains(next) { continue }
-            walksWait = false
-            guard advance(walk) else { continue }
-            kept.forEach { command, arguments in
-                let before = connection.pointee.unsentBytes
-                executor.finishWalk(
-                    walk, command, arguments, reply: connection.reply, session: connection.session)
-                node.statistics.commandLog.noteReply(
-                    bytes: connection.pointee.unsentBytes - before, command, arguments, connection.session.pointee,
-                    nowMilliseconds: executor.context.pointee.nowMilliseconds)
-            }
-            // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
-            // readers do not wait.
-            if kept.hasWrites || syncsBeforeReply && node.diskGate == nil {
-                connection.pointee.replyPosition = node.backlog.end
-            }
-            resume(slot, connection)
-        }
+        scheduler.areWalksHeld = true
+        reviewClients(awaiting: .turn)
         // Run the resumed connections in this turn.
         executeReady()
+    }
+
+    func continueWalk(_ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<Connection>) {
+        if waitsForDisk, kept.hasWrites { return }
+        if let next = walk.partition, executor.reserved.contains(next) { return }
+        scheduler.areWalksHeld = false
+        guard advance(walk) else { return }
+        kept.forEach { command, arguments in
+            let before = connection.pointee.unsentBytes
+            executor.finishWalk(
+                walk, command, arguments, reply: connection.reply, session: connection.session)
+            node.statistics.commandLog.noteReply(
+                bytes: connection.pointee.unsentBytes - before, command, arguments, connection.session.pointee,
+                nowMilliseconds: executor.context.pointee.nowMilliseconds)
+        }
+        // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
+        // readers do not wait.
+        if kept.hasWrites || syncsBeforeReply && node.diskGate == nil {
+            connection.pointee.replyPosition = node.backlog.end
+        }
+        resume(connection)
     }
 }

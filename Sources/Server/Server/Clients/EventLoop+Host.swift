@@ -6,17 +6,18 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2RESP
+import A2Remote
 import Synchronization
 
 extension EventLoop {
     var monotonicMicroseconds: Int64 { SystemClock.monotonicNanoseconds / 1000 }
 
-    func serve(_ request: HostRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func serve(_ request: HostRequest, _ connection: UnsafeMutablePointer<Connection>) {
         let reply = connection.reply
         switch request {
-        case .clientList(let filter): ask(.list(filter), slot, connection)
-        case .clientKill(let filter, let repliesCount): ask(.kill(filter, repliesCount: repliesCount), slot, connection)
-        case .clientUnblock(let id, let withError): ask(.unblock(id: id, withError: withError), slot, connection)
+        case .clientList(let filter): ask(.list(filter), connection)
+        case .clientKill(let filter, let repliesCount): ask(.kill(filter, repliesCount: repliesCount), connection)
+        case .clientUnblock(let id, let withError): ask(.unblock(id: id, withError: withError), connection)
         case .clientPause(let milliseconds, let writesOnly):
             let (until, overflow) = steadyMilliseconds.addingReportingOverflow(milliseconds)
             // A shorter pause does not shorten a longer one, as in Redis.
@@ -28,28 +29,27 @@ extension EventLoop {
             for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }
             reply.pointee.ok()
         case .monitor:
-            monitors.add(slot, connection.session)
+            monitors.add(connection.slot, connection.session)
             reply.pointee.ok()
-        case .stopListening: stopListening(slot, connection)
-        case .subscribe(let request): subscribers.apply(request, slot, connection)
+        case .stopListening: stopListening(connection)
+        case .subscribe(let request): subscribers.apply(request, connection)
         case .sleep(let milliseconds):
             let until = steadyMilliseconds + Int64(milliseconds)
-            suspend(slot, connection, .timer(untilMilliseconds: until))
-        case .waitForPeers(let request): wait(request, slot, connection)
+            scheduler.suspend(connection, for: .timer, untilMilliseconds: until)
+        case .waitForPeers(let request): wait(request, connection)
         case .peers(let request) where request.repliesWhenDone:
-            shared.peers.mailbox.post(.request(request, reply: reserveReply(slot, connection)))
+            shared.peers.mailbox.post(.request(request, reply: reserveReply(connection)))
         case .peers(let request):
             shared.peers.mailbox.post(.request(request))
             reply.pointee.ok()
         case .invite(let invitation): shared.invite(invitation, from: connection, nowMilliseconds: steadyMilliseconds)
         case .redeem(let digest):
             shared.redeem(secretDigest: digest, from: connection, nowMilliseconds: steadyMilliseconds)
-        case .keyspaces(let request): shared.mailboxes[0].post(.keyspaces(request, reserveReply(slot, connection)))
-        case .relay(let node, let request):
-            shared.peers.mailbox.post(.relay(node: node, request, reserveReply(slot, connection)))
+        case .keyspaces(let request): shared.mailboxes[0].post(.keyspaces(request, reserveReply(connection)))
+        case .relay(let peer, let commands): relay(commands, to: peer, for: connection)
         case .save(.background): shared.log?.snapshots.ask()
         case .save(.andWait):
-            let pending = reserveReply(slot, connection)
+            let pending = reserveReply(connection)
             shared.log?.snapshots.ask(for: pending)
         case .shutdown(let mode): shutdown(mode, connection)
         case .serveReplica: connection.pointee.handOverToReplicaServer(shared)
@@ -57,9 +57,9 @@ extension EventLoop {
             if shared.log?.snapshots.cancel() == true { return reply.pointee.simple("Background saving cancelled") }
             reply.pointee.error("ERR Background saving is currently not in progress or scheduled")
         case .migrate(let request):
-            suspend(slot, connection, .migration)
+            scheduler.suspend(connection, for: .migration)
             shared.migrations.start(request, for: connection.session.pointee, on: node, shared.mailboxes[index])
-        case .rewriteConfiguration: shared.requestRewrite(reserveReply(slot, connection))
+        case .rewriteConfiguration: shared.requestRewrite(reserveReply(connection))
         }
     }
 
@@ -89,21 +89,34 @@ extension EventLoop {
             case .resumePaused: resumePaused()
             case .reloadLimits:
                 limits = shared.limits
+                remote.defaultConsistency = limits.consistency
                 parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
-                if limits.clientBytesMax > 0 { ClientEviction.enforce(self, changed: connections.slots.indices) }
+                if limits.clientBytesMax > 0 { evictClients(changed: connections.slots.indices) }
             case .replaceListeners(let former, let new): acceptor.replace(former, with: new, poller)
             case .migrated(let client, let outcome):
                 guard let connection = connections[client] else { continue }
                 connection.session.pointee.migration = outcome
-                resume(client.slot, connection)
-            case .peersAcknowledged: checkSuspended()
-            case .quorum(let client, let outcome): connections[client]?.pointee.quorum?.take(outcome, self)
+                resume(connection)
+            case .peersAcknowledged: reviewClients(awaiting: .peersAnswered)
+            case .quorum(let client, let outcome):
+                guard let connection = connections[client], case .quorum = connection.pointee.suspension else {
+                    continue
+                }
+                connection.pointee.quorum?.take(outcome)
+                resume(connection)
             case .logDurable: break  // Checked at the end of every loop iteration.
-            case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)
+            case .reserve(let partitions, let reserver):
+                reservations.note(partitions, by: reserver.holder, on: node, nowMilliseconds: steadyMilliseconds)
+                executor.keepOut(of: reservations.partitions)
+                reserver.acknowledge()
+                scheduler.areWalksHeld = false
+                resumePaused()
             case .scriptEnded(let job): conclude(job)
-            case .strong(let events): strong.receive(events, self)
-            case .forwarded(let events): spread.receive(events, self)
-            case .keyspaces(let request, let reply): strong.submit(request, reply, self)
+            case .strong(let events): receive(events)
+            case .link, .peers: takeLinkMessage(message)
+            case .keyspaces(let request, let reply):
+                usesOtherNodes = true
+                catalog?.submit(request, reply, now: steadyMilliseconds)
             case .drain: drain()
             }
         }
@@ -111,28 +124,23 @@ extension EventLoop {
 
     func resumePaused() {
         lookAtLog()
-        for slot in suspended {
-            guard let connection = connections[slot], case .paused = connection.pointee.suspension else { continue }
-            resume(slot, connection)
-        }
+        reviewClients(awaiting: .admissionChanged)
     }
 
     /// Executes and answers everything that has arrived, then closes the connections.
     private func drain() {
         isStopping = true
-        spread.drain(self)
-        for (slot, place) in connections.slots.enumerated() {
-            guard let connection = place else { continue }
-            lookAfterTokens(slot, connection)
-            // `HostedClient.drain` closes these.
-            if (connection.pointee.clientProtocol as? HostedClient)?.isRemote == true { continue }
+        // The origins send their blocked commands elsewhere.
+        for client in hosted.all where client.isBlocked { cancelHosted(client, .stopping) }
+        for case let connection? in connections.slots {
+            lookAfterTokens(connection)
+            // `drainHosted` closes these.
+            if connection.pointee.hosted?.isRemote == true { continue }
             connection.pointee.isAwaitingSync = false
             executor.context.pointee.quotas.attempt = .only
-            if connection.pointee.hasSocket { receive(slot, connection) }
-            execute(slot, connection)
-            abandonWait(slot, connection)
-            connection.pointee.closesAfterReply = true
-            schedule(slot, connection)
+            if connection.pointee.hasSocket { receive(connection) }
+            execute(connection)
+            disconnect(connection)
         }
         flushScheduled()
         finishClosing()

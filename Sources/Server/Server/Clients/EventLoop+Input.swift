@@ -12,14 +12,13 @@ extension EventLoop {
 
     /// Reads until the socket is drained or the connection's share of the turn is used up.
     @inline(__always)
-    func receive(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func receive(_ connection: UnsafeMutablePointer<Connection>) {
         if connection.pointee.handshake != nil { return }
         // Leave a waiting client's input in the socket, as backpressure.
         let waits =
             connection.pointee.isAwaitingSync || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isSuspended && connection.pointee.query.count > Self.turnBytesMax
                 && !connection.pointee.isBackpressured
-                && !strong.backpressured.contains(connection.session.pointee.place)
         if waits {
             connection.pointee.mayHaveInput = true
             return
@@ -31,7 +30,7 @@ extension EventLoop {
                 connection.pointee.blockBytesMissing > 0
                 ? connection.pointee.receiveArgument(on: node) : receiveIntoQuery(connection)
             if got <= 0 {
-                if got != -11 { end(slot, connection, got) }
+                if got != -11 { end(connection, got) }
                 break
             }
             total += got
@@ -41,7 +40,7 @@ extension EventLoop {
             let hasUsedShare = total >= Self.turnBytesMax || connection.pointee.isInLoginPool
             if hasUsedShare || connection.pointee.query.count >= connection.pointee.queryBytesMax {
                 connection.pointee.mayHaveInput = true
-                unread.append(slot)
+                scheduler.continueReading(connection)
                 break
             }
         }
@@ -50,7 +49,7 @@ extension EventLoop {
             connection.pointee.lastActiveMilliseconds = steadyMilliseconds
             LoopCounters.bump(counters.inputBytes, total)
             LoopCounters.bump(counters.reads, 1)
-            makeReady(slot, connection)
+            scheduler.makeReady(connection)
         }
     }
 
@@ -63,23 +62,13 @@ extension EventLoop {
         return (got, wanted)
     }
 
-    /// Continues reading sockets that exceeded their share of an earlier turn.
-    func receiveRest() {
-        let slots = unread
-        unread.removeAll(keepingCapacity: true)
-        for slot in slots {
-            guard let connection = connections[slot], connection.pointee.mayHaveInput else { continue }
-            receive(slot, connection)
-        }
-    }
-
     /// The peer has closed its side, or the connection broke. What it sent before is still executed.
-    private func end(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ result: Int) {
+    private func end(_ connection: UnsafeMutablePointer<Connection>, _ result: Int) {
         connection.pointee.hasEnded = true
         // The awaited event may never happen, and the client would not read the reply.
-        abandonWait(slot, connection)
+        abandonWait(connection)
         if case .peers = connection.pointee.suspension { connection.pointee.closesAfterReply = true }
         if result < 0 { connection.pointee.abort() }
-        makeReady(slot, connection)
+        scheduler.makeReady(connection)
     }
 }

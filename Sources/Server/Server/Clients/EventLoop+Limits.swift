@@ -12,6 +12,26 @@ extension EventLoop {
     /// An unfinished request of this size is rejected if client memory is exhausted.
     private static var unfinishedBytesMin: Int { 1 << 20 }
 
+    /// `changed` are the slots whose memory may have grown.
+    func evictClients(changed: some Sequence<Int>) {
+        for slot in changed { eviction.charge(slot, connections[slot]) }
+        while let (slot, bytes) = eviction.nextVictim(among: connections, bytesMax: limits.clientBytesMax),
+            let connection = connections[slot]
+        {
+            warnings.noteClosed(connection, "it uses the most memory", bytes: bytes, limit: .maxmemoryClients)
+            LoopCounters.bump(counters.clientsEvicted, 1)
+            close(slot)
+            eviction.charge(slot, nil)
+        }
+    }
+
+    /// Sends the turn's replies first, because what the sockets take is not charged.
+    func flushAndEvict() {
+        let sending = scheduler.scheduled
+        flushScheduled()
+        evictClients(changed: sending)
+    }
+
     // MARK: Requests
 
     /// Whether replies must be sent before the client's next requests run. A few kilobytes of requests can produce
@@ -25,18 +45,10 @@ extension EventLoop {
 
     /// Call after sending replies. The client's requests resume in the next turn.
     @inline(__always)
-    func endRest(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func endRest(_ connection: UnsafeMutablePointer<Connection>) {
         guard connection.pointee.isBackpressured, !mustSendFirst(connection) else { return }
         if connection.pointee.clientProtocol != nil, connection.output.pointee.hasOutput { return }
-        connection.pointee.isBackpressured = false
-        rested.append(slot)
-    }
-
-    func runRested() {
-        for slot in rested {
-            if let connection = connections[slot] { makeReady(slot, connection) }
-        }
-        rested.removeAll(keepingCapacity: true)
+        scheduler.endBackpressure(connection)
     }
 
     /// Checks an incomplete request. If it cannot be read to its end the client is closed, because the start of its
@@ -92,23 +104,23 @@ extension EventLoop {
 
     /// Push messages arrive whether or not the client reads, so enforce the hard limit before the next send.
     @inline(__always)
-    func checkPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func checkPushes(_ connection: UnsafeMutablePointer<Connection>) {
         let limit = connection.pointee.outputLimit(limits.output).hardBytes
         guard limit > 0, connection.pointee.unsentBytes + connection.pointee.deferredPushes.count > limit else {
             return
         }
         connection.pointee.closesAfterReply = true
-        giveUp(slot, connection)
+        giveUp(connection)
     }
 
     /// Handles a full socket. A client over its limits is closed; otherwise epoll reports when it is writable again.
-    func holdBack(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func holdBack(_ connection: UnsafeMutablePointer<Connection>) {
         let pending = connection.pointee.unsentBytes
         connection.pointee.countMemory(on: node)
         census.noteOutput(bytes: pending)
         let limit = connection.pointee.outputLimit(limits.output)
         if connection.pointee.floodsUnauthenticated || limit.hardBytes > 0 && pending > limit.hardBytes {
-            return giveUp(slot, connection)
+            return giveUp(connection)
         }
         if limit.softBytes == 0 || pending <= limit.softBytes {
             connection.pointee.overSoftLimitSinceMilliseconds = 0
@@ -121,19 +133,19 @@ extension EventLoop {
     /// Called by the tick, because a client that neither reads nor sends causes no event.
     func closeUnread() {
         guard exchange(&hasClientOverSoftLimit, with: false) else { return }
-        for (slot, place) in connections.slots.enumerated() {
-            guard let connection = place, connection.pointee.overSoftLimitSinceMilliseconds != 0 else { continue }
+        for case let connection? in connections.slots {
+            guard connection.pointee.overSoftLimitSinceMilliseconds != 0 else { continue }
             hasClientOverSoftLimit = true
             let elapsed = steadyMilliseconds - connection.pointee.overSoftLimitSinceMilliseconds
             if elapsed > Int64(connection.pointee.outputLimit(limits.output).softSeconds) * 1000 {
-                giveUp(slot, connection)
+                giveUp(connection)
             }
         }
         finishClosing()
     }
 
-    private func giveUp(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    private func giveUp(_ connection: UnsafeMutablePointer<Connection>) {
         warnings.noteUnread(connection)
-        closeLater(slot)
+        scheduler.closeLater(connection)
     }
 }

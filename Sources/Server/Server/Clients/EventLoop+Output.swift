@@ -15,20 +15,12 @@ extension EventLoop {
 
     @inline(__always)
     func flushScheduled() {
-        var position = 0
-        while position < scheduled.count {
-            let slot = scheduled[position]
-            position += 1
-            guard let connection = connections[slot] else { continue }
-            if awaitsDisk(connection) {
-                connection.pointee.isAwaitingSync = true
-                awaitingSync.append(slot)
-                continue
-            }
+        scheduler.takeScheduled { slot in
+            guard let connection = connections[slot] else { return }
+            if awaitsDisk(connection) { return scheduler.awaitSync(connection) }
             connection.pointee.isScheduled = false
-            flush(slot, connection)
+            flush(connection)
         }
-        scheduled.removeAll(keepingCapacity: true)
     }
 
     // MARK: Replies that wait for the disk
@@ -45,8 +37,7 @@ extension EventLoop {
     /// Syncs the log for the replies awaiting sync, or leaves that to the log thread if it would block this loop for
     /// long.
     func syncForReplies() {
-        // From here on, the thread that syncs the log notifies this loop.
-        counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
+        scheduler.announceAwaitingSync()
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let end = node.backlog.end
         if !syncsBeforeReply {
@@ -60,54 +51,47 @@ extension EventLoop {
         }
         sendSyncedReplies()
         // Another thread's sync covered the replies awaiting sync, but not this turn's writes that have no reply.
-        if awaitingSync.isEmpty, let log = shared.log, log.buffer.durablePosition < end {
+        if scheduler.awaitingSync.isEmpty, let log = shared.log, log.buffer.durablePosition < end {
             log.notifyIfAsleep(node.backlog)
         }
     }
 
     /// Sends the waiting replies whose writes are now durable.
     func sendSyncedReplies() {
-        var waiting = 0
-        for position in awaitingSync.indices {
-            let slot = awaitingSync[position]
-            guard let connection = connections[slot] else { continue }
-            if awaitsDisk(connection) {
-                awaitingSync[waiting] = slot
-                waiting += 1
-                continue
-            }
+        scheduler.takeSynced { slot in
+            guard let connection = connections[slot] else { return true }
+            if awaitsDisk(connection) { return false }
             connection.pointee.isAwaitingSync = false
             connection.pointee.isScheduled = false
-            let closingBefore = closing.count
-            flush(slot, connection)
-            if closing.count > closingBefore { continue }
-            sendDeferredPushes(slot, connection)
-            if connection.pointee.mayHaveInput { unread.append(slot) }
+            let closingBefore = scheduler.closing.count
+            flush(connection)
+            if scheduler.closing.count > closingBefore { return true }
+            sendDeferredPushes(connection)
+            scheduler.continueReading(connection)
             if connection.pointee.runsOnceSent {
                 connection.pointee.runsOnceSent = false
-                makeReady(slot, connection)
+                scheduler.makeReady(connection)
             }
+            return true
         }
-        awaitingSync.removeLast(awaitingSync.count - waiting)
-        counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
     }
 
     @inline(__always)
-    private func flush(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        send(slot, connection)
-        endRest(slot, connection)
+    private func flush(_ connection: UnsafeMutablePointer<Connection>) {
+        send(connection)
+        endRest(connection)
     }
 
     @inline(__always)
-    private func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    private func send(_ connection: UnsafeMutablePointer<Connection>) {
         let output = connection.output
-        if connection.reply.pointee.hasOverflowed { return closeLater(slot) }
+        if connection.reply.pointee.hasOverflowed { return scheduler.closeLater(connection) }
         var total = 0
         while output.pointee.hasOutput {
             let sent = connection.pointee.send()
             guard sent > 0 else {
-                if sent == -11 { return holdBack(slot, connection) }
-                return closeLater(slot)
+                if sent == -11 { return holdBack(connection) }
+                return scheduler.closeLater(connection)
             }
             LoopCounters.bump(counters.outputBytes, sent)
             total += sent
@@ -116,7 +100,7 @@ extension EventLoop {
             output.pointee.consume(sent) { ReplyWriter.release($0) }
             // Make a fast reader of a large reply yield to others. Remember it, as the socket will not report again.
             if total >= Self.turnBytesMax, output.pointee.hasOutput {
-                unsent.append(slot)
+                scheduler.continueSending(connection)
                 return
             }
         }
@@ -124,40 +108,20 @@ extension EventLoop {
         if output.pointee.buffer.capacity > Self.bufferBytesKept { output.pointee.buffer.shrink(to: 4096) }
         if connection.pointee.countedBytes > 0 { connection.pointee.countMemory(on: node) }
         if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) {
-            closeLater(slot)
+            scheduler.closeLater(connection)
         }
     }
 
     /// Whether a connection that is ending, and has sent its output, expects no more replies.
     private func isFinished(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-        if case .strong(isBlocked: false) = connection.pointee.suspension { return false }
-        if case .forwarded(isBlocked: false) = connection.pointee.suspension { return false }
-        if connection.pointee.quorum?.isReplicating == true { return false }
+        if connection.pointee.waitTraits.delaysClose { return false }
         if connection.pointee.closesAfterReply { return true }
         return !connection.pointee.isSuspended && !connection.pointee.isBackpressured
             && !connection.pointee.runsOnceSent
     }
 
-    /// Continues sending replies that exceeded their share of an earlier turn.
-    func scheduleUnsent() {
-        for slot in unsent {
-            if let connection = connections[slot] { schedule(slot, connection) }
-        }
-        unsent.removeAll(keepingCapacity: true)
-    }
-
-    /// Defers a close, because closing edits the list being iterated.
-    func closeLater(_ slot: Int) {
-        guard let connection = connections[slot] else { return }
-        // Marked as scheduled so that the loop does not schedule it again; `close` takes it out of every list.
-        connection.pointee.isScheduled = true
-        closing.append(slot)
-    }
-
     /// Closes the connections that were marked for it in this turn.
     func finishClosing() {
-        let slots = closing
-        closing.removeAll(keepingCapacity: true)
-        for slot in slots { close(slot) }
+        for slot in scheduler.takeClosing() { close(slot) }
     }
 }

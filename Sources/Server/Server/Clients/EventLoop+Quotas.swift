@@ -8,36 +8,39 @@ import A2RESP
 import Synchronization
 
 extension EventLoop {
-    func awaitTokens(
-        _ wait: TokenWait, command: Transaction, slot: Int, connection: UnsafeMutablePointer<Connection>
-    ) {
-        suspend(
-            slot, connection,
-            .tokens(command, changeCount: wait.changeCount, untilMilliseconds: steadyMilliseconds + wait.milliseconds))
+    func awaitTokens(_ wait: TokenWait, command: Transaction, connection: UnsafeMutablePointer<Connection>) {
+        let until = steadyMilliseconds + wait.milliseconds
+        let suspension = Suspension.tokens(command, changeCount: wait.changeCount, untilMilliseconds: until)
+        scheduler.suspend(connection, for: suspension, untilMilliseconds: until)
         // The peer thread did not notify this loop of events from before the client was registered as waiting.
         if node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != wait.changeCount {
-            nextDeadlineMilliseconds = steadyMilliseconds
+            scheduler.suspend(connection, for: suspension, untilMilliseconds: steadyMilliseconds)
         }
     }
 
     /// Retries the command if something has changed, and one last time when the wait times out.
-    func lookAfterTokens(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func lookAfterTokens(_ connection: UnsafeMutablePointer<Connection>) {
         guard case .tokens(let kept, let changeCount, let until) = connection.pointee.suspension else { return }
         if connection.pointee.peerHasClosed {
             connection.reply.pointee.error(
                 "ERR the client has ended its input while it waited for tokens" as StaticString)
-            return resume(slot, connection)
+            return resume(connection)
+        }
+        func keepWaiting(after changeCount: UInt64, reviewMilliseconds: Int64) {
+            scheduler.suspend(
+                connection, for: .tokens(kept, changeCount: changeCount, untilMilliseconds: until),
+                untilMilliseconds: reviewMilliseconds)
         }
         let isOver = until <= steadyMilliseconds || isStopping
         guard isOver || node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != changeCount else {
-            return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
+            return keepWaiting(after: changeCount, reviewMilliseconds: until)
         }
         kept.forEach { found, arguments in
             let command = CommandTable.shared.resolve(found, arguments)
             executor.startTiming()
             let route = route(command, arguments, connection, isRepeated: true)
             if case .wait = route {
-                return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, steadyMilliseconds + 5)
+                return keepWaiting(after: changeCount, reviewMilliseconds: steadyMilliseconds + 5)
             }
             executor.context.pointee.quotas.attempt = isOver ? .last : .again
             let effect = executor.follow(
@@ -45,10 +48,9 @@ extension EventLoop {
             executor.context.pointee.quotas.attempt = .first
             guard case .awaitTokens(let wait) = effect else {
                 noteSpending(connection)
-                return resume(slot, connection)
+                return resume(connection)
             }
-            connection.pointee.suspension = .tokens(kept, changeCount: wait.changeCount, untilMilliseconds: until)
-            nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
+            keepWaiting(after: wait.changeCount, reviewMilliseconds: max(until, steadyMilliseconds + 1))
         }
     }
 

@@ -18,12 +18,12 @@ extension EventLoop {
         }
         shared.log?.lookAtAge(now)
         if index == 0 { shared.log?.reportSlowDisk(of: node, now) }
-        if pausedUntil <= now, !holdsWrites, !suspended.isEmpty { resumePaused() }
-        checkSuspended()
+        if pausedUntil <= now, !holdsWrites, scheduler.isAwaited(.admissionChanged) { resumePaused() }
+        reviewClients(awaiting: .peersAnswered)
         acceptor.tick(poller, nowMilliseconds: now)
         if limits.idleSecondsMax > 0 { closeIdle(now) }
         closeUnread()
-        if limits.sentinelPort != 0 { SentinelWatch.tick(self) }
+        if limits.sentinelPort != 0 { announceSentinelSwitch() }
         if index == 0 { shared.migrations.closeIdle(nowMilliseconds: now) }
         endProbation()
         for client in timedClients { connections[client]?.pointee.clientProtocol?.tick(at: now) }
@@ -50,13 +50,13 @@ extension EventLoop {
 
     private func closeIdle(_ now: Int64) {
         let oldest = now - Int64(limits.idleSecondsMax) * 1000
-        for (slot, place) in connections.slots.enumerated() {
-            guard let connection = place, !connection.pointee.isSuspended, !connection.pointee.isAwaitingSync,
+        for case let connection? in connections.slots {
+            guard !connection.pointee.isSuspended, !connection.pointee.isAwaitingSync,
                 !connection.session.pointee.spread.isHosted,
                 !connection.session.pointee.isMonitor, !connection.session.pointee.isSubscribed,
                 connection.pointee.lastActiveMilliseconds < oldest
             else { continue }
-            closing.append(slot)
+            scheduler.closeLater(connection)
         }
         finishClosing()
     }

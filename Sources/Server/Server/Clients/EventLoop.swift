@@ -12,7 +12,10 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2OS
+import A2PeerWire
 import A2RESP
+import A2Remote
+import A2Strong
 import Synchronization
 
 final class EventLoop {
@@ -23,8 +26,7 @@ final class EventLoop {
     let node: Node
     let poller: Poller
     var executor: Executor<PartitionLocks>
-    /// The monotonic clock, read once per turn, for all timeouts. Stamps and expiry use the executor's wall clock.
-    private(set) var steadyMilliseconds: Int64 = 0
+    let scheduler: Scheduler
     var connections = ConnectionTable()
     let batch = Batch()
     let counters: LoopCounters
@@ -33,43 +35,29 @@ final class EventLoop {
 
     /// Only the first loop has listeners.
     var acceptor: Acceptor
-    let spread: SpreadClients
-    let strong: StrongClients
-    /// Slots with input to execute, and slots with output to send, in this turn.
-    var ready: [Int] = []
-    var scheduled: [Int] = []
-    /// Slots whose socket may hold more than this turn's share.
-    var unread: [Int] = []
-    /// Slots with requests that waited until the replies before them were sent.
-    var rested: [Int] = []
-    /// Slots with output that the socket would take.
-    var unsent: [Int] = []
-    /// Slots with a scan in progress, and slots suspended for another reason that the tick checks.
-    var walking: [Int] = []
-    /// All scans in progress need to write, and writes are currently held.
-    var walksWait = false
-    var suspended: [Int] = []
-    /// The earliest deadline of the suspended connections. It may be stale if that connection has gone.
-    var nextDeadlineMilliseconds = Int64.max
+    let remote: RemoteSession
+    let homes: HomeDestination
+    let keyspaces: KeyspaceDestination
+    let spread: PlacementFollower
+    let links: DirectLinkTable
+    let hosted: HostedClients
+    /// Only the first loop has it.
+    let catalog: CatalogDriver?
+    /// Until then, a turn skips all of the above.
+    var usesOtherNodes = false
     var monitors: MonitorFeed
     var blocked = BlockedClients()
     var subscribers: Subscribers
-    /// Slots with push messages that have not been written to their socket yet.
-    var pushed: [Int] = []
     var hasClientOverSoftLimit = false
-    /// Slots with replies that wait for the disk.
-    var awaitingSync: [Int] = []
     /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
     var syncsBeforeReply = false
     /// The log cannot accept this turn's writes.
     var holdsWrites = false
     var reservations = Reservations()
-    /// Slots to close at the end of the turn.
-    var closing: [Int] = []
     var isStopping = false
     var upkeep: Upkeep
     var census = ClientCensus()
-    var eviction = ClientEviction()
+    var eviction: ClientEviction
     var sentinels = SentinelWatch()
     var warnings: ClientWarnings
     /// Clients in a TLS handshake whose sockets have new events.
@@ -94,8 +82,7 @@ final class EventLoop {
         self.pump = pump
         acceptor = Acceptor(shared, loopIndex: index, listeners: listeners)
         monitors = MonitorFeed(shared)
-        strong = StrongClients(shared, loopIndex: index)
-        spread = SpreadClients(shared, loopIndex: index)
+        eviction = ClientEviction(shared, loopIndex: index)
         subscribers = Subscribers(shared.node.listeners.channels, loopIndex: index)
         upkeep = Upkeep(loopIndex: index, loopCount: shared.mailboxes.count)
         logins = LoginPool(loopCount: shared.mailboxes.count)
@@ -104,6 +91,19 @@ final class EventLoop {
         counters = shared.counters[index]
         limits = shared.limits
         parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
+        scheduler = Scheduler(counters)
+        let lease = node.backlog.log.map(\.leaseMilliseconds).flatMap { $0 < .max ? $0 : nil }
+        keyspaces = KeyspaceDestination(
+            node: node, loop: index, leaseMilliseconds: lease ?? SystemClock.wallMilliseconds)
+        homes = HomeDestination(node: node)
+        remote = RemoteSession(
+            node: node, destinations: [homes, keyspaces], statistics: node.statistics.loops[index],
+            random: SeededRandom(seed: Entropy.seed))
+        remote.defaultConsistency = limits.consistency
+        spread = PlacementFollower(node, homes: homes, loopIndex: index)
+        links = DirectLinkTable(for: .commands(loop: index), peerThread: shared.peers, logger: shared.logger)
+        hosted = HostedClients(node)
+        catalog = index == 0 ? CatalogDriver(shared) : nil
         poller = try Poller(capacity: 512)
         executor = Executor(
             node: node, locking: shared.locks, statistics: node.statistics.loops[index],
@@ -114,6 +114,9 @@ final class EventLoop {
         try acceptor.watch(poller)
     }
 
+    @inline(__always)
+    var steadyMilliseconds: Int64 { scheduler.nowMilliseconds }
+
     /// Runs until a stop is requested and all pending replies have been sent.
     func run() {
         readClock()
@@ -122,43 +125,38 @@ final class EventLoop {
             let count = awaitEvents()
             readClock()
             lookAtLog()
-            spread.followPlacement(self)
+            if spread.beginTurn() { followPlacement() }
             // Send the replies that another thread's sync has made durable, before this turn writes more.
-            if !awaitingSync.isEmpty { sendSyncedReplies() }
+            if !scheduler.awaitingSync.isEmpty { sendSyncedReplies() }
             LoopCounters.bump(counters.turns, 1)
             // Clear this after incrementing the turn count, because the watchdog reads them in the opposite order.
             if counters.isAtDisk.load(ordering: .relaxed) { counters.isAtDisk.store(false, ordering: .releasing) }
             for position in 0..<count { take(poller[position]) }
-            if !rested.isEmpty { runRested() }
-            if !unread.isEmpty { receiveRest() }
-            if !unsent.isEmpty { scheduleUnsent() }
-            if steadyMilliseconds >= nextDeadlineMilliseconds { checkSuspended() }
-            if steadyMilliseconds >= blocked.nextDeadlineMilliseconds { timeOutBlocked() }
+            if usesOtherNodes { receiveFromLinks() }
+            if scheduler.hasLeftovers { continueLeftovers() }
+            while let connection = scheduler.takeOverdue() { review(connection, isOverdue: true) }
             deliverClientEvents()
-            if limits.clientBytesMax > 0 { ClientEviction.enforce(self, changed: ready) }
+            if limits.clientBytesMax > 0 { evictClients(changed: scheduler.ready) }
             executeReady()
-            if !walking.isEmpty { stepWalks() }
-            spread.step(self)
-            strong.step(self)
+            if scheduler.isAwaited(.turn) { stepWalks() }
+            if usesOtherNodes || node.cluster.keyspaces.generation != 0 { stepRemote() }
             if node.clientEvents.hasEvents(for: index) {
                 deliverClientEvents()
                 executeReady()
             }
             ringForListeners()
-            if !pushed.isEmpty { schedulePushed() }
-            if limits.clientBytesMax > 0 { ClientEviction.flush(self) } else { flushScheduled() }
+            if !scheduler.pushed.isEmpty { schedulePushed() }
+            if limits.clientBytesMax > 0 { flushAndEvict() } else { flushScheduled() }
             shared.peers.notifier.notifyIfAsleep(node.backlog)
-            if awaitingSync.isEmpty { shared.log?.notifyIfAsleep(node.backlog) } else { syncForReplies() }
-            if !closing.isEmpty { finishClosing() }
+            if scheduler.awaitingSync.isEmpty { shared.log?.notifyIfAsleep(node.backlog) } else { syncForReplies() }
+            if !scheduler.closing.isEmpty { finishClosing() }
             if !dueHandshakes.isEmpty { shakeHands() }
             if !logins.isEmpty { closeExcessLogins() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
             if upkeep.isBehind { upkeep.runSlice(&executor) }
             ringForListeners()
-            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, strong.isIdle,
-                spread.isIdle
-            {
-                return
+            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, isRemoteIdle {
+                return announceEndOfForwarding()
             }
         }
     }
@@ -174,7 +172,7 @@ final class EventLoop {
     /// disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds
-        if awaitingSync.isEmpty || !syncsBeforeReply || pause == 0 || node.diskGate != nil {
+        if scheduler.awaitingSync.isEmpty || !syncsBeforeReply || pause == 0 || node.diskGate != nil {
             return poller.wait(timeoutMilliseconds: pause)
         }
         shared.mailboxes[index].wakeUp.wait(timeoutMilliseconds: min(pause, Self.disregardMillisecondsMax))
@@ -191,13 +189,11 @@ final class EventLoop {
 
     /// The poll timeout: zero while there is work, which the tick may have left; else until the next tick or deadline.
     private var waitMilliseconds: Int {
-        let hasWork =
-            !ready.isEmpty || !rested.isEmpty || !unread.isEmpty || !unsent.isEmpty || !walking.isEmpty && !walksWait
-            || upkeep.isBehind || !pushed.isEmpty || !dueHandshakes.isEmpty || node.clientEvents.hasEvents(for: index)
-        if hasWork { return 0 }
-        let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds, blocked.nextDeadlineMilliseconds)
-        let remote = min(strong.nextDeadlineMilliseconds, spread.nextDeadlineMilliseconds(now: steadyMilliseconds))
-        return max(Int(min(next, remote) - steadyMilliseconds), 0)
+        if scheduler.hasWork || upkeep.isBehind || !dueHandshakes.isEmpty || node.clientEvents.hasEvents(for: index) {
+            return 0
+        }
+        let next = min(upkeep.nextTickMilliseconds, scheduler.nextDeadlineMilliseconds)
+        return max(Int((usesOtherNodes ? min(next, nextRemoteMilliseconds) : next) - steadyMilliseconds), 0)
     }
 
     @inline(__always)
@@ -206,68 +202,63 @@ final class EventLoop {
         let context = executor.context
         context.pointee.nowMilliseconds = now
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
-        steadyMilliseconds = SystemClock.monotonicMilliseconds
+        scheduler.nowMilliseconds = SystemClock.monotonicMilliseconds
     }
 
     @inline(__always)
     private func take(_ event: PollEvent) {
-        if event.token >= Acceptor.firstToken {
+        if event.token >= DirectLinkTable.firstToken {
+            if event.token < Acceptor.firstToken { return links.note(event) }
             if event.token == Self.mailboxToken { return readMailbox() }
             return acceptor.accept(event.token, poller) { adopt($0, $1) }
         }
         guard let slot = connections.slot(of: event.token), let connection = connections[slot] else { return }
         if event.isClosed {
             connection.pointee.peerHasClosed = true
-            abandonWait(slot, connection)
+            abandonWait(connection)
         }
         if connection.pointee.handshake != nil { return dueHandshakes.append(connection.session.pointee.place) }
-        if event.isReadable { receive(slot, connection) }
-        if event.isWritable, connection.output.pointee.hasOutput { schedule(slot, connection) }
+        if event.isReadable { receive(connection) }
+        if event.isWritable, connection.output.pointee.hasOutput { scheduler.schedule(connection) }
     }
 
-    @inline(__always)
-    func schedule(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        if connection.pointee.isScheduled { return }
-        connection.pointee.isScheduled = true
-        scheduled.append(slot)
-    }
-
-    @inline(__always)
-    func makeReady(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        if connection.pointee.isReady { return }
-        connection.pointee.isReady = true
-        ready.append(slot)
+    /// Continues the connections whose work did not fit into an earlier turn.
+    private func continueLeftovers() {
+        let (drained, unread, unsent) = scheduler.takeLeftovers()
+        for connection in drained.compactMap({ connections[$0] }) {
+            remote.resume(connection.session.pointee.id, now: steadyMilliseconds)
+            scheduler.makeReady(connection)
+        }
+        for connection in unread.compactMap({ connections[$0] }) where connection.pointee.mayHaveInput {
+            receive(connection)
+        }
+        for connection in unsent.compactMap({ connections[$0] }) { scheduler.schedule(connection) }
     }
 
     /// Executes the complete requests on every ready connection.
     @inline(__always)
     func executeReady() {
-        var position = 0
-        while position < ready.count {
-            let slot = ready[position]
-            position += 1
-            guard let connection = connections[slot] else { continue }
+        scheduler.takeReady { slot in
+            guard let connection = connections[slot] else { return }
             connection.pointee.isReady = false
             if connection.pointee.isAwaitingSync {
                 connection.pointee.runsOnceSent = true
             } else {
-                execute(slot, connection)
+                execute(connection)
             }
         }
-        ready.removeAll(keepingCapacity: true)
     }
 
     @inline(__always)
-    func execute(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func execute(_ connection: UnsafeMutablePointer<Connection>) {
         let framesBefore = executor.context.pointee.framesWritten
         if connection.pointee.clientProtocol == nil {
-            batch.execute(slot, connection, self)
-            if connection.session.pointee.strong.openKeyspace != nil { strong.send(slot, connection, self) }
-            if connection.session.pointee.spread.isBatchOpen { spread.send(slot, connection, self) }
-        } else {
-            connection.pointee.clientProtocol?.serve(slot, connection, on: self)
+            batch.execute(connection, self)
+            if remote.isBatchOpen { sendBatch(of: connection) }
+        } else if let work = connection.pointee.clientProtocol?.work {
+            execute(work, connection)
         }
-        connection.pointee.quorum?.endRun(connection, self)
+        connection.pointee.quorum?.endRun()
         noteSpending(connection)
         // One of the commands may have set the fsync policy to `always`.
         if let log = shared.log { syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed) }
@@ -278,10 +269,17 @@ final class EventLoop {
         if connection.output.pointee.hasOutput || connection.pointee.closesAfterReply
             || connection.pointee.hasEnded
         {
-            schedule(slot, connection)
+            scheduler.schedule(connection)
         }
         if connection.pointee.isInLoginPool { logins.update(connection) }
         connection.pointee.countMemory(on: node)
+    }
+
+    func attach(_ connection: UnsafeMutablePointer<Connection>) {
+        connections.insert(connection)
+        connection.session.pointee.place = ClientAddress(
+            loop: index, slot: connection.slot, client: connection.session.pointee.id)
+        limitReplies(of: connection)
     }
 
     func adopt(_ descriptor: Int32, _ client: UInt64, as user: User? = nil) {
@@ -298,67 +296,55 @@ final class EventLoop {
         if let user { session.logIn(as: user, on: node) }
         session.address = Array(address.utf8)
         session.localAddress = localAddress
-        let slot = connections.insert(
-            Connection(
+        let connection = UnsafeMutablePointer(
+            allocating: Connection(
                 descriptor: descriptor, session: session, address: address,
                 localAddress: localAddress,
                 nowMilliseconds: steadyMilliseconds))
-        let place = ClientAddress(loop: index, slot: slot, client: client)
-        connections[slot]?.session.pointee.place = place
-        if let connection = connections[slot] { limitReplies(of: connection) }
-        if isSentinel, let connection = connections[slot] {
+        attach(connection)
+        let place = connection.session.pointee.place
+        if isSentinel {
             connection.pointee.sentinel = SentinelClient(node, connection)
         }
         let speaksHTTP = isOn(limits.httpPort)
-        if speaksHTTP, let connection = connections[slot] {
+        if speaksHTTP {
             connection.pointee.speak(
                 HTTPProtocol(connection.session, shared, servesCommands: limits.servesHTTPCommands))
             timedClients.append(place)
         }
         let speaksGRPC = isOn(limits.grpcPort)
-        if speaksGRPC, let connection = connections[slot] {
-            connection.pointee.speak(GRPCConnection(slot, connection, on: self))
+        if speaksGRPC {
+            connection.pointee.speak(GRPCConnection(connection, shared: shared, scheduler: scheduler))
             timedClients.append(place)
         }
         if speaksHTTP && limits.encryptsHTTP || speaksGRPC && limits.encryptsGRPC
             || isSentinel && limits.encryptsSentinel || isOn(limits.tlsPort)
         {
-            connections[slot]?.pointee.handshake = .awaitsFirstBytes
+            connection.pointee.handshake = .awaitsFirstBytes
         }
-        if let connection = connections[slot] { logins.add(connection) }
+        logins.add(connection)
         node.listeners.tracking.addresses.withLock { $0[client] = place }
         counters.clients.store(connections.socketCount, ordering: .relaxed)
         do {
-            try poller.add(descriptor, token: ConnectionTable.token(slot: slot, client: client))
+            try poller.add(descriptor, token: ConnectionTable.token(slot: place.slot, client: client))
         } catch {
-            close(slot)
+            close(place.slot)
         }
     }
 
     /// Closes a connection, and removes its watches and its entries in the loop's lists.
     func close(_ slot: Int) {
         guard let connection = connections[slot] else { return }
+        if let client = connection.pointee.hosted { hosted.noteClosed(client) }
         connection.pointee.clientProtocol?.close()
         if connection.pointee.isInLoginPool { logins.remove(connection) }
-        stopListening(slot, connection)
-        if case .blocked(let waiter) = connection.pointee.suspension { withdraw(waiter) }
-        strong.forget(connection, self)
-        spread.forget(connection)
+        stopListening(connection)
+        if case .keys(let waiter) = connection.pointee.suspension { withdraw(waiter) }
         let client = connection.session.pointee.id
+        remote.forget(client, now: steadyMilliseconds)
         node.listeners.tracking.addresses.withLock { $0[client] = nil }
         node.memory.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)
-        if connection.pointee.isSuspended {
-            forgetWaiting(connection)
-            walking.removeAll { $0 == slot }
-            suspended.removeAll { $0 == slot }
-        }
-        rested.removeAll { $0 == slot }
-        unread.removeAll { $0 == slot }
-        unsent.removeAll { $0 == slot }
-        ready.removeAll { $0 == slot }
-        scheduled.removeAll { $0 == slot }
-        awaitingSync.removeAll { $0 == slot }
-        counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
+        scheduler.remove(connection)
         if connection.pointee.hasSocket {
             poller.remove(connection.pointee.descriptor)
             shared.clientCount.subtract(1, ordering: .relaxed)

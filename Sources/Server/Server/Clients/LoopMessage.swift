@@ -35,8 +35,9 @@ enum LoopMessage: Sendable {
     case scriptEnded(ScriptJob)
     /// Replies, routes and answers of the strong keyspaces.
     case strong([ConsensusEvent])
-    /// Requests, replies and links of spread data.
-    case forwarded([ConsensusEvent])
+    /// A link for forwarded commands, and the nodes with which such links may exist.
+    case link(DirectLink)
+    case peers(DirectPeers)
     /// For the first loop, which keeps their catalog.
     case keyspaces(KeyspaceRequest, PendingReply)
     /// Serve what has arrived, send the pending replies, then stop.

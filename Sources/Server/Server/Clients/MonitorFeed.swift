@@ -4,11 +4,10 @@ import A2Commands
 import A2NodeState
 import A2OS
 import A2RESP
+import A2Remote
 import Synchronization
 
 struct MonitorFeed {
-    typealias ScriptCalls = [(database: Int, words: [[UInt8]])]
-
     private let shared: ProcessState
     /// The monitors among this loop's connections.
     private(set) var slots: [Int] = []
@@ -45,10 +44,10 @@ struct MonitorFeed {
         feed(command, arguments: arguments, connection: connection, calls: &calls)
     }
 
-    /// For a script that has run at the owner of a strong keyspace. Its own line was sent when it left this node.
-    func publish(scriptCalls: [[[UInt8]]], database: Int) {
+    /// For a script that has run elsewhere. Its own line was sent when it left this node.
+    func publish(scriptCalls: ScriptCalls) {
         if scriptCalls.isEmpty { return }
-        let lines = scriptCalls.flatMap { monitorLine($0, database, "lua") }
+        let lines = scriptCalls.flatMap { monitorLine($0.words, $0.database, "lua") }
         for mailbox in shared.mailboxes { mailbox.post(.monitorLine(lines)) }
     }
 

@@ -34,7 +34,10 @@ final class QuorumClient {
         case replicating
     }
 
-    private let place: ClientAddress
+    private let connection: UnsafeMutablePointer<Connection>
+    private let scheduler: Scheduler
+    private let shared: ProcessState
+    private var timeoutMilliseconds: Int64 = 0
     private var stage = Stage.idle
     /// The latest catch-up, and the `Connection.commandCount` after the last command that it serves.
     private var caughtUp = QuorumOutcome(isReached: false)
@@ -49,65 +52,64 @@ final class QuorumClient {
     private var markBytes = 0
     private var commandStartBytes = 0
 
-    private init(_ place: ClientAddress) { self.place = place }
+    init(_ connection: UnsafeMutablePointer<Connection>, scheduler: Scheduler, shared: ProcessState) {
+        self.connection = connection
+        self.scheduler = scheduler
+        self.shared = shared
+    }
 
     var isAboutToAsk: Bool { if case .aboutToAsk = stage { true } else { false } }
-    var isReplicating: Bool { if case .replicating = stage { true } else { false } }
 
     // MARK: Before a command
 
     /// Returns nil if the command has to wait and be routed again.
     @inline(never)
-    static func follow(
+    func follow(
         _ route: Route, command: Command.Reference?, arguments: Arguments,
-        connection: UnsafeMutablePointer<Connection>, loop: EventLoop
+        timeoutMilliseconds: Int64
     ) -> Route? {
+        self.timeoutMilliseconds = timeoutMilliseconds
         var scope: QuorumScope?
         switch (route, command) {
         case (.reject, _), (.queue, _): return route
         case (.run, let command?):
             if command.pointee.reach == .multi { return route }
             scope = QuorumScope(
-                command, arguments, connection.session.pointee, isSpread: loop.node.cluster.holdings.isSpread)
+                command, arguments, connection.session.pointee, isSpread: shared.node.cluster.holdings.isSpread)
         default: break
         }
-        if let client = connection.pointee.quorum, !client.writes.isEmpty {
-            guard let scope, let command, client.isServed(scope, connection), mayFollowWrites(command, arguments, loop)
+        if !writes.isEmpty {
+            guard let scope, let command, isServed(scope), mayFollowWrites(command, arguments)
             else {
-                client.awaitCopies(connection, loop)
+                awaitCopies()
                 return nil
             }
         }
         guard let scope else { return route }
-        let client = connection.pointee.quorum ?? QuorumClient(connection.session.pointee.place)
-        connection.pointee.quorum = client
-        return client.admit(scope, connection, loop)
+        return admit(scope)
     }
 
     /// The earlier replies must not wait for a command that may take long, or may leave for a strong keyspace.
-    private static func mayFollowWrites(_ command: Command.Reference, _ arguments: Arguments, _ loop: EventLoop) -> Bool
-    {
+    private func mayFollowWrites(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
         let flags = command.pointee.flags
         if flags.contains(.walks) || command.pointee.reach == .migrate { return false }
         if CommandReach.mayBlock(command, arguments) { return false }
-        return flags.isDisjoint(with: [.runsScript, .runsTransaction]) || loop.node.cluster.keyspaces.generation == 0
+        return flags.isDisjoint(with: [.runsScript, .runsTransaction]) || shared.node.cluster.keyspaces.generation == 0
     }
 
-    private func isServed(_ scope: QuorumScope, _ connection: UnsafeMutablePointer<Connection>) -> Bool {
+    private func isServed(_ scope: QuorumScope) -> Bool {
         connection.pointee.commandCount < lastCommand && caughtUp.covers(scope)
     }
 
-    private func admit(_ scope: QuorumScope, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop)
-        -> Route?
-    {
+    private func admit(_ scope: QuorumScope) -> Route? {
         switch stage {
         case .refused: return .reject(.noQuorumOfCopies)
         case .admitted(scope): break
-        case _ where isServed(scope, connection): stage = .admitted(scope)
+        case _ where isServed(scope): stage = .admitted(scope)
         default:
             stage = .aboutToAsk(scope, upcoming: PartitionSet())
             lastCommand = connection.pointee.commandCount + 1
-            loop.suspend(place.slot, connection, .quorum)
+            scheduler.suspend(connection, for: .quorum(hasWritten: false))
             return nil
         }
         commandStartBytes = connection.reply.pointee.outputBytes
@@ -124,10 +126,7 @@ final class QuorumClient {
     // MARK: After a command
 
     /// Call after every command of the client. `start` is where its reply begins.
-    func finishCommand(
-        _ route: Route, since start: ReplyWriter.Mark, isAnswered: Bool, _ connection: UnsafeMutablePointer<Connection>,
-        _ loop: EventLoop
-    ) {
+    func finishCommand(_ route: Route, since start: ReplyWriter.Mark, isAnswered: Bool) {
         // The commands after a wait have to see what has happened meanwhile.
         if connection.pointee.isSuspended { lastCommand = 0 }
         var write: Write?
@@ -142,22 +141,22 @@ final class QuorumClient {
             write = Write(partitions: scope.partitions, isAnswered: isAnswered, start: commandStartBytes - markBytes)
         }
         stage = write == nil && writes.isEmpty ? .idle : .running(write)
-        resume(connection, loop)
+        resume()
         // A blocked client gets its push messages meanwhile, and has written only if it is served.
-        if case .blocked = connection.pointee.suspension { mark = nil }
+        if case .keys = connection.pointee.suspension { mark = nil }
     }
 
     /// Call whenever a suspension of the client has ended. This may suspend the client again.
-    func resume(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+    func resume() {
         guard case .running(let write) = stage else { return }
         let isLast = connection.pointee.commandCount >= lastCommand
-        if isLast, !keepReplies(of: connection) || connection.pointee.isSuspended { return }
+        if isLast, !keepReplies() || connection.pointee.isSuspended { return }
         stage = .idle
         if var write {
             write.end = reply.count + connection.reply.pointee.outputBytes - markBytes
             writes.append(write)
         }
-        if isLast { awaitCopies(connection, loop) }
+        if isLast { awaitCopies() }
     }
 
     /// Call before the reply of a blocked command is written.
@@ -166,18 +165,18 @@ final class QuorumClient {
     }
 
     /// Call when the loop turns to another client, before any output is sent.
-    func endRun(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+    func endRun() {
         switch stage {
         case .aboutToAsk(let scope, let upcoming):
             stage = .catchingUp(scope)
-            submit(.catchUp(upcoming: upcoming), scope, loop)
-        case .idle where !writes.isEmpty: awaitCopies(connection, loop)
+            submit(.catchUp(upcoming: upcoming), scope)
+        case .idle where !writes.isEmpty: awaitCopies()
         default: break
         }
     }
 
     /// Takes the replies out of the client's output. False if there are none, or the client is being disconnected.
-    private func keepReplies(of connection: UnsafeMutablePointer<Connection>) -> Bool {
+    private func keepReplies() -> Bool {
         let writer = connection.reply
         guard let start = mark.take(), !writer.pointee.hasOverflowed else {
             stage = .idle
@@ -186,46 +185,45 @@ final class QuorumClient {
             return false
         }
         reply += writer.pointee.take(from: start)
-        if writer.pointee.hasOverflowed { return keepReplies(of: connection) }
+        if writer.pointee.hasOverflowed { return keepReplies() }
         mark = writer.pointee.mark
         markBytes = writer.pointee.outputBytes
         if connection.pointee.unwantedReplies != nil { connection.pointee.unwantedReplies = mark }
         return true
     }
 
-    private func awaitCopies(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
-        guard keepReplies(of: connection) else { return connection.pointee.abort() }
+    private func awaitCopies() {
+        guard keepReplies() else { return connection.pointee.abort() }
         assert(!connection.pointee.isSuspended, "a client waits for its writes and for something else")
         stage = .replicating
         mark = nil
         connection.pointee.unwantedReplies = nil
-        loop.suspend(place.slot, connection, .quorum)
+        scheduler.suspend(connection, for: .quorum(hasWritten: true))
         let written = writes.reduce(PartitionSet()) { $0.union($1.partitions) }
-        submit(.replicate(position: loop.node.backlog.end), QuorumScope(written, writes: true), loop)
+        submit(.replicate(position: shared.node.backlog.end), QuorumScope(written, writes: true))
     }
 
     // MARK: The peer thread
 
-    private func submit(_ goal: QuorumRequest.Goal, _ scope: QuorumScope, _ loop: EventLoop) {
-        let request = QuorumRequest(goal, scope, timeoutMilliseconds: loop.limits.quorumTimeoutMilliseconds)
-        loop.shared.peers.mailbox.post(.quorum(request, place))
+    private func submit(_ goal: QuorumRequest.Goal, _ scope: QuorumScope) {
+        let request = QuorumRequest(goal, scope, timeoutMilliseconds: timeoutMilliseconds)
+        shared.peers.mailbox.post(.quorum(request, connection.session.pointee.place))
     }
 
-    func take(_ outcome: QuorumOutcome, _ loop: EventLoop) {
-        guard let connection = loop.connections[place], case .quorum = connection.pointee.suspension else { return }
+    /// The loop resumes the client after this.
+    func take(_ outcome: QuorumOutcome) {
         if case .catchingUp(let scope) = stage {
             stage = outcome.isReached ? .admitted(scope) : .refused
             caughtUp = outcome
         } else {
-            releaseReplies(after: outcome, to: connection)
+            releaseReplies(after: outcome)
             stage = .idle
             writes = []
             reply = []
         }
-        loop.resume(place.slot, connection)
     }
 
-    private func releaseReplies(after outcome: QuorumOutcome, to connection: UnsafeMutablePointer<Connection>) {
+    private func releaseReplies(after outcome: QuorumOutcome) {
         guard !reply.isEmpty else { return }
         let writer = connection.reply
         reply.withView { kept in
@@ -235,7 +233,7 @@ final class QuorumClient {
                 writer.pointee.append(encoded: kept.slice(next, write.start - next))
                 let formerEnd = writer.pointee.outputBytes + write.end - write.start
                 CommandError.unconfirmedByCopies.text.withView { writer.pointee.error($0) }
-                (connection.pointee.clientProtocol as? HostedClient)?.session.noteReplacedReply(endingAt: formerEnd)
+                connection.pointee.hosted?.session.noteReplacedReply(endingAt: formerEnd)
                 next = write.end
             }
             writer.pointee.append(encoded: kept.dropFirst(next))

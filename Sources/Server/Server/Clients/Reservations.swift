@@ -42,7 +42,7 @@ struct Reservations {
 
 /// Broadcasts one holder's reservations to the loops.
 final class PartitionReserver: Sendable {
-    private let holder: Reservations.Holder
+    let holder: Reservations.Holder
     private let wakeUp: WakeUp
     /// Messages that loops have not acknowledged.
     private let awaited = Atomic<Int>(0)
@@ -63,13 +63,9 @@ final class PartitionReserver: Sendable {
         }
     }
 
-    /// The loop calls this for each message.
-    func deliver(_ partitions: PartitionSet?, to loop: EventLoop) {
-        loop.reservations.note(partitions, by: holder, on: loop.node, nowMilliseconds: loop.steadyMilliseconds)
-        loop.executor.keepOut(of: loop.reservations.partitions)
+    /// Each loop calls this once it keeps out of the partitions.
+    func acknowledge() {
         awaited.subtract(1, ordering: .releasing)
         wakeUp.signal()
-        loop.walksWait = false
-        loop.resumePaused()
     }
 }

@@ -9,12 +9,9 @@ import A2NodeState
 import A2RESP
 import Synchronization
 
-final class CallRunner: ClientProtocol {
-    /// Always empty.
-    let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
-    private let slot: Int
-    /// Nil once the loop has closed the client.
-    private var client: UnsafeMutablePointer<Connection>?
+final class CallRunner: SocketlessClient, ClientProtocol {
+    private let scheduler: Scheduler
+    private let node: Node
     /// Nil once either is closed. A weak reference would slow every count of the owner's references.
     private var owner: GRPCConnection?
     /// Nil while it is idle, or finishes the command of a cancelled call.
@@ -30,53 +27,41 @@ final class CallRunner: ClientProtocol {
     private var isRetired = false
     private(set) var hasEnded = false
 
-    init(for owner: GRPCConnection, like connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+    init(
+        for owner: GRPCConnection, like model: UnsafeMutablePointer<Connection>, shared: ProcessState,
+        scheduler: Scheduler
+    ) {
         self.owner = owner
-        output.initialize(to: ReplyWriter(capacity: 16))
-        let id = loop.shared.nextClient.add(1, ordering: .relaxed).oldValue
-        var session = Session(id: id, isAuthenticated: false)
-        session.address = connection.session.pointee.address
-        session.localAddress = connection.session.pointee.localAddress
-        session.isEncrypted = connection.session.pointee.isEncrypted
-        session.libraryName = Array("grpc".utf8)
-        slot = loop.connections.insert(
-            Connection(
-                descriptor: Connection.noSocket, session: session, address: connection.pointee.address,
-                localAddress: connection.pointee.localAddress, nowMilliseconds: loop.steadyMilliseconds))
-        guard let client = loop.connections[slot] else { preconditionFailure("a new client is gone") }
-        self.client = client
-        client.session.pointee.place = ClientAddress(loop: loop.index, slot: slot, client: id)
-        client.pointee.speak(self)
-        loop.limitReplies(of: client)
+        self.scheduler = scheduler
+        node = shared.node
+        super.init(
+            libraryName: "grpc", address: model.pointee.address, localAddress: model.pointee.localAddress,
+            shared: shared, nowMilliseconds: scheduler.nowMilliseconds)
+        connection.session.pointee.isEncrypted = model.session.pointee.isEncrypted
+        connection.pointee.speak(self)
     }
 
-    deinit {
-        output.deinitialize(count: 1)
-        output.deallocate()
-    }
+    private var client: UnsafeMutablePointer<Connection>? { isClosed ? nil : connection }
 
     // MARK: For the owner
-
-    /// False once it has been killed, its user deleted, or its reply refused.
-    var isOpen: Bool { client?.pointee.closesAfterReply == false }
 
     var user: User? { client?.session.pointee.user }
 
     /// The runner's commands have ended, and their replies can be taken.
     var hasReplies: Bool { repliesAwaited == 0 && !hasOverflowed && client != nil }
 
-    func start(_ commands: CommandQueue, as user: User, readMode: ReadMode, on loop: EventLoop) {
+    func start(_ commands: CommandQueue, as user: User, readMode: ReadMode, execute: GRPCConnection.Execute) {
         guard let client else { return }
         assert(repliesAwaited == 0 && !client.pointee.isSuspended, "a runner is started twice")
         if client.session.pointee.user !== user || !client.session.pointee.isAuthenticated {
-            client.session.pointee.logIn(as: user, on: loop.node)
+            client.session.pointee.logIn(as: user, on: node)
         }
         client.session.pointee.strong.readMode = readMode
-        client.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
+        client.pointee.lastActiveMilliseconds = scheduler.nowMilliseconds
         self.commands = commands
         repliesAwaited = commands.count
         isStarting = true
-        loop.execute(slot, client)
+        execute(client)
         isStarting = false
     }
 
@@ -101,31 +86,27 @@ final class CallRunner: ClientProtocol {
 
     /// The client is closed, which drops the commands that have not run. One that is under way ends first, so that
     /// cancelling calls cannot pile up work.
-    func retire(on loop: EventLoop) {
+    func retire() {
         call = nil
         commands = CommandQueue()
         replies = []
         guard let client else { return }
-        if case .paused = client.pointee.suspension { return loop.disconnect(slot, client) }
-        if owner != nil, client.pointee.isSuspended { isRetired = true } else { loop.disconnect(slot, client) }
+        if case .admission = client.pointee.suspension { return scheduler.closeAfterReply(client) }
+        if owner != nil, client.pointee.isSuspended { isRetired = true } else { scheduler.closeAfterReply(client) }
     }
 
     /// The owner is being closed, so the client is closed at once.
-    func abandon(on loop: EventLoop) {
+    func abandon() {
         owner = nil
-        retire(on: loop)
+        retire()
     }
 
     // MARK: For the loop
 
-    var inputBytesMax: Int { 0 }
     var memoryBytes: Int { collector.memoryBytes }
     var loginState: LoginState { owner?.loginState ?? .awaited }
 
-    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
-        loop.executeDecoded(self, slot, connection)
-        if !isStarting, let call { owner?.wake(call) }
-    }
+    func endRun() { if !isStarting, let call { owner?.wake(call) } }
 
     func decode(_ input: inout ByteBuffer) -> CommandQueue { commands }
 
@@ -145,10 +126,8 @@ final class CallRunner: ClientProtocol {
         return !hasOverflowed
     }
 
-    func hasTimedOut(at nowMilliseconds: Int64) -> Bool { false }
-
-    func close() {
-        client = nil
+    override func close() {
+        super.close()
         owner.take()?.noteClosed(self)
         call = nil
     }

@@ -10,10 +10,14 @@ import A2Options
 import A2RESP
 
 final class GRPCConnection: ProtocolDriver {
+    /// Runs the commands of a runner until they have ended, or one waits.
+    typealias Execute = (UnsafeMutablePointer<Connection>) -> Void
+
     let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
-    /// The cycle ends when the loop drops the connection.
-    private let loop: EventLoop
-    private let slot: Int
+    private let shared: ProcessState
+    private let node: Node
+    private let scheduler: Scheduler
+    private var limits = ConnectionLimits()
     private let connection: UnsafeMutablePointer<Connection>
     private let context: CallContext
     private let staleReadMode: ReadMode
@@ -42,17 +46,18 @@ final class GRPCConnection: ProtocolDriver {
     /// With this much held back by flow control, no call starts. One stalled stream does not reach it.
     private var backlogBytesMax: Int { hasAuthenticated ? 16 << 20 : 64 << 10 }
 
-    init(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
-        self.loop = loop
-        self.slot = slot
+    init(_ connection: UnsafeMutablePointer<Connection>, shared: ProcessState, scheduler: Scheduler) {
+        self.shared = shared
+        self.scheduler = scheduler
+        node = shared.node
         self.connection = connection
-        let settings = loop.node.settings
+        let settings = node.settings
         staleReadMode = ["local": .local, "nearest": .nearest][settings.text(.grpcRead)] ?? .consistent
         context = CallContext(nodeName: settings.nodeName) { Gateway.isSelfContained($0) }
         anonymousState = connection.session.pointee.isAuthenticated ? .complete : .awaited
         output.initialize(to: ReplyWriter(capacity: 256))
         // From here on only a client certificate authenticates the connection itself.
-        connection.session.pointee.logIn(as: loop.node.users.observer, on: loop.node)
+        connection.session.pointee.logIn(as: node.users.observer, on: node)
         session.accept = { [unowned self] in GRPCCall(self) }
     }
 
@@ -70,10 +75,13 @@ final class GRPCConnection: ProtocolDriver {
     }
 
     var loginState: LoginState {
-        hasAuthenticated || connection.session.pointee.user !== loop.node.users.observer ? .complete : anonymousState
+        hasAuthenticated || connection.session.pointee.user !== node.users.observer ? .complete : anonymousState
     }
 
-    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+    var work: ProtocolWork { .calls(self) }
+
+    func serve(limits: ConnectionLimits, isStopping: Bool, execute: Execute) {
+        self.limits = limits
         guard !connection.pointee.closesAfterReply else { return }
         while output.pointee.buffer.count < outputBytesMax, !session.hasEnded {
             let input = connection.pointee.query.view
@@ -81,20 +89,20 @@ final class GRPCConnection: ProtocolDriver {
                 session.receive(input.slice(0, min(input.count, Self.sliceBytes)))
                 connection.pointee.query.consume(min(input.count, Self.sliceBytes))
             }
-            advanceDueCalls()
+            advanceDueCalls(execute)
             session.send(into: &output.pointee.buffer, bytesMax: outputBytesMax)
             if exchange(&mayResume, with: false), !waiting.isEmpty {
                 for call in exchange(&waiting, with: []) { markDue(call) }
             }
             if due.isEmpty, connection.pointee.query.isEmpty { break }
         }
-        if loop.isStopping {
+        if isStopping {
             session.goAway()
             session.send(into: &output.pointee.buffer, bytesMax: Self.responseBytesMax)
         }
         if session.hasEnded { connection.pointee.closesAfterReply = true }
         connection.pointee.isBackpressured = output.pointee.buffer.count >= outputBytesMax
-        if connection.pointee.mayHaveInput { loop.unread.append(slot) }
+        scheduler.continueReading(connection)
     }
 
     /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner and spare streams.
@@ -106,7 +114,7 @@ final class GRPCConnection: ProtocolDriver {
             }
             if call.deadlineMilliseconds <= nowMilliseconds {
                 expire(call)
-                loop.makeReady(slot, connection)
+                scheduler.makeReady(connection)
             } else if case .awaitsStart(_, let start) = call.stage, start <= nowMilliseconds,
                 let plan = call.plan, plan.delayMilliseconds > 0
             {
@@ -118,7 +126,7 @@ final class GRPCConnection: ProtocolDriver {
             // The server holds a health check or the check of a password, which is not the client's delay.
             anonymousState.notePublicService(atMilliseconds: nowMilliseconds)
         }
-        if idleRunners.count > 1 { idleRunners.removeFirst().retire(on: loop) }
+        if idleRunners.count > 1 { idleRunners.removeFirst().retire() }
         session.releaseSpareStreams()
     }
 
@@ -127,7 +135,7 @@ final class GRPCConnection: ProtocolDriver {
     }
 
     func close() {
-        for runner in exchange(&runners, with: []) { runner.abandon(on: loop) }
+        for runner in exchange(&runners, with: []) { runner.abandon() }
     }
 
     // MARK: Events of calls and runners
@@ -138,7 +146,9 @@ final class GRPCConnection: ProtocolDriver {
             return session.refuse(call, httpStatus: status)
         }
         do { call.stage = .awaitsRequest(try call.head.resolve()) } catch { return finish(call, error) }
-        if let timeout = call.head.timeoutMilliseconds { call.deadlineMilliseconds = loop.steadyMilliseconds + timeout }
+        if let timeout = call.head.timeoutMilliseconds {
+            call.deadlineMilliseconds = scheduler.nowMilliseconds + timeout
+        }
         noteInput(of: call)
     }
 
@@ -148,7 +158,7 @@ final class GRPCConnection: ProtocolDriver {
             return finish(call, CallStatus(.resourceExhausted, "too much data before authentication"))
         }
         let isLarge = memory.requestBytes > Connection.uncountedBytes
-        if memory.requestBytes > loop.limits.queryBufferBytesMax || isLarge && !loop.node.memory.hasRoomForArguments {
+        if memory.requestBytes > limits.queryBufferBytesMax || isLarge && !node.memory.hasRoomForArguments {
             return finish(call, CallStatus(.resourceExhausted, "the requests of this connection need too much memory"))
         }
         markDue(call)
@@ -161,7 +171,7 @@ final class GRPCConnection: ProtocolDriver {
     /// For events outside `serve`.
     func wake(_ call: GRPCCall) {
         markDue(call)
-        loop.makeReady(slot, connection)
+        scheduler.makeReady(connection)
     }
 
     func noteDrained(_ call: GRPCCall) {
@@ -180,7 +190,7 @@ final class GRPCConnection: ProtocolDriver {
         runners.removeAll { $0 === runner }
         idleRunners.removeAll { $0 === runner }
         mayResume = true
-        if let call = runner.call { wake(call) } else if !waiting.isEmpty { loop.makeReady(slot, connection) }
+        if let call = runner.call { wake(call) } else if !waiting.isEmpty { scheduler.makeReady(connection) }
     }
 
     private func count(_ call: GRPCCall) {
@@ -206,7 +216,7 @@ final class GRPCConnection: ProtocolDriver {
     private func stop(_ call: GRPCCall) {
         if let runner = call.runner.take() {
             if case .runs = call.stage {} else { logins.endCheck(of: nil, user: nil) }
-            runner.retire(on: loop)
+            runner.retire()
             mayResume = true
         }
         if !waiting.isEmpty { waiting.removeAll { $0 === call } }
@@ -215,45 +225,46 @@ final class GRPCConnection: ProtocolDriver {
 
     // MARK: Advancing calls
 
-    private func advanceDueCalls() {
+    private func advanceDueCalls(_ execute: Execute) {
         var position = 0
         while position < due.count {
             let call = due[position]
             position += 1
             call.isDue = false
-            do { while try step(call) {} } catch { finish(call, error) }
+            do { while try step(call, execute) {} } catch { finish(call, error) }
         }
         due.removeAll(keepingCapacity: true)
     }
 
     /// Returns whether the call can continue at once.
-    private func step(_ call: GRPCCall) throws(CallStatus) -> Bool {
+    private func step(_ call: GRPCCall, _ execute: Execute) throws(CallStatus) -> Bool {
         if let runner = call.runner { return try collect(call, runner) }
         guard let method = call.method else { return false }
-        guard call.deadlineMilliseconds > loop.steadyMilliseconds else {
+        guard call.deadlineMilliseconds > scheduler.nowMilliseconds else {
             expire(call)
             return false
         }
-        guard let user = method.isPublic ? loop.node.users.observer : try authenticate(call) else {
+        guard let user = method.isPublic ? node.users.observer : try authenticate(call, execute) else {
             return call.runner != nil
         }
         if case .awaitsRequest = call.stage { try readRequest(of: call, method) }
         // A stream's next step waits until the client has taken the last one.
-        guard case .awaitsStart(_, let start) = call.stage, start <= loop.steadyMilliseconds, call.outgoing.isEmpty,
+        guard case .awaitsStart(_, let start) = call.stage, start <= scheduler.nowMilliseconds, call.outgoing.isEmpty,
             let plan = call.plan
         else { return false }
         guard memory.responseBytes < backlogBytesMax, let runner = idleRunner() else { return wait(call) }
-        if method.isPublic { anonymousState.notePublicService(atMilliseconds: loop.steadyMilliseconds) }
+        if method.isPublic { anonymousState.notePublicService(atMilliseconds: scheduler.nowMilliseconds) }
         call.stage = .runs(method)
-        runner.start(plan.commands, as: user, readMode: plan.allowsStaleReads ? staleReadMode : .consistent, on: loop)
+        runner.start(
+            plan.commands, as: user, readMode: plan.allowsStaleReads ? staleReadMode : .consistent, execute: execute)
         if runner.hasReplies { return try respond(to: call, method, plan, from: runner) }
         assign(runner, to: call)
         return true
     }
 
     /// Nil while its password is being checked, or waits for that.
-    private func authenticate(_ call: GRPCCall) throws(CallStatus) -> User? {
-        let users = loop.node.users
+    private func authenticate(_ call: GRPCCall, _ execute: Execute) throws(CallStatus) -> User? {
+        let users = node.users
         var certified: [UInt8]? {
             connection.session.pointee.user === users.observer ? nil : connection.session.pointee.user.name
         }
@@ -266,7 +277,7 @@ final class GRPCConnection: ProtocolDriver {
             if !logins.isChecking, let runner = idleRunner() {
                 assign(runner, to: call)
                 logins.beginCheck()
-                runner.start(CommandQueue([command]), as: users.observer, readMode: .consistent, on: loop)
+                runner.start(CommandQueue([command]), as: users.observer, readMode: .consistent, execute: execute)
             } else {
                 wait(call)
             }
@@ -279,7 +290,7 @@ final class GRPCConnection: ProtocolDriver {
             if call.hasInputEnded { finish(call, .ok) }
             return
         }
-        let bytesMax = loop.limits.bulkBytesMax
+        let bytesMax = limits.bulkBytesMax
         if call.requestBytes > bytesMax, plan.commands.hasWord(longerThan: bytesMax) {
             throw CallStatus(.resourceExhausted, "an argument exceeds proto-max-bulk-len")
         }
@@ -314,7 +325,7 @@ final class GRPCConnection: ProtocolDriver {
         try checkResponse(of: call)
         if let next {
             call.plan = next
-            call.stage = .awaitsStart(method, atMilliseconds: loop.steadyMilliseconds + next.delayMilliseconds)
+            call.stage = .awaitsStart(method, atMilliseconds: scheduler.nowMilliseconds + next.delayMilliseconds)
         } else if method.shape == .streamsBoth {
             call.stage = .awaitsRequest(method)
             call.plan = nil
@@ -330,7 +341,7 @@ final class GRPCConnection: ProtocolDriver {
     /// Calls that waited may all end at once, whatever the backlog. A small response is never dropped.
     private func checkResponse(of call: GRPCCall) throws(CallStatus) {
         guard call.outgoing.count > Connection.uncountedBytes else { return }
-        let hardBytes = loop.limits.output.normal.hardBytes
+        let hardBytes = limits.output.normal.hardBytes
         let limit = min(hardBytes > 0 ? hardBytes : .max, Self.responseBytesMax)
         guard memory.responseBytes + call.outgoing.count > limit else { return }
         call.outgoing.removeAll()
@@ -352,7 +363,7 @@ final class GRPCConnection: ProtocolDriver {
             idleRunners.removeLast()
         }
         guard runners.count < HTTP2Session.streamsMax else { return nil }
-        let runner = CallRunner(for: self, like: connection, on: loop)
+        let runner = CallRunner(for: self, like: connection, shared: shared, scheduler: scheduler)
         runners.append(runner)
         idleRunners.append(runner)
         return runner

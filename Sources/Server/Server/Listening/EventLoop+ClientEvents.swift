@@ -9,12 +9,13 @@ import A2RESP
 import A2Remote
 
 extension EventLoop {
-    /// A send takes about 4 µs. The loop sends to this many listeners, and then serves its other clients again.
-    private static var pushesPerTurnMax: Int { 256 }
-
     private struct Broadcast: Hashable {
         let client: ClientAddress
         let prefix: [UInt8]
+
+        func precedes(_ other: Broadcast) -> Bool {
+            prefix == other.prefix ? client.slot < other.client.slot : prefix.lexicographicallyPrecedes(other.prefix)
+        }
     }
 
     /// Call only between two commands.
@@ -35,19 +36,18 @@ extension EventLoop {
             // Otherwise the key's tick retries.
             case .look(let key, let partitions): if takesWrites { executor.look(at: key, with: partitions) }
             case .message(let publication): deliver(publication)
-            case .invalidate(let client, let key, let prefix?):
-                if let access = connections[client]?.session.pointee.access, !key.withView(access.mayRead(key:)) {
-                    continue
-                }
+            case .invalidate(let client, let key, let prefix?, let isStrong):
+                guard let connection = connections[client], hearsLocalWrite(connection, to: key, isStrong: isStrong)
+                else { continue }
                 broadcasts[Broadcast(client: client, prefix: prefix), default: []].insert(key)
-            case .invalidate(let client, let key, nil):
+            case .invalidate(let client, let key, nil, _):
                 if connections[client]?.session.pointee.tracking?.mode != .broadcast { invalidate([key], for: client) }
             case .invalidateAll:
                 for case let connection? in connections.slots { invalidate(nil, for: connection.session.pointee.place) }
             case .redirected(let client, let keys): sendInvalidation(keys, to: client, isRedirected: true)
             }
         }
-        for (broadcast, keys) in broadcasts.sorted(by: { $0.key.prefix.lexicographicallyPrecedes($1.key.prefix) }) {
+        for (broadcast, keys) in broadcasts.sorted(by: { $0.key.precedes($1.key) }) {
             invalidate(keys.sorted { $0.lexicographicallyPrecedes($1) }, for: broadcast.client)
         }
         if events.count > ClientEvents.crowdedCount { for mailbox in shared.mailboxes { mailbox.post(.resumePaused) } }
@@ -55,11 +55,24 @@ extension EventLoop {
 
     // MARK: invalidations
 
+    /// BCAST reports a write to spread data from the key's home, and one to a strong key from the client's node.
+    private func hearsLocalWrite(_ connection: UnsafeMutablePointer<Connection>, to key: [UInt8], isStrong: Bool)
+        -> Bool
+    {
+        if connection.session.pointee.spread.isHosted { return !isStrong }
+        return isStrong || connection.session.pointee.spread.readsAtAnyHolder || homes.isRead(key, on: .loopback)
+    }
+
     /// Nil means all keys.
     func invalidate(_ keys: [[UInt8]]?, for client: ClientAddress) {
         guard let connection = connections[client], let tracking = connection.session.pointee.tracking else { return }
-        if let hosted = connection.pointee.clientProtocol as? HostedClient {
-            return spread.post(.invalidate(keys), to: hosted.key)
+        if let client = connection.pointee.hosted {
+            return hosted.invalidate(keys, for: client, isCongested: links.isCongested(client.key.link))
+        }
+        var keys = keys
+        if tracking.mode == .broadcast, let access = connection.session.pointee.access {
+            keys?.removeAll { !$0.withView(access.mayRead(key:)) }
+            if keys?.isEmpty == true { return }
         }
         guard let redirect = tracking.redirect else { return sendInvalidation(keys, to: client, isRedirected: false) }
         if let target = node.listeners.tracking.addresses.withLock({ $0[redirect] }) {
@@ -102,26 +115,24 @@ extension EventLoop {
         } else {
             write(&connection.reply.pointee)
             if syncsBeforeReply, node.diskGate == nil { connection.pointee.replyPosition = node.backlog.end }
-            if !exchange(&connection.pointee.hasPushes, with: true) { pushed.append(slot) }
+            scheduler.notePush(to: connection)
         }
-        checkPushes(slot, connection)
+        checkPushes(connection)
     }
 
     /// Call when the reply that delayed them is complete or sent.
-    func sendDeferredPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func sendDeferredPushes(_ connection: UnsafeMutablePointer<Connection>) {
         guard !connection.pointee.deferredPushes.isEmpty, !connection.pointee.defersPushes else { return }
         let bytes = exchange(&connection.pointee.deferredPushes, with: [])
-        push(to: slot) { $0.buffer.append(bytes) }
+        push(to: connection.slot) { $0.buffer.append(bytes) }
     }
 
     func schedulePushed() {
-        let count = min(pushed.count, Self.pushesPerTurnMax)
-        for slot in pushed[..<count] {
-            guard let connection = connections[slot] else { continue }
+        scheduler.takePushed { slot in
+            guard let connection = connections[slot] else { return }
             connection.pointee.hasPushes = false
             connection.pointee.countMemory(on: node)
-            schedule(slot, connection)
+            scheduler.schedule(connection)
         }
-        pushed.removeFirst(count)
     }
 }

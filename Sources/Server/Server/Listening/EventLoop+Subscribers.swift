@@ -48,7 +48,7 @@ struct Subscribers {
         self.loopIndex = loopIndex
     }
 
-    mutating func apply(_ request: SubscriptionRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    mutating func apply(_ request: SubscriptionRequest, _ connection: UnsafeMutablePointer<Connection>) {
         func confirm(_ name: [UInt8]?) {
             connection.reply.pointee.push(3)
             connection.reply.pointee.bulk(request.word)
@@ -61,14 +61,12 @@ struct Subscribers {
         }
         if names.isEmpty { confirm(nil) }
         for name in names {
-            set(Topic(request.kind, name), listens: request.begins, slot, connection)
+            set(Topic(request.kind, name), listens: request.begins, connection)
             confirm(name)
         }
     }
 
-    private mutating func set(
-        _ topic: Topic, listens: Bool, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
-    ) {
+    private mutating func set(_ topic: Topic, listens: Bool, _ connection: UnsafeMutablePointer<Connection>) {
         let isChange =
             listens
             ? connection.pointee.subscriptions[topic.kind].insert(topic.name).inserted
@@ -76,7 +74,11 @@ struct Subscribers {
         guard isChange else { return }
         connection.pointee.subscriptions.bytes += (listens ? 1 : -1) * (topic.name.count + Session.registrationBytes)
         func update(_ slots: inout [Topic: Set<Int>]) {
-            if listens { slots[topic, default: []].insert(slot) } else { slots[topic]?.remove(slot) }
+            if listens {
+                slots[topic, default: []].insert(connection.slot)
+            } else {
+                slots[topic]?.remove(connection.slot)
+            }
             if slots[topic]?.isEmpty == true { slots[topic] = nil }
         }
         if topic.kind == .pattern { update(&patterns) } else { update(&channels) }
@@ -85,10 +87,10 @@ struct Subscribers {
         connection.session.pointee.refreshNeedsSlowPath()
     }
 
-    mutating func removeAll(of slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    mutating func removeAll(of connection: UnsafeMutablePointer<Connection>) {
         for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
             for name in connection.pointee.subscriptions[kind] {
-                set(Topic(kind, name), listens: false, slot, connection)
+                set(Topic(kind, name), listens: false, connection)
             }
         }
     }
@@ -99,12 +101,12 @@ extension EventLoop {
     private static var sharedPayloadBytesMin: Int { 4096 }
 
     /// For RESET, and when a connection closes.
-    func stopListening(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func stopListening(_ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
         executor.unwatch(session)
-        subscribers.removeAll(of: slot, connection)
+        subscribers.removeAll(of: connection)
         if session.pointee.tracking != nil { node.listeners.tracking.set(nil, of: session) }
-        monitors.remove(slot, session)
+        monitors.remove(connection.slot, session)
     }
 
     func deliver(_ publication: Publication) {

@@ -9,8 +9,6 @@ import Synchronization
 
 enum PeerThreadMessage: Sendable {
     case request(PeerRequest, reply: PendingReply? = nil)
-    /// A2.RELAY, and the client that waits for the peer's answer.
-    case relay(node: UInt8, RelayRequest, PendingReply)
     case quorum(QuorumRequest, ClientAddress)
     /// The resolved addresses for a link that is being dialled.
     case resolved(link: Int, [SocketAddress], failure: String?)

@@ -21,8 +21,6 @@ protocol PeerMachine: ~Copyable {
     mutating func receive(link: Int, _ bytes: inout ByteBuffer, _ now: Moment)
     mutating func closed(link: Int, reason: String, _ now: Moment)
     mutating func request(_ request: PeerRequest, _ now: Moment)
-    /// A2.RELAY. `deliver` is called exactly once, with the reply for the client.
-    func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void)
     /// `deliver` is called exactly once, with whether the request's goal was reached in time.
     func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void)
     /// Runs timers and produces output. Returns the monotonic deadline for the next call. It is called earlier when an
@@ -47,16 +45,13 @@ protocol PeerMachine: ~Copyable {
     var hasAllOwnWrites: Bool { get }
     /// After the request `handOver`: whether the request `goodbye` may follow.
     func hasHandedOver(_ now: Moment) -> Bool
-    /// News from the thread that uses the direct links.
+    /// News from a thread that uses direct links.
     func take(_ notice: DirectLinkNotice, _ now: Moment)
     /// The artificial receive delay of a link, set by A2.LINK DELAY.
     func deliveryDelayMilliseconds(link: Int) -> Int
 }
 
 extension PeerMachine where Self: ~Copyable {
-    func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void) {
-        deliver(Array("-ERR this node has no peers\r\n".utf8))
-    }
     func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
         deliver(QuorumOutcome(isReached: false))
     }

@@ -1,4 +1,6 @@
-/// The peer thread's state for one link: its socket, its input, and its life-cycle state.
+/// The connection of a link between two nodes: its socket, its TLS session, its input, and its life-cycle state.
+///
+/// The peer thread opens all of them, and passes that of a `DirectLink` on to another thread.
 import A2Base
 import A2OS
 import A2PeerWire
@@ -36,6 +38,8 @@ final class PeerSocket {
     /// The socket may have more than was read, and room for more than was written.
     var mayHaveInput = false
     var hasRoom = false
+    /// The poller has reported the end of the stream, so a short read does not mean that the socket is drained.
+    private var isEnding = false
     /// Accepted and not yet authenticated: one of `UnauthenticatedLinks`.
     var isUnauthenticated = false
     /// Not read until its output has shrunk.
@@ -46,6 +50,8 @@ final class PeerSocket {
     var delayed = DelayedBytes()
 
     static let inputBytesKept = 64 * 1024
+    /// The most bytes that one link may receive, and send, in one turn.
+    static let turnBytesMax = 1 << 20
 
     init(link: Int, descriptor: Int32, state: State, address: String) {
         self.link = link
@@ -59,6 +65,70 @@ final class PeerSocket {
     func closeDescriptor() {
         if descriptor >= 0 { Socket.close(descriptor) }
         descriptor = -1
+        isEnding = false
+    }
+
+    func note(_ event: PollEvent) {
+        if event.isReadable { mayHaveInput = true }
+        if event.isWritable { hasRoom = true }
+        if event.isClosed { isEnding = true }
+    }
+
+    /// Appends to `input`, after the delay of A2.LINK. Returns the number of bytes appended.
+    func receive(delayMilliseconds: Int, nowMilliseconds: Int64) -> Int {
+        let before = input.count
+        if wantsReading, delayMilliseconds == 0, delayed.isEmpty {
+            read(into: &input)
+        } else if wantsReading {
+            var bytes = ByteBuffer(capacity: Self.inputBytesKept)
+            read(into: &bytes)
+            if !bytes.isEmpty {
+                delayed.append(bytes.view, dueMilliseconds: nowMilliseconds + Int64(delayMilliseconds))
+            }
+        }
+        if !delayed.isEmpty { delayed.take(into: &input, nowMilliseconds: nowMilliseconds) }
+        return input.count - before
+    }
+
+    private func read(into buffer: inout ByteBuffer) {
+        var total = 0
+        while mayHaveInput, total < Self.turnBytesMax {
+            buffer.reserve(Self.inputBytesKept)
+            let wanted = min(buffer.writableCount, Self.turnBytesMax - total)
+            let got =
+                tls?.receive(into: buffer.writable, count: wanted)
+                ?? Socket.receive(descriptor, into: buffer.writable, count: wanted)
+            mayHaveInput = got == wanted || got > 0 && (isEnding || tls?.failure != nil)
+            guard got > 0 else {
+                if got != Errno.wouldBlock { endReason = reason(got, "receive") }
+                return
+            }
+            buffer.commit(got)
+            total += got
+        }
+    }
+
+    /// Consumes the bytes that the socket takes, and returns their number.
+    func send(_ output: inout ByteBuffer) -> Int {
+        var total = 0
+        while hasRoom, !output.isEmpty, total < Self.turnBytesMax {
+            let sent = tls?.send(output.view) ?? Socket.send(descriptor, output.view)
+            hasRoom = sent > 0
+            if sent > 0 {
+                output.consume(sent)
+                total += sent
+            } else if sent != Errno.wouldBlock {
+                endReason = endReason ?? reason(sent, "send")
+                // Earlier input must still be read; it may hold the reason for a refusal.
+                mayHaveInput = true
+            }
+        }
+        return total
+    }
+
+    private func reason(_ result: Int, _ operation: String) -> String {
+        tls?.failure
+            ?? (result == 0 ? "closed by the peer" : SystemError(operation: operation, errno: Int32(-result)).reason)
     }
 
     var isOpen: Bool {
@@ -117,8 +187,8 @@ struct DelayedBytes {
         count += bytes.count
     }
 
-    /// Moves what is due to `buffer`. Returns whether anything was.
-    mutating func take(into buffer: inout ByteBuffer, nowMilliseconds: Int64) -> Bool {
+    /// Moves what is due to `buffer`.
+    mutating func take(into buffer: inout ByteBuffer, nowMilliseconds: Int64) {
         var taken = 0
         while taken < waiting.count, waiting[taken].dueMilliseconds <= nowMilliseconds {
             buffer.append(waiting[taken].bytes)
@@ -126,6 +196,5 @@ struct DelayedBytes {
             taken += 1
         }
         waiting.removeFirst(taken)
-        return taken > 0
     }
 }

@@ -8,9 +8,6 @@ import A2TLS
 import Synchronization
 
 extension PeerThread where Machine: ~Copyable {
-    /// The most bytes that one link may receive, and send, in one turn.
-    private static var turnBytesMax: Int { 1 << 20 }
-    private static var receiveBytesMin: Int { 64 * 1024 }
     /// A link that has sent this much at once may have more to send.
     private static var bulkBytesMin: Int { 64 * 1024 }
     private static var outputBytesKept: Int { 256 * 1024 }
@@ -35,23 +32,10 @@ extension PeerThread where Machine: ~Copyable {
             shakeHands(socket)
             socket.mayHaveInput = socket.handshake == nil
         }
-        let delay = Int64(machine.deliveryDelayMilliseconds(link: socket.link))
-        if socket.mayHaveInput, !socket.isPaused {
-            socket.mayHaveInput = false
-            // Read directly into the input buffer only if nothing is delayed.
-            if delay == 0, socket.delayed.isEmpty {
-                let before = socket.input.count
-                read(socket, into: &socket.input)
-                if socket.input.count > before { deliver(socket) }
-            } else {
-                var bytes = ByteBuffer(capacity: Self.receiveBytesMin)
-                read(socket, into: &bytes)
-                if !bytes.isEmpty {
-                    socket.delayed.append(bytes.view, dueMilliseconds: now.monotonicMilliseconds + delay)
-                }
-            }
-        }
-        if socket.delayed.take(into: &socket.input, nowMilliseconds: now.monotonicMilliseconds) { deliver(socket) }
+        let delay = machine.deliveryDelayMilliseconds(link: socket.link)
+        let count = socket.receive(delayMilliseconds: delay, nowMilliseconds: now.monotonicMilliseconds)
+        control.inputBytes.add(UInt64(count), ordering: .relaxed)
+        if count > 0 { deliver(socket) }
         if let reason = socket.endReason, socket.delayed.isEmpty, socket.isOpen { finish(socket, reason) }
     }
 
@@ -65,29 +49,6 @@ extension PeerThread where Machine: ~Copyable {
         needsTurn = true
     }
 
-    private func read(_ socket: PeerSocket, into buffer: inout ByteBuffer) {
-        var total = 0
-        while total < Self.turnBytesMax {
-            buffer.reserve(Self.receiveBytesMin)
-            let wanted = min(buffer.writableCount, Self.turnBytesMax - total)
-            let got =
-                socket.tls?.receive(into: buffer.writable, count: wanted)
-                ?? Socket.receive(socket.descriptor, into: buffer.writable, count: wanted)
-            if got <= 0 {
-                if got != Errno.wouldBlock { socket.endReason = socket.tls?.failure ?? Self.reason(got, "receive") }
-                break
-            }
-            buffer.commit(got)
-            total += got
-        }
-        if total >= Self.turnBytesMax { socket.mayHaveInput = true }
-        control.inputBytes.add(UInt64(total), ordering: .relaxed)
-    }
-
-    private static func reason(_ result: Int, _ operation: String) -> String {
-        result == 0 ? "closed by the peer" : SystemError(operation: operation, errno: Int32(-result)).reason
-    }
-
     private func updatePause(_ socket: PeerSocket) {
         let waiting = machine.waitingByteCount(link: socket.link)
         let bound = socket.isPaused ? options.bufferBytes / 2 : options.bufferBytes
@@ -98,9 +59,8 @@ extension PeerThread where Machine: ~Copyable {
 
     /// Drops what arrives until the other end has closed too.
     private func discardInput(_ socket: PeerSocket) {
-        socket.mayHaveInput = false
-        var buffer = ByteBuffer(capacity: Self.receiveBytesMin)
-        read(socket, into: &buffer)
+        _ = socket.receive(delayMilliseconds: 0, nowMilliseconds: .max)
+        socket.input.removeAll()
         if socket.endReason != nil { forget(socket) }
     }
 
@@ -123,33 +83,18 @@ extension PeerThread where Machine: ~Copyable {
         guard socket.hasRoom, socket.handshake != .underWay, let output = machine.output(link: socket.link),
             !output.pointee.isEmpty
         else { return }
-        var total = 0
-        while !output.pointee.isEmpty, total < Self.turnBytesMax {
-            let sent = socket.tls?.send(output.pointee.view) ?? Socket.send(socket.descriptor, output.pointee.view)
-            if sent <= 0 {
-                if sent == Errno.wouldBlock { socket.hasRoom = false } else { broken(socket, sent) }
-                break
+        let total = socket.send(&output.pointee)
+        if socket.endReason != nil, !socket.hasRoom {
+            needsTurn = true
+            if case .closing(_, let reason) = socket.state {
+                socket.state = .closing(untilMilliseconds: now.monotonicMilliseconds, reason: reason)
             }
-            output.pointee.consume(sent)
-            total += sent
         }
         control.outputBytes.add(UInt64(total), ordering: .relaxed)
         machine.noteSent(link: socket.link, byteCount: total, now)
         // The machine may have paused for lack of room, or the socket can take the remainder at once.
         if total >= Self.bulkBytesMin, socket.hasRoom { needsTurn = true }
         if socket.isLink, output.pointee.isEmpty { output.pointee.shrink(to: Self.outputBytesKept) }
-    }
-
-    private func broken(_ socket: PeerSocket, _ result: Int) {
-        socket.hasRoom = false
-        // Earlier input must still be read; it may hold the reason for a refusal.
-        if socket.isOpen {
-            socket.endReason = socket.endReason ?? Self.reason(result, "send")
-            socket.mayHaveInput = true
-            needsTurn = true
-        } else if case .closing(_, let reason) = socket.state {
-            socket.state = .closing(untilMilliseconds: now.monotonicMilliseconds, reason: reason)
-        }
     }
 
     // MARK: Closing

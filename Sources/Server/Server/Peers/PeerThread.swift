@@ -11,6 +11,7 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2OS
+import A2PeerWire
 import A2Replication
 import A2TLS
 import Synchronization
@@ -172,9 +173,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             return accept(listeners[Int(event.token - Self.listenerTokenFirst)])
         }
         guard let socket = sockets[Int(event.token)] else { return }
-        if socket.isDialling { return concludeConnecting(socket) }
-        if event.isReadable { socket.mayHaveInput = true }
-        if event.isWritable { socket.hasRoom = true }
+        socket.note(event)
+        if socket.isDialling { concludeConnecting(socket) }
     }
 
     private func readMailbox() {
@@ -183,8 +183,6 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             case .request(let request, let reply):
                 machine.request(request, now)
                 if let reply { requestReplies.append(reply) }
-            case .relay(let node, let request, let pending):
-                machine.relay(to: node, request) { pending.mailbox.post(.reply(pending, bytes: $0, closes: false)) }
             case .quorum(let request, let client):
                 let mailbox = shared.mailboxes[client.loop]
                 machine.submit(request, now) { mailbox.post(.quorum(client, $0)) }
@@ -225,7 +223,9 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .keepHome: shared.log?.keepHome()
                 case .syncLog: shared.log?.mailbox.post(.sync)
                 case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()
-                case .direct(.peers(let peers)): shared.voting.mailbox.post(.peers(peers))
+                case .direct(.peers(let peers)):
+                    shared.voting.mailbox.post(.peers(peers))
+                    for mailbox in shared.mailboxes { mailbox.post(.peers(peers)) }
                 case .direct(.handOver(let link)): handOver(link)
                 case .log(let severity, let text): log(severity, text)
                 }
@@ -237,11 +237,14 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         guard let socket = sockets[link.end.link], socket.isOpen else {
             return machine.take(.closed(link: link.end.link), now)
         }
-        let descriptor = exchange(&socket.descriptor, with: -1)
-        poller.remove(descriptor)
+        poller.remove(socket.descriptor)
         control.linkCount.subtract(1, ordering: .relaxed)
-        forget(socket)
-        shared.voting.adopt(DirectSocket(link, descriptor: descriptor, tls: socket.tls.take()))
+        sockets[socket.link] = nil
+        if socket.isUnauthenticated { unauthenticated.remove(socket.link, from: socket.address) }
+        guard case .commands(let loop) = link.purpose else { return shared.voting.adopt(DirectLink(link, socket)) }
+        // The offset spreads the links of nodes that have few loops.
+        let index = link.isDialler ? loop : (loop + Int(link.end.node)) % shared.mailboxes.count
+        shared.mailboxes[index].post(.link(DirectLink(link, socket)))
     }
 
     private func readLog(_ link: Int, _ read: LogRead) {

@@ -6,13 +6,17 @@ struct DescriptorBudget {
     let reserved: Int
     /// Requested in addition and not available to clients: for peer links, log files and snapshots. The log cannot
     /// continue without a descriptor for its next file.
-    private static let spare = 1024 + 64
+    private let spare: Int
 
-    init(loopCount: Int) { reserved = 32 + 2 * loopCount }
+    init(loopCount: Int) {
+        reserved = 32 + 2 * loopCount
+        // Each loop may have a link to and from every other node.
+        spare = 1024 + 64 + 2 * 255 * loopCount
+    }
 
     /// Raises the limit as far as `clients` need and the system allows; returns how many of them fit and the limit.
     func fit(_ clients: Int) -> (clients: Int, limit: Int) {
-        let answer = ProcessFacts.raiseDescriptorLimit(to: clients + reserved + Self.spare)
+        let answer = ProcessFacts.raiseDescriptorLimit(to: clients + reserved + spare)
         // Assume the usual limit if the real one is unknown.
         let limit = answer < 0 ? 1024 : answer
         return (min(clients, limit - reserved), limit)

@@ -49,7 +49,6 @@ extension Runtime {
                 shared.loopsRunning.load(ordering: .acquiring) == 0 || now >= until
             {
                 drain?.handOverMilliseconds = now
-                if shared.loopsRunning.load(ordering: .acquiring) == 0 { shared.announceEndOfForwarding() }
                 shared.peers.mailbox.post(.end)
             }
             guard let drain else { continue }

@@ -165,7 +165,7 @@ final class Runtime {
         shared.log?.hasAllOwnWrites.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         shared.node.quotas.roster = QuotaRoster(
             alone: shared.node.replica.node, isAdmitted: !hasPeers && recovered.meters == .known)
-        shared.voting.setListener { [shared] in shared.runner.distribute(shared.distributeForwarded($0), shared) }
+        shared.voting.setListener { [shared] in shared.runner.distribute($0, shared) }
         try startLog()
         try startLoops()
         threads.append(
@@ -247,12 +247,14 @@ final class Runtime {
                 try Thread.start(name: "a2-loop-\(index)", stackBytes: ScriptThread.stackBytes) {
                     do {
                         // Created on its own thread, the only one that ever uses it.
-                        try EventLoop(index: index, shared: shared, pump: pump, listeners: listeners).run()
+                        let loop = try EventLoop(index: index, shared: shared, pump: pump, listeners: listeners)
+                        loop.run()
+                        shared.loopsRunning.subtract(1, ordering: .releasing)
+                        shared.stop.wakeUp.signal()
+                        loop.serveLinksUntilExit()
                     } catch {
                         preconditionFailure("loop \(index) could not start: \(error)")
                     }
-                    shared.loopsRunning.subtract(1, ordering: .releasing)
-                    shared.stop.wakeUp.signal()
                 })
         }
     }

@@ -1,187 +1,133 @@
-/// A client of another node, as a connection of this loop that has no socket. It is admitted, limited and suspended as
-/// any.
+/// The clients of other nodes, as connections of this loop, and the messages for their origins.
 import A2Base
-import A2Commands
 import A2Consensus
 import A2Execution
-import A2Keyspace
 import A2NodeState
 import A2RESP
 import A2Remote
-import Synchronization
 
-final class HostedClient: ProtocolDriver {
+final class HostedClient: SocketlessClient, ProtocolDriver {
     /// Identifies the client in the cluster.
     struct Key: Hashable {
         let link: LinkEnd
-        let loop: Int
         let id: UInt64
     }
 
-    private struct Host: CommandHost {
-        let slot: Int
-        let connection: UnsafeMutablePointer<Connection>
-        let loop: EventLoop
-
-        var isSuspended: Bool { connection.pointee.isSuspended }
-        var served: PartitionSet { loop.spread.wasLoading ? PartitionSet() : loop.spread.routes.served }
-
-        func run(_ command: Command.Reference?, _ arguments: Arguments) -> Bool {
-            if let command, command.pointee.hasSingleKey, !command.pointee.isContainer {
-                let key = arguments[command.pointee.firstKey]
-                let partition = Slots.partition(of: key)
-                let hash = loop.node.partitions[partition].pointee.hash(of: key)
-                if loop.spread.runPlainly(
-                    command, arguments: arguments, partition: partition, hash: hash, slot: slot, connection: connection,
-                    loop: loop)
-                {
-                    return true
-                }
-            }
-            return loop.runSlowPath(command, arguments: arguments, slot: slot, connection: connection)
-        }
-
-        func unwatch() { loop.executor.unwatch(connection.session) }
-        func versions(of partition: Int) -> VersionVector? { loop.spread.versions(of: partition, loop) }
-    }
-
-    private enum Phase {
-        case running(isBlockingAnnounced: Bool)
+    enum Phase {
+        case running
+        /// The origin knows that the command waits.
+        case blocked
+        /// The command must not wait any longer, now or once it begins to.
+        case cancelled
         /// The request has ended, and its replies wait for the disk.
         case awaitingDisk
     }
 
-    /// Always empty.
-    let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
     let key: Key
-    let slot: Int
-    let session: HostedSession
-    private let connection: UnsafeMutablePointer<Connection>
-    private unowned let owner: SpreadClients
-    private var phase = Phase.running(isBlockingAnnounced: false)
-    private var isCancelled = false
+    private let node: Node
+    private(set) lazy var session = HostedSession(connection.session, connection.reply, on: node)
+    var phase = Phase.running
+    /// Not applied yet, because the script thread may have the session.
+    var subscription: (broadcast: BroadcastTracking?, isAwaited: Bool)?
     /// CLIENT KILL has discarded its output, which must not be taken for an overflow.
     var isKilled = false
+    /// The origin has been sent `trackingEnded`, and has not subscribed since.
+    fileprivate var isMuted = false
 
-    init(_ key: Key, address: String, for owner: SpreadClients, on loop: EventLoop) {
+    init(_ key: Key, address: [UInt8], shared: ProcessState, nowMilliseconds: Int64) {
         self.key = key
-        self.owner = owner
-        output.initialize(to: ReplyWriter(capacity: 16))
-        let id = loop.shared.nextClient.add(1, ordering: .relaxed).oldValue
-        var client = Session(id: id, isAuthenticated: true)
-        client.libraryName = Array("a2-forwarded".utf8)
-        slot = loop.connections.insert(
-            Connection(
-                descriptor: Connection.noSocket, session: client, address: address, localAddress: "",
-                nowMilliseconds: loop.steadyMilliseconds))
-        guard let connection = loop.connections[slot] else { preconditionFailure("a new client is gone") }
-        self.connection = connection
-        connection.session.pointee.place = ClientAddress(loop: loop.index, slot: slot, client: id)
-        session = HostedSession(connection.session, connection.reply, on: loop.node)
+        node = shared.node
+        super.init(
+            libraryName: "a2-forwarded", address: String(decoding: address, as: UTF8.self), shared: shared,
+            nowMilliseconds: nowMilliseconds)
+        connection.session.pointee.isAuthenticated = true
+        connection.session.pointee.spread.isHosted = true
+        connection.session.pointee.spread.loopbackClient = isRemote ? nil : key.id
         connection.pointee.speak(self)
-        loop.limitReplies(of: connection)
-    }
-
-    deinit {
-        output.deinitialize(count: 1)
-        output.deallocate()
-    }
-
-    /// False once it has been killed, or has overflowed.
-    var isOpen: Bool { !connection.pointee.closesAfterReply }
-
-    func start(_ request: ForwardedRequest, on loop: EventLoop) {
-        phase = .running(isBlockingAnnounced: false)
-        isCancelled = false
-        connection.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
-        // A quorum for a command that the last request did not run is too old for this one.
-        connection.pointee.quorum = nil
-        session.begin(request, Host(slot: slot, connection: connection, loop: loop))
-        loop.makeReady(slot, connection)
-    }
-
-    /// Ends the wait of a blocking command, now or once it begins. The origin learns that the command has not run.
-    func cancel(_ ending: ForwardedReply.Ending = .finished, on loop: EventLoop) {
-        isCancelled = session.hasRequest
-        switch connection.pointee.suspension {
-        case .blocked(let waiter):
-            guard loop.withdraw(waiter) else { return }
-            session.stop(ending)
-        case .peers(let wait): loop.tell(wait, connection)
-        default: return
-        }
-        loop.resume(slot, connection)
-    }
-
-    /// Call in each turn of a loop that is stopping. A request that waits for the disk or a quorum finishes first,
-    /// because closing the connection would make it UNCERTAIN.
-    func drain(on loop: EventLoop) {
-        guard isOpen else { return }
-        let isPaused = if case .paused = connection.pointee.suspension { true } else { false }
-        if session.hasRequest, !isPaused { return cancel(.stopping, on: loop) }
-        connection.pointee.closesAfterReply = true
-        loop.schedule(slot, connection)
     }
 
     var isRemote: Bool { key.link != .loopback }
-    var isBlocked: Bool { if case .blocked = connection.pointee.suspension { true } else { false } }
-
-    // MARK: For the loop
-
-    var inputBytesMax: Int { 0 }
+    var isBlocked: Bool { if case .keys = connection.pointee.suspension { true } else { false } }
+    var work: ProtocolWork { .hosted(self) }
     var memoryBytes: Int { session.memoryBytes }
     var loginState: LoginState { .complete }
+}
 
-    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
-        guard session.hasRequest, isOpen else { return }
-        guard case .running(let isAnnounced) = phase else {
-            if !connection.pointee.isBackpressured { owner.post(.reply(session.finish()), to: key) }
-            return
-        }
-        loop.executor.startTiming()
-        guard session.run(Host(slot: slot, connection: connection, loop: loop)) else {
-            if let quorum = connection.pointee.quorum, quorum.isAboutToAsk {
-                for slot in session.laterSlots {
-                    quorum.expectCommand(in: PartitionSet(Int(slot) / Slots.perPartition))
-                }
-            }
-            return followWait(isAnnounced: isAnnounced, on: loop)
-        }
-        connection.pointee.quorum?.endRun(connection, loop)
-        if connection.pointee.isSuspended { return }
-        if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
-        let needsDisk = loop.executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
-        guard loop.syncsBeforeReply || needsDisk || loop.exceedsLogSpace else {
-            return owner.post(.reply(session.finish()), to: key)
-        }
-        // The loop resumes a backpressured connection once it may send its output.
-        phase = .awaitingDisk
-        connection.pointee.isBackpressured = true
-        loop.schedule(slot, connection)
+final class HostedClients {
+    let restorer: SessionRestorer
+    var handovers = HandoverService()
+    private var clients: [HostedClient.Key: HostedClient] = [:]
+    /// The links over which other nodes send their requests.
+    private var links: [LinkEnd] = []
+    private var hasStopped = false
+    private var messages: [(link: LinkEnd, message: ForwardedMessage)] = []
+
+    init(_ node: Node) { restorer = SessionRestorer(node) }
+
+    /// A client that is removed gets no more messages to its origin.
+    subscript(key: HostedClient.Key) -> HostedClient? {
+        get { clients[key] }
+        set { clients[key] = newValue }
     }
 
-    private func followWait(isAnnounced: Bool, on loop: EventLoop) {
-        if isCancelled { return cancel(on: loop) }
-        guard !isAnnounced else { return }
-        switch connection.pointee.suspension {
-        case .blocked(let waiter): owner.post(HostedSession.blocked(waiter), to: key)
-        case .peers: owner.post(.blocked(timeoutMilliseconds: 0, body: []), to: key)
-        default: return
-        }
-        phase = .running(isBlockingAnnounced: true)
+    var all: [HostedClient] { clients.values.sorted { $0.connection.slot < $1.connection.slot } }
+    var hasMessages: Bool { !messages.isEmpty }
+
+    func takeMessages() -> [(link: LinkEnd, message: ForwardedMessage)] { exchange(&messages, with: []) }
+
+    func post(_ content: ForwardedMessage.Content, to key: HostedClient.Key) {
+        messages.append((key.link, ForwardedMessage(id: key.id, content)))
     }
 
-    func tick(at nowMilliseconds: Int64) {}
-    func hasTimedOut(at nowMilliseconds: Int64) -> Bool { false }
+    func answerHandovers(now: Int64, versions: (Int) -> VersionVector?) {
+        messages += handovers.answers(now: now, versions: versions)
+    }
 
-    func close() {
-        guard owner.remove(self) else { return }
-        if session.hasRequest {
-            let hasOverflowed = connection.reply.pointee.hasOverflowed && !isKilled
+    /// Writes can outpace a link without bound. The origin of a BCAST client then subscribes again once it has caught up.
+    func invalidate(_ keys: [[UInt8]]?, for client: HostedClient, isCongested: Bool) {
+        guard !client.isMuted else { return }
+        client.isMuted = isCongested && client.connection.session.pointee.tracking?.mode == .broadcast
+        post(client.isMuted ? .trackingEnded : .invalidate(keys), to: client.key)
+    }
+
+    func applySubscription(of client: HostedClient) {
+        if case .thread = client.connection.pointee.suspension { return }
+        guard let (broadcast, isAwaited) = client.subscription.take() else { return }
+        client.session.subscribe(broadcast)
+        client.isMuted = false
+        if broadcast != nil { post(isAwaited ? .reply(ForwardedReply(.finished)) : .invalidate(nil), to: client.key) }
+    }
+
+    func noteClosed(_ client: HostedClient) {
+        guard clients[client.key] === client else { return }
+        clients[client.key] = nil
+        if client.session.hasRequest {
+            let hasOverflowed = client.connection.reply.pointee.hasOverflowed && !client.isKilled
             let ending: ForwardedReply.Ending =
-                !session.hasStartedItems ? .finished : hasOverflowed ? .overflowed : .lost
-            owner.post(.reply(ForwardedReply(ending)), to: key)
+                !client.session.hasStartedItems ? .finished : hasOverflowed ? .overflowed : .lost
+            post(.reply(ForwardedReply(ending)), to: client.key)
         }
-        if connection.session.pointee.tracking != nil { owner.post(.invalidate(nil), to: key) }
+        if client.connection.session.pointee.tracking != nil || client.subscription != nil {
+            post(.trackingEnded, to: client.key)
+        }
+    }
+
+    func linkOpened(_ link: LinkEnd) {
+        links.append(link)
+        if hasStopped { messages.append((link, ForwardedMessage(id: 0, .stopped))) }
+    }
+
+    /// Removes and returns the link's clients.
+    func linkClosed(_ link: LinkEnd) -> [HostedClient] {
+        links.removeAll { $0 == link }
+        let lost = all.filter { $0.key.link == link }
+        for client in lost { clients[client.key] = nil }
+        return lost
+    }
+
+    func announceStop() {
+        precondition(clients.isEmpty, "a request may still run")
+        hasStopped = true
+        messages += links.map { ($0, ForwardedMessage(id: 0, .stopped)) }
     }
 }

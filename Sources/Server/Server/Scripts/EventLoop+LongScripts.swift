@@ -7,9 +7,7 @@ import A2NodeState
 import A2RESP
 
 extension EventLoop {
-    func handOver(
-        _ command: Transaction, partitions: PartitionSet, slot: Int, connection: UnsafeMutablePointer<Connection>
-    ) {
+    func handOver(_ command: Transaction, partitions: PartitionSet, connection: UnsafeMutablePointer<Connection>) {
         let job = ScriptJob(
             client: connection.session.pointee.place, command: command, partitions: partitions, node: node,
             awaitsLibraries: executor.takeAwaitsLibraries())
@@ -28,7 +26,7 @@ extension EventLoop {
         swap(&own.pointee, &scratchClient.pointee)
         spread.noteScriptJob(of: job.client, isRunning: true)
         job.scratchClient.reply.pointee.protocolVersion = connection.reply.pointee.protocolVersion
-        suspend(slot, connection, .script)
+        scheduler.suspend(connection, for: .thread)
         shared.scripts.post(job)
     }
 
@@ -49,6 +47,7 @@ extension EventLoop {
         if job.needsDisk { connection.pointee.spendingPosition = node.backlog.end }
         if case .hostList(let requests) = job.effect { connection.pointee.deferredRequests = requests }
         renewUser(connection)
-        resume(job.client.slot, connection)
+        followTracking(of: connection)
+        resume(connection)
     }
 }

@@ -21,18 +21,18 @@ extension EventLoop {
         let end = monotonicMicroseconds + Self.handshakeMicrosecondsPerTurn
         while monotonicMicroseconds < end, let client = dueHandshakes.popLast() {
             guard let connection = connections[client], connection.pointee.handshake != nil else { continue }
-            do throws(TLSFailure) { try advance(client.slot, connection) } catch {
+            do throws(TLSFailure) { try advance(connection) } catch {
                 reportHandshake(error.description, connection)
                 close(client.slot)
             }
         }
     }
 
-    private func advance(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) throws(TLSFailure) {
+    private func advance(_ connection: UnsafeMutablePointer<Connection>) throws(TLSFailure) {
         let socket = connection.pointee.descriptor
         if connection.pointee.handshake == .awaitsFirstBytes {
             // A probe of the port, or a client that has given up.
-            if connection.pointee.peerHasClosed { return close(slot) }
+            if connection.pointee.peerHasClosed { return close(connection.slot) }
             guard let speaksTLS = TLSStream.beginsHandshake(socket) else { return }
             guard speaksTLS else {
                 // A close with unread input resets the connection, and the client may miss the error.
@@ -57,7 +57,7 @@ extension EventLoop {
             logIn(connection, by: certificate)
         }
         logins.update(connection)
-        receive(slot, connection)
+        receive(connection)
     }
 
     /// A client that waits for a handshake on the plain port would wait for ever.

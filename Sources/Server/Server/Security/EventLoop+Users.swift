@@ -6,6 +6,7 @@ import A2Keyspace
 import A2NodeState
 import A2Options
 import A2PeerWire
+import A2Remote
 import A2TLS
 
 extension EventLoop {
@@ -30,47 +31,50 @@ extension EventLoop {
     func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
         let former = session.pointee.user
-        let slot = session.pointee.place.slot
         if former === node.users.observer || former === node.users.replicaReader || session.pointee.spread.isHosted {
             return
         }
         guard let user = node.users[former.name], user.continues(former),
             user.admitsAll || !session.pointee.isOnProbation
-        else { return disconnect(slot, connection) }
+        else { return disconnect(connection) }
         if user === former { return }
         session.pointee.user = user
         guard let access = user.access else { return }
         for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
             for name in connection.pointee.subscriptions[kind]
             where !name.withView({ access.mayHear($0, isPattern: kind == .pattern) }) {
-                return disconnect(slot, connection)
+                return disconnect(connection)
             }
         }
-        if session.pointee.isMonitor, !access.mayMonitor { return disconnect(slot, connection) }
-        if case .strong = connection.pointee.suspension { return strong.checkPermissions(of: connection, self) }
-        if case .forwarded = connection.pointee.suspension { return spread.checkPermissions(of: connection, self) }
-        guard case .blocked(let waiter) = connection.pointee.suspension else { return }
-        waiter.command.forEach { command, arguments in
+        if session.pointee.isMonitor, !access.mayMonitor { return disconnect(connection) }
+        recheckBlockedCommand(of: connection)
+    }
+
+    private func recheckBlockedCommand(of connection: UnsafeMutablePointer<Connection>) {
+        let session = connection.session
+        let waiter: Waiter? = if case .keys(let waiter) = connection.pointee.suspension { waiter } else { nil }
+        (waiter?.command ?? remote.blockingCommand(of: session.pointee.id))?.forEach { command, arguments in
             let route = executor.route(command, arguments, session, from: .blockedClient)
             guard case .reject = route else { return }
-            // An element that another thread has popped for it meanwhile is pushed back.
-            guard withdraw(waiter) else { return disconnect(slot, connection) }
             _ = executor.follow(route, command, arguments, reply: connection.reply, session: session)
-            resume(slot, connection)
+            if let waiter, withdraw(waiter) { return resume(connection) }
+            // An element may have been popped for it meanwhile, which is pushed back once the client has gone.
+            remote.forget(session.pointee.id, now: steadyMilliseconds)
+            scheduler.endSuspension(of: connection)
+            scheduler.closeAfterReply(connection)
         }
     }
 
     /// The client gets the replies to the commands that have run, and nothing more.
-    func disconnect(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        abandonWait(slot, connection)
-        connection.pointee.closesAfterReply = true
-        schedule(slot, connection)
+    func disconnect(_ connection: UnsafeMutablePointer<Connection>) {
+        abandonWait(connection)
+        scheduler.closeAfterReply(connection)
     }
 
     func closeExcessLogins() {
         while let connection = logins.nextInExcess(clientsMax: limits.clientsMax) {
             warnings.noteClosedBeforeLogin(connection, reason: "too many connections or bytes await a login")
-            close(connection.session.pointee.place.slot)
+            close(connection.slot)
         }
     }
 
@@ -82,7 +86,7 @@ extension EventLoop {
             } else if case .awaited = connection.pointee.loginState {
                 warnings.noteClosedBeforeLogin(connection, reason: "login-timeout has passed")
             }
-            closeLater(connection.session.pointee.place.slot)
+            scheduler.closeLater(connection)
         }
         finishClosing()
     }

@@ -6,25 +6,32 @@ import Synchronization
 struct SentinelWatch {
     private var named: SentinelView.Member?
 
-    /// Subscribers get +switch-master. If this node was the named one, its other clients are closed, so that they ask again.
-    static func tick(_ loop: EventLoop) {
+    /// Nil unless another node is named than at the last call.
+    mutating func takeSwitch(on node: Node) -> (from: SentinelView.Member, to: SentinelView.Member)? {
         // Without peers, the named node never changes.
-        guard loop.node.cluster.withLock({ $0.entrance != nil }),
-            let named = SentinelView(loop.node, localAddress: "").named
-        else { return }
-        guard let former = exchange(&loop.sentinels.named, with: named), former.number != named.number else { return }
-        let wasNamed = former.number == loop.node.replica.node
-        for case (let slot, let connection?) in loop.connections.slots.enumerated() {
+        guard node.cluster.withLock({ $0.entrance != nil }), let now = SentinelView(node, localAddress: "").named,
+            let former = exchange(&named, with: now), former.number != now.number
+        else { return nil }
+        return (former, now)
+    }
+}
+
+extension EventLoop {
+    /// Subscribers get +switch-master. If this node was the named one, its other clients are closed, so that they ask again.
+    func announceSentinelSwitch() {
+        guard let (former, named) = sentinels.takeSwitch(on: node) else { return }
+        let wasNamed = former.number == node.replica.node
+        for case (let slot, let connection?) in connections.slots.enumerated() {
             if let client = connection.pointee.sentinel {
-                loop.push(to: slot) { client.writeSwitch(from: former, to: named, &$0) }
+                push(to: slot) { client.writeSwitch(from: former, to: named, &$0) }
             } else if wasNamed, connection.pointee.clientProtocol == nil {
-                loop.disconnect(slot, connection)
+                disconnect(connection)
             }
         }
-        loop.flushScheduled()
-        loop.finishClosing()
-        guard loop.index == 0 else { return }
-        loop.shared.logger.notice(
+        flushScheduled()
+        finishClosing()
+        guard index == 0 else { return }
+        shared.logger.notice(
             "Sentinel clients are now sent to another node",
             ["from": .number(Int(former.number)), "to": .number(Int(named.number))])
     }

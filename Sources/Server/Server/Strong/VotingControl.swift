@@ -1,5 +1,4 @@
-/// The interface of the voting thread and its disk thread to all other threads. Both start with the first
-/// keyspace, or once the data is spread.
+/// The interface of the voting thread and its disk thread to all other threads. Both start with the first keyspace.
 import A2Base
 import A2Consensus
 import A2OS
@@ -10,11 +9,8 @@ import Synchronization
 enum VotingThreadMessage: Sendable {
     case input(ConsensusInput)
     case disk([DiskReply])
-    case link(DirectSocket)
+    case link(DirectLink)
     case peers(DirectPeers)
-    case fail(LinkEnd, reason: String)
-    /// The link's node sends no heartbeats. If this link is silent too, requests should not wait for it any longer.
-    case closeIfSilent(LinkEnd)
 }
 
 enum StrongDiskMessage: Sendable {
@@ -42,8 +38,6 @@ final class VotingControl: Sendable {
     let hasRetired = Atomic<Bool>(false)
     let isDiskRunning = Atomic<Bool>(false)
     let host: Host
-    /// The outputs of the open links. Only the voting thread changes the table.
-    let outputs = Guarded<[LinkEnd: DirectOutput]>([:])
     private let isStarted = Atomic<Bool>(false)
     private let isRetiring = Atomic<Bool>(false)
     private let listenerBox = Guarded<Listener>({ _ in })
@@ -81,25 +75,12 @@ final class VotingControl: Sendable {
         startOnce()
     }
 
-    /// A message is dropped if its link has closed, and never sent on a later one.
-    func forward(_ messages: [(link: LinkEnd, bytes: [UInt8])]) {
-        var links: [LinkEnd] = []
-        for (link, _) in messages where !links.contains(link) { links.append(link) }
-        for link in links {
-            guard let output = outputs.withLock({ $0[link] }) else { continue }
-            let (count, needsVotingThread) = output.send(
-                messages: messages.compactMap { $0.link == link ? $0.bytes : nil })
-            host.peers.outputBytes.add(UInt64(count), ordering: .relaxed)
-            if needsVotingThread { mailbox.wakeUp.signal() }
-        }
-    }
-
-    func adopt(_ socket: DirectSocket) {
-        mailbox.post(.link(socket))
+    func adopt(_ link: DirectLink) {
+        mailbox.post(.link(link))
         startOnce()
     }
 
-    func startOnce() {
+    private func startOnce() {
         guard !isStarted.load(ordering: .relaxed), !isStarted.exchange(true, ordering: .acquiringAndReleasing) else {
             return
         }

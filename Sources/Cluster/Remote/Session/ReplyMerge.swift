@@ -3,7 +3,7 @@ import A2Base
 import A2Commands
 import A2NodeState
 
-enum ReplyMerge {
+enum ReplyMerge: Equatable {
     case single
     /// For each key, the reply whose next element is its value.
     case values(order: [Int])
@@ -12,6 +12,8 @@ enum ReplyMerge {
     case scan
     /// The integer of WAIT, or each integer of WAITAOF.
     case lowest
+    /// One element for each reply, which may be an error.
+    case array
 
     /// A reply of SCAN.
     struct Page {
@@ -84,7 +86,7 @@ enum ReplyMerge {
             let obstacle = errors.first { !$0.raw.starts(with: "-NOTBUSY ".utf8) }
             return output.append(success ?? obstacle ?? errors.first ?? replies[0])
         }
-        if let first = errors.first {
+        if let first = errors.first, self != .array {
             let uncertain = errors.first { $0.raw.starts(with: "-UNCERTAIN ".utf8) }
             guard mayWrite, uncertain == nil, errors.count < replies.count else {
                 return output.append(uncertain ?? first)
@@ -119,6 +121,9 @@ enum ReplyMerge {
                 guard let element = readers[index].element() else { return false }
                 output.append(element)
             }
+        case .array:
+            header("*", replies.count)
+            for reply in replies { output.append(reply) }
         case .sum:
             guard let counts = numbers(after: ":") else { return false }
             header(":", counts.reduce(0, +))

@@ -8,23 +8,18 @@ import A2Commands
 import A2Consensus
 import A2NodeState
 import A2RESP
-import A2Strong
 import Synchronization
 
-/// Runs the commands of a `HostedSession`: an event loop, or the simulator.
-public protocol CommandHost {
-    /// The session's command is under way, or has to wait before it may start.
-    var isSuspended: Bool { get }
-    /// The partitions that take clients.
-    var served: PartitionSet { get }
-    /// False if the command has not started, and has to be offered again.
-    func run(_ command: Command.Reference?, _ arguments: Arguments) -> Bool
-    func unwatch()
-    /// Nil while that would block.
-    func versions(of partition: Int) -> VersionVector?
-}
-
 public final class HostedSession {
+    /// The state of a command that has been offered to the loop.
+    public enum Progress {
+        case finished, suspended
+        /// The command has not started, and has to be offered again.
+        case postponed
+    }
+
+    public typealias Start = (Command.Reference, Arguments) -> Progress
+
     private let node: Node
     private let session: UnsafeMutablePointer<Session>
     private let reply: UnsafeMutablePointer<ReplyWriter>
@@ -37,7 +32,7 @@ public final class HostedSession {
     private var isItemRunning = false
     /// The rest of the request does not run here.
     private var ending: ForwardedReply.Ending?
-    private var rules: [UInt8] = []
+    public var scriptCalls: ScriptCalls = []
     /// See `ForwardedReply.restitution`.
     public var restitution: [[UInt8]] = []
 
@@ -45,89 +40,89 @@ public final class HostedSession {
         self.session = session
         self.reply = reply
         self.node = node
-        session.pointee.spread.isHosted = true
     }
 
+    public var reportsCalls: Bool { request?.context.reportsCalls == true }
     public var hasRequest: Bool { request != nil }
     public var hasStartedItems: Bool { isItemRunning || !replyEnds.isEmpty }
     public var memoryBytes: Int { request?.body.count ?? 0 }
 
     /// The partition of the item that is next or under way.
     public var partition: Int? {
-        guard let request, request.scope == nil, replyEnds.count < request.slots.count else { return nil }
+        guard let request, request.extent == .slots, replyEnds.count < request.slots.count else { return nil }
         return Int(request.slots[replyEnds.count]) / Slots.perPartition
     }
 
     /// The slots of the items after that one.
     public var laterSlots: ArraySlice<UInt16> { request?.slots.dropFirst(replyEnds.count + 1) ?? [] }
 
-    public func begin(_ request: ForwardedRequest, _ host: some CommandHost) {
+    /// `codeVersions` returns those of the stored libraries, or nil while that would block.
+    public func begin(_ request: ForwardedRequest, restorer: SessionRestorer, codeVersions: () -> VersionVector?) {
         precondition(self.request == nil, "a session has two requests")
         self.request = request
         offset = 0
         ending = nil
-        session.pointee.database = request.database
-        session.pointee.isNoTouch = request.isNoTouch
-        session.pointee.address = request.address
-        session.pointee.spread.scope = request.scope
-        reply.pointee.protocolVersion = request.protocolVersion
-        session.pointee.consistency = request.consistency
-        session.pointee.refreshNeedsSlowPath()
-        if request.user != rules {
-            guard let user = request.user.isEmpty ? User.unrestricted : node.users.user(portableRules: request.user)
-            else { return ending = .finished }
-            session.pointee.user = user
-            rules = request.user
-        }
-        if !node.scripts.knows(request.scriptHashes, afterAdding: request.scriptTexts) { ending = .needsScripts }
+        session.pointee.spread.scope = request.extent.scope
+        session.pointee.spread.seesWholeKeyspace = !request.isRelayed
+        guard restorer.restore(request.context, to: session, reply: reply) else { return ending = .finished }
+        if !request.context.loadScripts(on: node) { ending = .needsScripts }
         // The origin asks again, until its FUNCTION LOAD has arrived.
-        if !request.codeVersions.stamps.isEmpty,
-            host.versions(of: StoredCode.partition)?.covers(request.codeVersions) != true
-        {
-            ending = .finished
-        }
+        let needed = request.context.codeVersions
+        if !needed.stamps.isEmpty, codeVersions()?.covers(needed) != true { ending = .finished }
     }
 
-    /// Runs items until one has to wait. Returns whether the request has ended.
-    public func run(_ host: some CommandHost) -> Bool {
+    /// Runs items until one has to wait, and continues after that wait. `served` are the partitions that take clients.
+    /// Returns whether the request has ended.
+    public func run(served: PartitionSet, unwatch: () -> Void, start: Start) -> Bool {
         guard let request else { return false }
         return request.body.withView { bytes in
-            while !host.isSuspended {
+            while true {
                 if exchange(&isItemRunning, with: false) { replyEnds.append(reply.pointee.outputBytes) }
                 guard ending == nil, replyEnds.count < request.slots.count, offset < bytes.count,
                     !reply.pointee.hasOverflowed, reply.pointee.outputBytes <= ForwardedReply.bytesMax,
-                    isServed(request, host.served)
+                    isServed(request, served)
                 else { return true }
                 body.begin(bytes.dropFirst(offset))
-                guard startItem(request, host) else { return ending != nil }
+                let progress = startItem(request, unwatch: unwatch, start: start)
+                if progress == .postponed { return ending != nil }
                 offset += body.bytes.offset
                 isItemRunning = true
+                if progress == .suspended { return false }
             }
-            return false
         }
     }
 
     private func isServed(_ request: ForwardedRequest, _ served: PartitionSet) -> Bool {
-        if let scope = request.scope { return !request.needsScope || scope.isSubset(of: served) }
-        return served.contains(Int(request.slots[replyEnds.count]) / Slots.perPartition)
+        switch request.extent {
+        case .slots: served.contains(Int(request.slots[replyEnds.count]) / Slots.perPartition)
+        case .served(let partitions): partitions.isSubset(of: served)
+        case .written, .wholeNode: true
+        }
     }
 
-    private func startItem(_ request: ForwardedRequest, _ host: some CommandHost) -> Bool {
-        guard let (flags, commandCount) = body.nextItem() else { return true }
+    private func startItem(_ request: ForwardedRequest, unwatch: () -> Void, start: Start) -> Progress {
+        guard let (flags, commandCount) = body.nextItem() else { return .finished }
         session.pointee.spread.confinement = .slot(Int(request.slots[replyEnds.count]))
-        if flags.contains(.isTracked) || session.pointee.tracking != nil { track(flags, request) }
-        if flags.contains(.isTransaction) { return startTransaction(commandCount, flags, host) }
-        var hasStarted = true
+        track(isRead: flags.contains(.isTracked), skipsOwnWrites: request.context.quietClient != 0)
+        if flags.contains(.isTransaction) {
+            // The origin's UNWATCH does not travel.
+            if !flags.contains(.usesWatch) { unwatch() }
+            return startTransaction(commandCount, flags, start: start)
+        }
+        var progress = Progress.finished
         body.withNextCommand { command, arguments in
             guard let command, mayRun(command, request) else { return refuseCommand() }
+            if request.isRelayed, request.context.database >= node.clientDatabaseCount {
+                return reply.pointee.error("ERR DB index is out of range" as StaticString)
+            }
             if command.pointee.reach == .watch {
-                if !flags.contains(.usesWatch) { host.unwatch() }
+                if !flags.contains(.usesWatch) { unwatch() }
                 // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
                 if flags.contains(.usesWatch), !session.pointee.isWatching { return reply.pointee.ok() }
             }
-            hasStarted = !stopsForRecovery(command.pointee.flags) && host.run(command, arguments)
+            progress = stopsForRecovery(command.pointee.flags) ? .postponed : start(command, arguments)
         }
-        return hasStarted
+        return progress
     }
 
     /// The link to a restarted node can open before the origin hears that the node rejects writes. Instead of passing
@@ -138,11 +133,9 @@ public final class HostedSession {
         return true
     }
 
-    private func startTransaction(_ count: Int, _ flags: ItemFlags, _ host: some CommandHost) -> Bool {
-        // The origin's UNWATCH does not travel.
-        if !flags.contains(.usesWatch) { host.unwatch() }
+    private func startTransaction(_ count: Int, _ flags: ItemFlags, start: Start) -> Progress {
         session.pointee.beginTransaction()
-        var isSupported = true
+        var isSupported = request?.extent == .slots
         for _ in 0..<count {
             body.withNextCommand { command, arguments in
                 guard let command, command.pointee.hasKeys || [.anyNode, .select].contains(command.pointee.reach)
@@ -150,38 +143,56 @@ public final class HostedSession {
                 session.pointee.transaction?.append(command, arguments)
             }
         }
-        var hasStarted = true
+        var progress = Progress.finished
         if !isSupported {
             refuseCommand()
         } else if flags.contains(.usesWatch), !session.pointee.isWatching {
             reply.pointee.nullArray()
         } else if stopsForRecovery(session.pointee.transaction?.flags ?? []) {
-            hasStarted = false
+            progress = .postponed
         } else {
-            Transaction.exec.forEach { hasStarted = host.run($0, $1) }
+            Transaction.exec.forEach { progress = start($0, $1) }
         }
         // While the script thread runs the transaction, it has the session too.
-        if !hasStarted || !host.isSuspended { _ = session.pointee.endTransaction() }
-        return hasStarted
+        if progress != .suspended { _ = session.pointee.endTransaction() }
+        return progress
     }
 
     /// The origin has checked this, unless it runs another version.
     private func mayRun(_ command: Command.Reference, _ request: ForwardedRequest) -> Bool {
-        request.scope == nil ? command.pointee.hasKeys : SlotRoute.takesScope(command)
+        switch request.extent {
+        case .slots: command.pointee.hasKeys
+        case .served, .written: SlotRoute.takesScope(command)
+        case .wholeNode: command.pointee.flags.contains(.relayable)
+        }
     }
 
     private func refuseCommand() {
         reply.pointee.error("ERR the node that holds this data does not support this command" as StaticString)
     }
 
-    private func track(_ flags: ItemFlags, _ request: ForwardedRequest) {
-        if session.pointee.tracking?.skipsOwnWrites != request.skipsOwnWrites {
-            var tracking = Tracking()
-            tracking.mode = .optIn
-            tracking.skipsOwnWrites = request.skipsOwnWrites
-            node.listeners.tracking.set(tracking, of: session)
+    /// Only the writes of a tracking session are attributed to it, which NOLOOP needs.
+    private func track(isRead: Bool, skipsOwnWrites: Bool) {
+        guard isRead || skipsOwnWrites || session.pointee.tracking != nil, session.pointee.tracking?.mode != .broadcast
+        else { return }
+        if session.pointee.tracking?.skipsOwnWrites != skipsOwnWrites {
+            setTracking(.optIn, skipsOwnWrites: skipsOwnWrites)
         }
-        session.pointee.tracking?.hasException = flags.contains(.isTracked)
+        session.pointee.tracking?.hasException = isRead
+    }
+
+    /// Nil ends all tracking.
+    public func subscribe(_ broadcast: BroadcastTracking?) {
+        guard let broadcast else { return node.listeners.tracking.set(nil, of: session) }
+        setTracking(.broadcast, prefixes: broadcast.prefixes, skipsOwnWrites: broadcast.skipsOwnWrites)
+    }
+
+    private func setTracking(_ mode: Tracking.Mode, prefixes: [[UInt8]] = [], skipsOwnWrites: Bool) {
+        var tracking = Tracking()
+        tracking.mode = mode
+        tracking.prefixes = prefixes
+        tracking.skipsOwnWrites = skipsOwnWrites
+        node.listeners.tracking.set(tracking, of: session)
     }
 
     /// The item that is under way has been withdrawn before it had any effect.
@@ -209,6 +220,7 @@ public final class HostedSession {
         var answer = ForwardedReply(ending ?? .finished)
         answer.database = session.pointee.database
         answer.restitution = exchange(&restitution, with: [])
+        answer.scriptCalls = exchange(&scriptCalls, with: [])
         let output = reply.pointee.takeAll()
         if reply.pointee.hasOverflowed || output.count > BodyReader.bytesMax / 2 {
             answer.ending = .overflowed
@@ -252,8 +264,10 @@ public struct HandoverService {
     }
 
     /// The answers that are due. `versions` returns nil for a partition that is locked for long.
-    public mutating func answers(now: Int64, versions: (Int) -> VersionVector?) -> [(link: LinkEnd, bytes: [UInt8])] {
-        var messages: [(link: LinkEnd, bytes: [UInt8])] = []
+    public mutating func answers(now: Int64, versions: (Int) -> VersionVector?) -> [(
+        link: LinkEnd, message: ForwardedMessage
+    )] {
+        var messages: [(link: LinkEnd, message: ForwardedMessage)] = []
         questions.removeAll { question in
             let isLate = now >= question.untilMilliseconds
             let answer: ForwardedMessage.Content
@@ -269,8 +283,7 @@ public struct HandoverService {
                 answer = hasCaughtUp ? .caughtUp : .stillBehind
             default: return true
             }
-            let message = ForwardedMessage(loop: question.message.loop, id: question.message.id, answer)
-            messages.append((question.link, message.encoded))
+            messages.append((question.link, ForwardedMessage(id: question.message.id, answer)))
             return true
         }
         return messages

@@ -1,9 +1,12 @@
-/// Sends and receives the messages of one link, the large ones in pieces.
+/// Sends and receives the messages of one direct link, the large ones in pieces.
 ///
 /// Copying and checksumming an entry of 512 MB at once, for each follower, would stop the heartbeats for longer than
 /// the election timeout. So a message stays a reference until the link has room for its next piece, and the receiver
-/// collects the pieces in the array that the message will hold.
+/// collects the pieces in the array that the message will hold. The first piece has the length of the message's tail
+/// and the message without it, and the others have the tail.
 import A2Base
+import A2Consensus
+import A2PeerWire
 
 public struct MessageSender {
     private var waiting = Fifo<DirectMessage>()
@@ -16,6 +19,8 @@ public struct MessageSender {
 
     public var isEmpty: Bool { waiting.isEmpty && rest.isEmpty }
 
+    public var waitingCount: Int { waiting.count }
+
     public mutating func queue(_ message: DirectMessage) { waiting.append(message) }
 
     /// Appends messages and pieces until `out` holds about a megabyte.
@@ -24,12 +29,11 @@ public struct MessageSender {
             if !rest.isEmpty {
                 let piece = rest.prefix(Self.pieceBytes)
                 rest = piece.count < rest.count ? rest.dropFirst(piece.count) : []
-                let start = out.beginEnvelope()
-                out.append((rest.isEmpty ? DirectMessageKind.lastPiece : .piece).rawValue)
+                let start = out.beginMessage(.piece)
                 piece.withUnsafeBufferPointer { bytes in
                     if let base = bytes.baseAddress { out.append(ByteView(start: base, count: bytes.count)) }
                 }
-                out.endEnvelope(start)
+                out.endMessage(start)
             } else if let message = waiting.first {
                 waiting.removeFirst()
                 begin(message, &out)
@@ -41,11 +45,10 @@ public struct MessageSender {
 
     private mutating func begin(_ message: DirectMessage, _ out: inout ByteBuffer) {
         guard let tail = message.tail, tail.count > Self.pieceBytes else { return message.encode(into: &out) }
-        let start = out.beginEnvelope()
-        out.append(DirectMessageKind.piece.rawValue)
+        let start = out.beginMessage(.piece)
         out.append(varint: tail.count)
         message.with(tail: []).appendBody(to: &out)
-        out.endEnvelope(start)
+        out.endMessage(start)
         rest = tail[...]
     }
 }
@@ -57,6 +60,7 @@ public struct MessageReceiver: ~Copyable {
 
     /// Above this the array grows as the pieces arrive, so that a false length reserves little.
     private static let reservedBytesMax = 1 << 30
+    private static let envelopeBytesMax = 64 << 20
 
     public init() {}
 
@@ -65,31 +69,35 @@ public struct MessageReceiver: ~Copyable {
 
     /// Consumes the next message from `input`. Nil if it is incomplete.
     public mutating func next(from input: inout ByteBuffer) throws(DirectMessage.Malformed) -> DirectMessage? {
-        while let (body, byteCount) = try DirectMessage.openEnvelope(input.view) {
-            defer { input.consume(byteCount) }
-            let kind = DirectMessageKind(rawValue: body[0])
-            guard kind == .piece || kind == .lastPiece else {
-                guard head == nil else { throw DirectMessage.Malformed() }
-                return try DirectMessage(body: body)
+        while let body = try Self.content(of: input.view) {
+            defer { input.consume(MessageEnvelope.prefixBytes + body.count) }
+            let kind = body.raw.first.flatMap(MessageKind.init)
+            guard kind == .piece else {
+                guard kind == .direct, head == nil else { throw DirectMessage.Malformed() }
+                return try DirectMessage(body: body.dropFirst(1))
             }
             guard let (message, tailBytes) = head else {
                 try begin(body.dropFirst(1))
                 continue
             }
             tail.append(contentsOf: body.dropFirst(1).raw)
-            guard kind == .lastPiece ? tail.count == tailBytes : tail.count < tailBytes else {
-                throw DirectMessage.Malformed()
-            }
-            guard kind == .lastPiece else { continue }
+            guard tail.count <= tailBytes else { throw DirectMessage.Malformed() }
+            if tail.count < tailBytes { continue }
             head = nil
             return message.with(tail: exchange(&tail, with: []))
         }
         return nil
     }
 
+    private static func content(of bytes: ByteView) throws(DirectMessage.Malformed) -> ByteView? {
+        do { return try MessageEnvelope.content(of: bytes, bytesMax: envelopeBytesMax) } catch {
+            throw DirectMessage.Malformed()
+        }
+    }
+
     private mutating func begin(_ piece: ByteView) throws(DirectMessage.Malformed) {
         var reader = ByteReader(piece)
-        let tailBytes = reader.boundedNumber()
+        let tailBytes = Int(clamping: reader.varint())
         let message = try DirectMessage(body: reader.view(reader.remaining))
         guard reader.isValid, message.tail?.isEmpty == true else { throw DirectMessage.Malformed() }
         head = (message, tailBytes)
@@ -98,34 +106,10 @@ public struct MessageReceiver: ~Copyable {
 }
 
 extension DirectMessage {
-    /// The bytes with which the encoding ends. Only they can be large, because a large entry or chunk ends its message.
-    fileprivate var tail: [UInt8]? {
-        switch self {
-        case .addressed(let bytes): bytes
-        case .voting(_, .accept(let accept)): accept.items.last?.payload
-        case .voting(_, .entries(_, _, let items)): items.last?.payload
-        case .voting(_, .snapshotPiece(_, let piece)): piece.chunks.last
-        case .relayed(let relayed): if case .message(_, let message) = relayed.content { message.tail } else { nil }
-        default: nil
-        }
-    }
-
-    fileprivate func with(tail: [UInt8]) -> DirectMessage {
-        switch self {
-        case .voting(let keyspace, .accept(var accept)):
-            accept.items[accept.items.count - 1].content = .payload(tail)
-            return .voting(keyspace, .accept(accept))
-        case .voting(let keyspace, .entries(let ballot, let previous, var items)):
-            items[items.count - 1].content = .payload(tail)
-            return .voting(keyspace, .entries(ballot, previous: previous, items))
-        case .voting(let keyspace, .snapshotPiece(let ballot, var piece)):
-            piece.chunks[piece.chunks.count - 1] = tail
-            return .voting(keyspace, .snapshotPiece(ballot, piece))
-        case .relayed(var relayed):
-            guard case .message(let number, let message) = relayed.content else { return self }
-            relayed.content = .message(number: number, message.with(tail: tail))
-            return .relayed(relayed)
-        default: return .addressed(tail)
-        }
+    /// In one envelope.
+    public func encode(into out: inout ByteBuffer) {
+        let start = out.beginMessage(.direct)
+        appendBody(to: &out)
+        out.endMessage(start)
     }
 }

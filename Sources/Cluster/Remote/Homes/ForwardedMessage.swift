@@ -1,43 +1,46 @@
 /// The messages between the node that a client has asked, the *origin*, and the home of a partition.
 ///
-/// The messages travel on one direct link, in order, and all that follow a lost one are lost too. Nothing is sent
+/// The messages travel on the link of the origin's loop, in order, and all that follow a lost one are lost too. Nothing is sent
 /// twice, so requests need no numbers: a client has one under way on a link, and gets one reply.
 ///
-///     message   = kind(1) loop id …            `loop` is the origin's; `id` is its client, or a handover
-///     request  = database(1) protocol(1) consistency(1) flags(1) address user hashes texts codeVersions scope slots body
-///     reply    = ending(1) database(1) restitution replies
+///     message  = kind(1) id …                   `id` is the origin's client, or a handover
+///     request  = context extent(1) [partitions] slots body
+///     reply    = ending(1) database(1) restitution calls replies
 ///     versions = count (partition(1) count stamp(8) …) …
 ///
-/// The body is that of a `StrongRequest`.
+/// See `SessionContext` and `BodyReader`.
 import A2Base
 import A2Consensus
 import A2NodeState
-import A2Strong
 
 public struct ForwardedRequest {
-    var database = 0
-    var protocolVersion: UInt8 = 2
-    var consistency = Consistency.local
-    var isNoTouch = false
-    /// NOLOOP of CLIENT TRACKING.
-    var skipsOwnWrites = false
-    /// The home must serve all of `scope`. WAIT also asks about partitions that it has given up.
-    var needsScope = false
-    var address: [UInt8] = []
-    /// See `UserDirectory.portableRules`. Empty for a user who may do everything.
-    var user: [UInt8] = []
-    /// The digits of the scripts that EVALSHA names, and their texts once the home has asked for them.
-    var scriptHashes: [[UInt8]] = []
-    var scriptTexts: [[UInt8]] = []
-    /// For FCALL: the writes to the stored libraries that the home must have applied.
-    var codeVersions = VersionVector()
-    /// See `SpreadSession.scope`. A request that has one has a single item.
-    var scope: PartitionSet?
+    /// The data that the items are about. A request with partitions has a single item.
+    enum Extent: Equatable {
+        case slots
+        /// The home must serve all of them.
+        case served(PartitionSet)
+        /// WAIT also asks about partitions that the home has given up.
+        case written(PartitionSet)
+        /// A2.RELAY: whatever the node has.
+        case wholeNode
+
+        /// See `SpreadSession.scope`.
+        var scope: PartitionSet? {
+            switch self {
+            case .served(let partitions), .written(let partitions): partitions
+            case .slots, .wholeNode: nil
+            }
+        }
+    }
+
+    var context: SessionContext
+    var extent = Extent.slots
     /// The slot of each item.
     var slots: [UInt16] = []
     var body: [UInt8] = []
 
-    public var clientAddress: String { String(decoding: address, as: UTF8.self) }
+    public var clientAddress: [UInt8] { context.address }
+    public var isRelayed: Bool { extent == .wholeNode }
 }
 
 public struct ForwardedReply {
@@ -62,15 +65,11 @@ public struct ForwardedReply {
     var database = 0
     /// The command that undoes a blocking pop, in case its client has disconnected.
     var restitution: [[UInt8]] = []
+    var scriptCalls: ScriptCalls = []
     /// Each with its length.
     var replies: [UInt8] = []
 
     public init(_ ending: Ending) { self.ending = ending }
-}
-
-extension ItemFlags {
-    /// The home tracks the keys that this item reads.
-    static let isTracked = ItemFlags(rawValue: 0x80)
 }
 
 public struct ForwardedMessage {
@@ -80,6 +79,8 @@ public struct ForwardedMessage {
         case cancel
         /// The client has disconnected.
         case release
+        /// Nil ends the subscription. A new one is answered by an empty reply if awaited, and else by `invalidate`.
+        case subscribe(BroadcastTracking?, isAwaited: Bool)
         /// To the former home of these partitions.
         case askVersions(PartitionSet)
         /// To their next home, which answers `caughtUp` or `stillBehind`.
@@ -90,55 +91,32 @@ public struct ForwardedMessage {
         case blocked(timeoutMilliseconds: Int64, body: [UInt8])
         /// Nil means all keys.
         case invalidate([[UInt8]]?)
+        /// The home no longer tracks anything for the client.
+        case trackingEnded
         case versions([Int: VersionVector])
         case caughtUp
         case stillBehind
-        /// To all loops, after the home's last reply: the requests without one have not run, and no more will.
+        /// After the home's last reply: the requests without one have not run, and no more will.
         case stopped
     }
 
-    /// The raw values follow those of `StrongMessageKind`.
     private enum Kind: UInt8 {
-        case request = 32
-        case cancel, release, askVersions, awaitVersions
-        case reply, blocked, invalidate, invalidateAll, versions, caughtUp, stopped, stillBehind
-
-        var isForHome: Bool { rawValue < Kind.reply.rawValue }
+        case request, cancel, release, subscribe, askVersions, awaitVersions
+        case reply, blocked, invalidate, invalidateAll, trackingEnded, versions, caughtUp, stopped, stillBehind
     }
 
-    public let loop: Int
     public let id: UInt64
     public let content: Content
 
-    public init(loop: Int, id: UInt64, _ content: Content) {
-        self.loop = loop
+    public init(id: UInt64, _ content: Content) {
         self.id = id
         self.content = content
-    }
-
-    /// The loop that handles a message from `sender`; nil if the message is of another protocol.
-    public static func receivingLoop(of bytes: [UInt8], from sender: UInt8, loopCount: Int) -> Int? {
-        bytes.withView { bytes in
-            var reader = ByteReader(bytes)
-            guard let kind = Kind(rawValue: reader.byte()) else { return nil }
-            return (reader.figure() + (kind.isForHome ? Int(sender) : 0)) % loopCount
-        }
-    }
-
-    /// See `Content.stopped`.
-    public static let stopNotice = ForwardedMessage(loop: 0, id: 0, .stopped).encoded
-
-    /// The answer of a node whose loops have stopped.
-    public static func refusal(of bytes: [UInt8]) -> [UInt8]? {
-        guard let message = ForwardedMessage(decoding: bytes), case .request = message.content else { return nil }
-        return ForwardedMessage(loop: message.loop, id: message.id, .reply(ForwardedReply(.stopping))).encoded
     }
 
     public var encoded: [UInt8] {
         var bytes = ByteBuffer(capacity: 1000)
         func begin(_ kind: Kind) {
             bytes.append(kind.rawValue)
-            bytes.append(varint: loop)
             bytes.append(varint: id)
         }
         switch content {
@@ -147,6 +125,11 @@ public struct ForwardedMessage {
             bytes.append(request)
         case .cancel: begin(.cancel)
         case .release: begin(.release)
+        case .subscribe(let broadcast, let isAwaited):
+            begin(.subscribe)
+            bytes.append(words: broadcast?.prefixes ?? [])
+            bytes.append([broadcast?.skipsOwnWrites == true ? 1 : 0, isAwaited ? 1 : 0])
+        case .trackingEnded: begin(.trackingEnded)
         case .askVersions(let partitions):
             begin(.askVersions)
             bytes.append(partitions: partitions)
@@ -158,6 +141,7 @@ public struct ForwardedMessage {
             bytes.append(reply.ending.rawValue)
             bytes.append(UInt8(reply.database))
             bytes.append(words: reply.restitution)
+            bytes.append(calls: reply.scriptCalls)
             bytes.append(reply.replies)
         case .blocked(let timeoutMilliseconds, let body):
             begin(.blocked)
@@ -181,13 +165,14 @@ public struct ForwardedMessage {
         let decoded: ForwardedMessage? = bytes.withView { bytes in
             var reader = ByteReader(bytes)
             guard let kind = Kind(rawValue: reader.byte()) else { return nil }
-            let loop = reader.figure()
             let id = reader.varint()
             let content: Content =
                 switch kind {
                 case .request: .request(reader.forwardedRequest())
                 case .cancel: .cancel
                 case .release: .release
+                case .subscribe: .subscribe(reader.broadcast(), isAwaited: reader.byte() == 1)
+                case .trackingEnded: .trackingEnded
                 case .askVersions: .askVersions(reader.partitionList())
                 case .awaitVersions: .awaitVersions(reader.versionsByPartition())
                 case .reply: .reply(reader.forwardedReply())
@@ -199,7 +184,7 @@ public struct ForwardedMessage {
                 case .stillBehind: .stillBehind
                 case .stopped: .stopped
                 }
-            return reader.isValid && reader.isAtEnd ? ForwardedMessage(loop: loop, id: id, content) : nil
+            return reader.isValid && reader.isAtEnd ? ForwardedMessage(id: id, content) : nil
         }
         guard let decoded else { return nil }
         self = decoded
@@ -208,28 +193,20 @@ public struct ForwardedMessage {
 
 extension ByteBuffer {
     fileprivate mutating func append(_ request: ForwardedRequest) {
-        append(UInt8(request.database))
-        append(request.protocolVersion)
-        append(request.consistency.rawValue)
-        let flags: UInt8 = (request.isNoTouch ? 1 : 0) | (request.skipsOwnWrites ? 2 : 0)
-        append(flags | (request.needsScope ? 4 : 0) | (request.scope == nil ? 0 : 8))
-        appendCounted(request.address)
-        appendCounted(request.user)
-        append(words: request.scriptHashes)
-        append(words: request.scriptTexts)
-        append(vector: request.codeVersions)
-        if let scope = request.scope { append(partitions: scope) }
+        request.context.write(to: &self)
+        switch request.extent {
+        case .slots: append(UInt8(0))
+        case .served: append(UInt8(1))
+        case .written: append(UInt8(2))
+        case .wholeNode: append(UInt8(3))
+        }
+        if let scope = request.extent.scope { append(partitions: scope) }
         append(varint: request.slots.count)
         for slot in request.slots { append(littleEndian: slot) }
         append(request.body)
     }
 
     fileprivate mutating func append(partitions: PartitionSet) { appendCounted(partitions.array.map { UInt8($0) }) }
-
-    private mutating func append(vector: VersionVector) {
-        append(varint: vector.stamps.count)
-        for stamp in vector.stamps { append(littleEndian: stamp.rawValue) }
-    }
 
     fileprivate mutating func append(versions: [Int: VersionVector]) {
         append(varint: versions.count)
@@ -245,8 +222,9 @@ extension ByteReader {
 
     fileprivate mutating func partitionList() -> PartitionSet { PartitionSet(lengthPrefixed().raw.map { Int($0) }) }
 
-    private mutating func vector() -> VersionVector {
-        VersionVector((0..<min(count(), Replica.countMax)).map { _ in stamp() })
+    fileprivate mutating func broadcast() -> BroadcastTracking? {
+        let broadcast = BroadcastTracking(prefixes: words(), skipsOwnWrites: byte() == 1)
+        return broadcast.prefixes.isEmpty ? nil : broadcast
     }
 
     fileprivate mutating func versionsByPartition() -> [Int: VersionVector] {
@@ -259,24 +237,17 @@ extension ByteReader {
     }
 
     fileprivate mutating func forwardedRequest() -> ForwardedRequest {
-        var request = ForwardedRequest()
-        request.database = Int(byte())
-        request.protocolVersion = byte()
-        if let consistency = Consistency(rawValue: byte()) { request.consistency = consistency } else { fail() }
-        let flags = byte()
-        request.isNoTouch = flags & 1 != 0
-        request.skipsOwnWrites = flags & 2 != 0
-        request.needsScope = flags & 4 != 0
-        request.address = lengthPrefixed().array
-        request.user = lengthPrefixed().array
-        request.scriptHashes = words()
-        request.scriptTexts = words()
-        request.codeVersions = vector()
-        if flags & 8 != 0 { request.scope = partitionList() }
+        var request = ForwardedRequest(context: SessionContext(reading: &self))
+        switch byte() {
+        case 0: break
+        case 1: request.extent = .served(partitionList())
+        case 2: request.extent = .written(partitionList())
+        case 3: request.extent = .wholeNode
+        default: fail()
+        }
         request.slots = (0..<count()).map { _ in littleEndian(UInt16.self) }
         request.body = rest()
-        let isValid = request.database < Limits.databasesMax && 2...3 ~= request.protocolVersion
-        if !isValid || request.slots.contains(where: { $0 >= Slots.count }) { fail() }
+        if request.slots.contains(where: { $0 >= Slots.count }) { fail() }
         return request
     }
 
@@ -285,6 +256,7 @@ extension ByteReader {
         var reply = ForwardedReply(ending ?? .lost)
         reply.database = Int(byte())
         reply.restitution = words()
+        reply.scriptCalls = calls()
         reply.replies = rest()
         if ending == nil || reply.database >= Limits.databasesMax { fail() }
         return reply

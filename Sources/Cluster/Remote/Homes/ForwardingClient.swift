@@ -1,4 +1,4 @@
-/// The state that a `Forwarder` keeps for one of its loop's clients.
+/// The state that a `HomeDestination` keeps for one of its loop's clients.
 import A2Base
 import A2Consensus
 import A2Execution
@@ -9,15 +9,9 @@ final class ForwardingClient {
     struct Part {
         let link: LinkEnd
         var pieces: [Int]
-        var scope: PartitionSet?
+        let extent: ForwardedRequest.Extent
         var hasScriptTexts = false
         var isCancelled = false
-    }
-
-    /// Why a blocking command must not wait any longer.
-    enum Interruption {
-        case timeout
-        case error(CommandError)
     }
 
     /// The writes that went to one home.
@@ -28,25 +22,11 @@ final class ForwardingClient {
         var confirmedCount = 0
     }
 
-    let id: UInt64
-    /// Nil once it has disconnected.
-    var address: ClientAddress?
-    var user: (user: User, rules: [UInt8])?
-    /// The links whose other ends may have a session for it.
-    var visited: [LinkEnd] = []
-    /// Where its keys are watched; nil if that watch is lost.
-    var watchLink: LinkEnd?
-
-    private(set) var batch: ForwardedBatch?
+    let remote: RemoteClient
+    /// The links whose other ends may have a session for it, and those that know its `BroadcastTracking`.
+    private(set) var visited: [LinkEnd] = []
+    var subscribed: [LinkEnd] = []
     var parts: [Part] = []
-    var interruption: Interruption?
-    /// The next round waits until the client has read the replies so far.
-    var isBackpressured = false
-    private(set) var startMilliseconds: Int64 = 0
-    /// The end of a blocking command's own timeout.
-    var timeoutMilliseconds = Int64.max
-    /// Since when homes have refused the batch without running any of it.
-    var refusedSinceMilliseconds: Int64?
 
     private var writes: [Writes] = []
     /// Written at homes that have passed these partitions on, and have since gone.
@@ -54,23 +34,16 @@ final class ForwardingClient {
     /// The lowest count that is known for writes at homes that were lost.
     private var lostCount: Int?
 
-    init(id: UInt64, address: ClientAddress?) {
-        self.id = id
-        self.address = address
-    }
+    init(_ remote: RemoteClient) { self.remote = remote }
 
-    func begin(_ batch: ForwardedBatch?, now: Int64) {
-        precondition(parts.isEmpty, "a batch is replaced while it is under way")
-        self.batch = batch
-        startMilliseconds = now
-        interruption = nil
-        timeoutMilliseconds = .max
-        refusedSinceMilliseconds = nil
-    }
+    var id: UInt64 { remote.id }
+    var batch: RemoteBatch? { remote.batch }
+
+    func noteVisit(on link: LinkEnd) { if !visited.contains(link) { visited.append(link) } }
 
     func uses(_ link: LinkEnd, for partitions: PartitionSet) -> Bool {
         guard let batch, let part = parts.first(where: { $0.link == link }) else { return false }
-        if let scope = part.scope { return !batch.mayBlock && scope.intersects(partitions) }
+        if let scope = part.extent.scope { return !batch.mayBlock && scope.intersects(partitions) }
         return part.pieces.contains { index in
             guard case .slot(let slot) = batch.pieces[index].target else { return false }
             return partitions.contains(slot / Slots.perPartition)
@@ -94,6 +67,7 @@ final class ForwardingClient {
     /// `held` is what the node held last. It has dropped the rest only after their planned holders had all of it.
     func noteClosed(_ link: LinkEnd, held: PartitionSet) {
         visited.removeAll { $0 == link }
+        subscribed.removeAll { $0 == link }
         guard let index = writes.firstIndex(where: { $0.link == link }) else { return }
         let lost = writes.remove(at: index)
         passedOn.formUnion(lost.partitions.subtracting(held))
@@ -101,13 +75,13 @@ final class ForwardingClient {
     }
 
     /// Gives a WAIT one piece for each home that has to be asked. A lost home lowers the count of one WAIT only.
-    func aimWait(_ batch: ForwardedBatch, writtenHere: PartitionSet) {
+    func aimWait(_ batch: RemoteBatch, writtenHere: PartitionSet) {
         if !writtenHere.isEmpty { noteWrite(to: writtenHere, on: .loopback) }
-        var targets = writes.map { ForwardedBatch.Target.link($0.link, $0.partitions) }
+        var targets = writes.map { RemoteBatch.Target.link($0.link, $0.partitions) }
         if !passedOn.isEmpty { targets.append(.partitions(passedOn)) }
         if targets.isEmpty { targets = [.link(.loopback, PartitionSet(StoredCode.partition))] }
         let bytes = batch.pieces[0].bytes
-        batch.pieces = targets.map { ForwardedBatch.Piece(bytes: bytes, target: $0) }
+        batch.pieces = targets.map { RemoteBatch.Piece(bytes: bytes, target: $0) }
         if let count = lostCount.take() { batch.appendAnswered(Array(":\(count)\r\n".utf8)) }
     }
 }

@@ -1,0 +1,552 @@
+/// A connection's consecutive commands that run elsewhere, cut into pieces that each go to one place, and their replies.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2RESP
+
+public final class RemoteBatch {
+    public enum Purpose {
+        case commands
+        /// One command for one keyspace after the other, up to the first error.
+        case gathering(Command.Reference, MigrationOutcome?)
+        /// The reply of CLIENT TRACKING waits until each target has answered, or has failed to.
+        case subscription
+        case relay(node: UInt8)
+        /// Pushes back the element that was popped for a client that has gone.
+        case restitution
+    }
+
+    public enum Target {
+        case keyspace(KeyspaceID)
+        case node(UInt8)
+        case slot(Int)
+        /// See `SlotRoute.shared`.
+        case shared(slot: Int)
+        /// The homes of all these. The piece is divided before it is sent.
+        case partitions(PartitionSet)
+        /// The home of this partition, which also covers the following ones that it is the home of.
+        case scan(partition: Int)
+        /// For WAIT. The piece is divided into one for each link.
+        case writtenHomes(writtenHere: PartitionSet)
+        case link(LinkEnd, PartitionSet)
+    }
+
+    public enum WatchRole {
+        case none, firstWatch, furtherWatch, guardedTransaction
+    }
+
+    enum State: Equatable {
+        case pending, sent
+        /// The place of its reply in `replies`.
+        case answered(Range<Int>)
+    }
+
+    public struct Piece {
+        /// The piece's item in `body`.
+        var bytes: Range<Int>
+        public var target: Target
+        public var mayWrite = false
+        public var watchRole = WatchRole.none
+        var state = State.pending
+
+        /// Nil if it has several, or needs none.
+        var partition: Int? {
+            switch target {
+            case .slot(let slot), .shared(let slot): slot / Slots.perPartition
+            case .scan(let partition): partition
+            case .keyspace, .node, .partitions, .writtenHomes, .link: nil
+            }
+        }
+    }
+
+    private struct Item {
+        var firstPiece: Int
+        var merge: ReplyMerge
+        /// The end of the local replies that precede it, such as those of MULTI and of queued commands.
+        var localEnd = 0
+        /// False under CLIENT REPLY OFF and SKIP.
+        var isAnswered = true
+    }
+
+    /// A SCAN continues at the next home while it has found fewer keys than it asks for.
+    private struct Scan {
+        var words: [[UInt8]]
+        var missingCount: Int64
+    }
+
+    public let purpose: Purpose
+    public private(set) var context: SessionContext
+    public private(set) var readMode = ReadMode.consistent
+    /// The keyspace in which the client was watching keys when the batch began.
+    public private(set) var watchedKeyspace: KeyspaceID?
+    public var pieces: [Piece] = []
+    /// The scripts that it names, and the Unix time at which the last call of a script joined.
+    public private(set) var scripts: [Script] = []
+    public private(set) var scriptMilliseconds: Int64?
+    public var scriptCalls: ScriptCalls = []
+    /// Keys whose cached values the client has to drop, because no later write would invalidate them.
+    public var uncachedKeys: [[UInt8]] = []
+    /// The keys that its scripts read belong to `uncachedKeys`.
+    public private(set) var needsReadKeys = false
+    /// Kept for a command that may block, whose permissions are checked again while it waits.
+    public private(set) var blockingCommand: Transaction?
+    public internal(set) var interruption: RemoteClient.Interruption?
+    /// The command that undoes its blocking pop.
+    public var restitution: [[UInt8]] = []
+    private(set) var startMilliseconds: Int64 = 0
+    /// Since when it has been refused without any of it running.
+    var refusedSinceMilliseconds: Int64?
+    /// The batch has one command, which may wait for an event: a blocking command or WAIT.
+    private(set) var mayBlock = false
+    /// No further command may join.
+    private(set) var isComplete = false
+    /// The session needed no slow path when the batch began.
+    let isOfPlainSession: Bool
+    /// The session's database after the batch.
+    var database: Int
+    private(set) var hasOverflowed = false
+    /// A WATCH has ended with an error, so the next EXEC must fail.
+    private(set) var hasFailedWatch = false
+    private let statistics: LoopStatistics
+    private var items: [Item] = []
+    private var localReplies: ArraySlice<UInt8> = []
+    private var scan: Scan?
+    private var body = ByteBuffer(capacity: 1000)
+    private var replies = ByteBuffer(capacity: 1000)
+    /// The place in the client's output where the batch began.
+    var start: (mark: ReplyWriter.Mark, outputBytes: Int)
+
+    private static let piecesMax = 1024
+    private static let bytesMax = 1 << 20
+    /// Spares a short pipeline the growth of its arrays.
+    static let usualCount = 16
+
+    init(for purpose: Purpose, context: SessionContext, caller: RemoteSession.Caller, statistics: LoopStatistics) {
+        self.purpose = purpose
+        self.context = context
+        self.statistics = statistics
+        database = context.database
+        readMode = caller.session.pointee.strong.readMode
+        watchedKeyspace = caller.session.pointee.strong.watch
+        isOfPlainSession = !caller.session.pointee.needsSlowPath
+        start = (caller.reply.pointee.mark, caller.reply.pointee.outputBytes)
+        pieces.reserveCapacity(Self.usualCount)
+        items.reserveCapacity(Self.usualCount)
+    }
+
+    init(undoing batch: RemoteBatch) {
+        purpose = .restitution
+        context = SessionContext()
+        context.database = batch.context.database
+        statistics = batch.statistics
+        database = batch.database
+        start = batch.start
+        isOfPlainSession = false
+        appendCopies(of: batch.restitution, for: [batch.pieces[0].target], mayWrite: true)
+    }
+
+    /// The batch that still has to run once the client has disconnected.
+    var remainderWithoutClient: RemoteBatch? {
+        if !restitution.isEmpty { return RemoteBatch(undoing: self) }
+        if case .gathering = purpose { return nil }
+        return pieces.contains { $0.state == .pending && $0.mayWrite } ? self : nil
+    }
+
+    public var firstPending: Int? { pieces.firstIndex { $0.state == .pending } }
+    var replyBytes: Int { replies.count }
+    var hasLargeReplies: Bool { replies.count > ForwardedReply.bytesMax }
+
+    // MARK: Building
+
+    /// Appends a command. For EXEC it ends the session's transaction and its watch.
+    func append(
+        _ route: Route, command: Command.Reference, arguments: Arguments,
+        session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>,
+        code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
+    ) {
+        var item = Item(firstPiece: pieces.count, merge: .single)
+        let flags: ItemFlags = session.pointee.tracking?.remembersReads == true ? .isTracked : []
+        let mayWrite = command.pointee.flags.mayWrite
+        func appendWhole(_ target: Target) {
+            pieces.append(
+                Piece(bytes: encode(flags) { $0.append(command: arguments) }, target: target, mayWrite: mayWrite))
+            isComplete = true
+        }
+        func appendWithKeys(_ target: Target) {
+            appendKeyed(
+                target, command: command, arguments: arguments, flags: flags, session: session, code: &code,
+                executor: &executor)
+        }
+        switch route {
+        case .propose(let keyspace): appendWithKeys(.keyspace(keyspace.id))
+        case .forward(.slot(let slot)): appendWithKeys(.slot(slot))
+        case .forward(.shared(let slot)): appendWithKeys(.shared(slot: slot))
+        case .forward(.split(let merge, let step)):
+            item.merge = ReplyMerge(merge, order: appendSplit(arguments, step: step, flags, mayWrite: mayWrite))
+        case .forward(.everyHome(let merge)):
+            appendWhole(.partitions(.all))
+            item.merge = ReplyMerge(merge, order: [])
+            // With the replies of the keyspaces, a flush that fails at every home still counts as begun.
+            if merge != .sum {
+                for reply in session.pointee.strong.gathered ?? [] { appendAnswered(reply) }
+            }
+        case .forward(.scan(let partition)):
+            appendWhole(.scan(partition: partition))
+            guard SlotRoute.isPlainScan(command), let count = SlotRoute.progress(ofScan: arguments)?.count
+            else { break }
+            item.merge = .scan
+            scan = Scan(words: arguments.words, missingCount: count)
+        case .forward(.writtenHomes):
+            appendWhole(.writtenHomes(writtenHere: exchange(&session.pointee.spread.written, with: PartitionSet())))
+            item.merge = .lowest
+            mayBlock = true
+        default: preconditionFailure("a command for this node was forwarded")
+        }
+        // CLIENT CACHING applies to one command or transaction.
+        session.pointee.tracking?.hasException = false
+        item.isAnswered = session.pointee.replyMode == .on
+        note(item, reply)
+    }
+
+    /// `append` for a command with one key that cannot block, in a plain session.
+    @inline(__always)
+    func appendPlain(
+        _ command: Command.Reference, _ arguments: Arguments, _ reply: UnsafeMutablePointer<ReplyWriter>
+    ) {
+        let slot = Slots.slot(of: arguments[command.pointee.firstKey])
+        let mayWrite = command.pointee.flags.mayWrite
+        pieces.append(
+            Piece(bytes: encode([]) { $0.append(command: arguments) }, target: .slot(slot), mayWrite: mayWrite))
+        note(Item(firstPiece: pieces.count - 1, merge: .single), reply)
+    }
+
+    /// The client gets none of their replies.
+    func appendCopies(of words: [[UInt8]], for targets: [Target], mayWrite: Bool) {
+        let bytes = encode([]) { $0.append(words: words) }
+        pieces = targets.map { Piece(bytes: bytes, target: $0, mayWrite: mayWrite) }
+        isComplete = true
+    }
+
+    /// Relayed commands inspect one node's copy, and leave no trace on it.
+    func appendRelayed(_ commands: [[[UInt8]]], to node: UInt8) {
+        context.consistency = .local
+        context.isNoTouch = true
+        pieces = commands.map { words in Piece(bytes: encode([]) { $0.append(words: words) }, target: .node(node)) }
+        items = [Item(firstPiece: 0, merge: .array)]
+        isComplete = true
+    }
+
+    @inline(__always)
+    private func note(_ item: consuming Item, _ reply: UnsafeMutablePointer<ReplyWriter>) {
+        item.localEnd = reply.pointee.outputBytes - start.outputBytes
+        items.append(item)
+        if pieces.count >= Self.piecesMax || body.count >= Self.bytesMax { isComplete = true }
+    }
+
+    private func encode(_ flags: ItemFlags, _ write: (inout ByteBuffer) -> Void) -> Range<Int> {
+        let first = body.count
+        body.append(flags.rawValue)
+        write(&body)
+        return first..<body.count
+    }
+
+    private func appendKeyed(
+        _ target: Target, command: Command.Reference, arguments: Arguments, flags: ItemFlags,
+        session: UnsafeMutablePointer<Session>, code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
+    ) {
+        var piece = Piece(bytes: body.count..<body.count, target: target, mayWrite: command.pointee.flags.mayWrite)
+        let isWatching =
+            session.pointee.spread.watch != nil || session.pointee.strong.watch != nil || session.pointee.isWatching
+        let watchFlag: ItemFlags = isWatching ? .usesWatch : []
+        func appendTracked(_ command: Command.Reference, _ arguments: Arguments) {
+            if case .keyspace = target {
+                trackStrongReads(command, arguments: arguments, session: session, node: executor.node)
+            }
+            appendCommand(command, arguments: arguments, code: &code, executor: &executor)
+        }
+        if command.pointee.flags.contains(.runsTransaction), let transaction = session.pointee.endTransaction() {
+            body.append(flags.union(watchFlag).union(.isTransaction).rawValue)
+            body.append(varint: transaction.queue.count)
+            transaction.forEach { command, arguments in
+                if command.pointee.reach == .select { isComplete = true }
+                appendTracked(command, arguments)
+            }
+            piece.mayWrite = transaction.hasWrites
+            // A later WATCH in this batch could be taken for the one that this transaction depends on.
+            if isWatching {
+                piece.watchRole = .guardedTransaction
+                isComplete = true
+            }
+            executor.unwatch(session)
+        } else if command.pointee.reach == .watch {
+            piece.bytes = encode(watchFlag) { $0.append(command: arguments) }
+            piece.watchRole = isWatching ? .furtherWatch : .firstWatch
+            if case .slot(let slot) = target { session.pointee.spread.watch = (slot, false) }
+            if case .shared(let slot) = target { session.pointee.spread.watch = (slot, true) }
+            if case .keyspace(let id) = target {
+                session.pointee.strong.watch = id
+                // The next request needs the owner's token.
+                isComplete = true
+            }
+            // Another node holds the keys, but only this one can evict the client.
+            session.pointee.watchedBytes += arguments.totalBytes + (arguments.count - 1) * Session.registrationBytes
+        } else {
+            if CommandReach.mayBlock(command, arguments) {
+                blockingCommand = Transaction(keeping: command, arguments)
+                mayBlock = true
+                isComplete = true
+            }
+            body.append(flags.rawValue)
+            appendTracked(command, arguments)
+        }
+        piece.bytes = piece.bytes.lowerBound..<body.count
+        pieces.append(piece)
+    }
+
+    private func appendCommand(
+        _ command: Command.Reference, arguments: Arguments, code: inout CodeLookup,
+        executor: inout Executor<some PartitionLocking>
+    ) {
+        guard command.pointee.flags.contains(.runsScript), let call = try? ScriptCall(command, arguments) else {
+            return body.append(command: arguments)
+        }
+        scriptMilliseconds = executor.context.pointee.nowMilliseconds
+        context.reportsCalls = executor.monitoredCalls != nil
+        switch code.need(of: call, arguments, &executor) {
+        case .nothing: break
+        case .libraries(let versions): context.codeVersions = versions
+        case .script(let script):
+            if scripts.contains(where: { $0 === script }) { break }
+            scripts.append(script)
+            context.scriptHashes.append(script.hash.withDigits { $0.array })
+        case .unknownScript: return body.append(words: CodeLookup.withUnknownHash(arguments))
+        }
+        body.append(command: arguments)
+    }
+
+    /// A reader is registered before its read, so the next write finds it. An earlier write may end the registration,
+    /// and its invalidation then follows the reply. That is not so for a blocked client, and a stale read can be older
+    /// than an invalidation that has been delivered. Only the owner knows the keys that a script reads.
+    private func trackStrongReads(
+        _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>, node: Node
+    ) {
+        guard let tracking = session.pointee.tracking else { return }
+        let isUnordered = readMode != .consistent || blockingCommand != nil
+        guard tracking.remembersReads || tracking.mode == .broadcast && isUnordered else { return }
+        if command.pointee.flags.contains(.runsScript) {
+            needsReadKeys = true
+        } else if command.pointee.flags.contains(.readOnly) {
+            command.pointee.forEachKey(arguments) { index, _ in
+                if isUnordered { return uncachedKeys.append(arguments[index].array) }
+                node.listeners.tracking.remember(strongKey: arguments[index], readBy: session.pointee.tracker, node)
+            }
+        }
+    }
+
+    /// One piece for each partition, because the homes may change before all have run. Returns the piece of each key.
+    private func appendSplit(_ arguments: Arguments, step: Int, _ flags: ItemFlags, mayWrite: Bool) -> [Int] {
+        var groups: [(target: Target, keys: [Int])] = []
+        // The last place is for the keys that the node asked answers for.
+        var places = [Int?](repeating: nil, count: Slots.partitionCount + 1)
+        let order = stride(from: 1, to: arguments.count, by: step).map { index in
+            let slot = Slots.slot(of: arguments[index])
+            let isShared = SlotRoute.isShared(arguments[index])
+            let place = isShared ? Slots.partitionCount : slot / Slots.perPartition
+            let group = places[place] ?? groups.count
+            if group == groups.count { groups.append((isShared ? .shared(slot: slot) : .slot(slot), [])) }
+            places[place] = group
+            groups[group].keys.append(index)
+            return group
+        }
+        for (target, keys) in groups {
+            let bytes = encode(flags) { body in
+                body.append(varint: 1 + keys.count * step)
+                body.appendCounted(arguments[0])
+                for key in keys {
+                    for index in key..<key + step { body.appendCounted(arguments[index]) }
+                }
+            }
+            pieces.append(Piece(bytes: bytes, target: target, mayWrite: mayWrite))
+        }
+        return order
+    }
+
+    /// Takes the local replies out of the client's output, where they would overtake the batch's.
+    func close(_ reply: UnsafeMutablePointer<ReplyWriter>, now: Int64) {
+        startMilliseconds = now
+        if !reply.pointee.hasOverflowed { localReplies = reply.pointee.take(from: start.mark)[...] }
+        // The client is being disconnected, and its output is gone.
+        if reply.pointee.hasOverflowed { hasOverflowed = true }
+        if body.count > BodyReader.bytesMax {
+            failPending(with: .fixed("ERR the request is too large to be sent to another node"))
+        }
+    }
+
+    // MARK: Sending
+
+    /// The items of these pieces, for a `BodyReader`.
+    public func requestBody(of indexes: [Int]) -> [UInt8] {
+        let byteCount = indexes.reduce(0) { $0 + pieces[$1].bytes.count }
+        return Array(unsafeUninitializedCapacity: byteCount) { bytes, count in
+            guard let first = bytes.baseAddress else { return }
+            for index in indexes {
+                let range = pieces[index].bytes
+                (first + count).update(from: body.view.start + range.lowerBound, count: range.count)
+                count += range.count
+            }
+        }
+    }
+
+    /// The next home gets the blocked command in this form.
+    func replaceCommand(with bytes: [UInt8]) {
+        let first = body.count
+        body.append(bytes)
+        pieces[0].bytes = first..<body.count
+    }
+
+    // MARK: Replies
+
+    /// Takes counted replies for the first of these pieces, and returns their number. The others are pending again.
+    public func answer(_ indexes: [Int], withCounted counted: [UInt8], on node: Node) -> Int {
+        let bytes = replies.count + counted.count
+        if bytes > RequestMemory.bytesMin, bytes > RequestMemory(node).temporaryBytesMax { hasOverflowed = true }
+        var count = 0
+        counted.withView { counted in
+            var reader = ByteReader(counted)
+            while count < indexes.count, !reader.isAtEnd {
+                let reply = reader.lengthPrefixed()
+                if !reader.isValid { hasOverflowed = true }
+                answer(indexes[count], with: hasOverflowed ? .empty : reply)
+                count += 1
+            }
+        }
+        for index in indexes[count...] { pieces[index].state = .pending }
+        return count
+    }
+
+    /// These pieces have run, and their replies need too much memory.
+    public func noteOverflow(of indexes: [Int]) {
+        hasOverflowed = true
+        for index in indexes { answer(index, with: .empty) }
+    }
+
+    public func answer(_ index: Int, with reply: ByteView) {
+        pieces[index].state = .answered(replies.count..<replies.count + reply.count)
+        replies.append(reply)
+        if scan != nil { continueScan(after: reply) }
+        if case .gathering = purpose, reply.raw.first == UInt8(ascii: "-") { pieces.removeSubrange((index + 1)...) }
+    }
+
+    func answer(_ index: Int, with reply: [UInt8]) { reply.withView { answer(index, with: $0) } }
+
+    public func fail(_ index: Int, with error: CommandError) {
+        if pieces[index].watchRole != .none { hasFailedWatch = true }
+        if !items.isEmpty { error.text.withView(statistics.countError) }
+        answer(index, with: ReplyMerge.line(of: error))
+    }
+
+    func failPending(with error: CommandError) { while let index = firstPending { fail(index, with: error) } }
+
+    /// Makes the error the reply of the batch's only command, whatever its pieces have answered.
+    func failWhole(with error: CommandError) {
+        precondition(items.count == 1, "one error answers several commands")
+        items[0].merge = .single
+        pieces.removeSubrange(1...)
+        fail(0, with: error)
+    }
+
+    /// A blocking command that has been served keeps its reply. An interrupted WAIT reports its count.
+    func answerIfInterrupted() {
+        switch interruption {
+        case .error(let error) where firstPending != nil || blockingCommand == nil:
+            blockingCommand?.forEach { command, _ in statistics.countFailure(command.pointee.index) }
+            failWhole(with: error)
+        case .timeout:
+            while let index = firstPending {
+                answer(index, with: blockingCommand == nil ? Array(":0\r\n".utf8) : nullArray)
+            }
+        default: break
+        }
+    }
+
+    var nullArray: [UInt8] { Array((context.protocolVersion == 3 ? "_\r\n" : "*-1\r\n").utf8) }
+
+    /// Adds a reply to the last command.
+    func appendAnswered(_ reply: [UInt8]) {
+        pieces.append(Piece(bytes: 0..<0, target: .partitions(PartitionSet())))
+        answer(pieces.count - 1, with: reply)
+    }
+
+    private func continueScan(after reply: ByteView) {
+        guard var scan = scan.take(), let page = ReplyMerge.Page(reply), page.keyCount < scan.missingCount,
+            let partition = SlotRoute.partition(beginningAt: page.cursor)
+        else { return }
+        scan.words[1] = page.cursor.array
+        scan.missingCount -= Int64(page.keyCount)
+        pieces.append(Piece(bytes: encode([]) { $0.append(words: scan.words) }, target: .scan(partition: partition)))
+        self.scan = scan
+    }
+
+    func reply(to piece: Piece) -> ByteView {
+        guard case .answered(let range) = piece.state else { preconditionFailure("a piece has no reply") }
+        return replies.view.slice(range.lowerBound, range.count)
+    }
+
+    /// Applies a completed batch to its client's session.
+    public func update(_ session: inout Session) {
+        session.database = database
+        if case .gathering = purpose { session.strong.gathered = pieces.map { reply(to: $0).array } }
+    }
+
+    /// The bytes for the client, once every piece has its reply; nil if they need too much memory.
+    func takeOutput(_ random: inout SeededRandom) -> [UInt8]? {
+        if hasOverflowed { return nil }
+        var output = takeOutput(itemCount: items.count, &random)
+        output += localReplies
+        return output
+    }
+
+    /// Removes the replies to the commands before the first pending piece. Nil if there are no such commands.
+    func takeOutput(before pending: Int, _ random: inout SeededRandom) -> [UInt8]? {
+        guard !hasOverflowed, let count = items.lastIndex(where: { $0.firstPiece <= pending }), count > 0 else {
+            return nil
+        }
+        let output = takeOutput(itemCount: count, &random)
+        // The time that the client takes to read is no refusal.
+        refusedSinceMilliseconds = nil
+        var kept = ByteBuffer()
+        for index in pieces.indices where pieces[index].state != .pending {
+            let start = kept.count
+            if index >= items[0].firstPiece { kept.append(reply(to: pieces[index])) }
+            pieces[index].state = .answered(start..<kept.count)
+        }
+        replies = kept
+        return output
+    }
+
+    private func takeOutput(itemCount: Int, _ random: inout SeededRandom) -> [UInt8] {
+        var output = [UInt8]()
+        output.reserveCapacity(replies.count + localReplies.count)
+        for index in 0..<itemCount {
+            let item = items[index]
+            if localReplies.startIndex < item.localEnd {
+                output += localReplies[..<item.localEnd]
+                localReplies = localReplies[item.localEnd...]
+            }
+            guard item.isAnswered else { continue }
+            if case .single = item.merge {
+                output += reply(to: pieces[item.firstPiece]).raw
+                continue
+            }
+            let own = pieces[item.firstPiece..<(index + 1 < items.count ? items[index + 1].firstPiece : pieces.count)]
+            var merged = ByteBuffer(capacity: 16)
+            item.merge.write(own.map(reply(to:)), mayWrite: own.contains(where: \.mayWrite), &random, to: &merged)
+            output.append(contentsOf: merged.array)
+        }
+        items.removeFirst(itemCount)
+        return output
+    }
+}

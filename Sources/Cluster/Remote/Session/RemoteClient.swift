@@ -1,0 +1,54 @@
+/// The state of a client that has run commands elsewhere, as far as it is the same for all destinations.
+import A2Consensus
+import A2NodeState
+
+public final class RemoteClient {
+    /// Why a blocking command must not wait any longer.
+    public enum Interruption {
+        case timeout
+        case error(CommandError)
+    }
+
+    /// The one place that has seen every write to the client's watched keys.
+    public enum Watch: Equatable {
+        case link(LinkEnd)
+        case owner(WatchToken)
+    }
+
+    enum Stage {
+        case betweenRounds
+        case inRound(RemoteDestination)
+        /// The next round waits until the client has read the replies so far.
+        case backpressured
+    }
+
+    let id: UInt64
+    /// Nil once it has disconnected.
+    public internal(set) var address: ClientAddress?
+    public internal(set) var batch: RemoteBatch?
+    /// Nil if that watch is lost, which fails the client's next transaction.
+    public var watch: Watch?
+    /// Nil unless it tracks with BCAST.
+    public internal(set) var broadcast: BroadcastTracking?
+    var stage = Stage.betweenRounds
+    var user: (user: User, rules: [UInt8])?
+
+    init(_ address: ClientAddress) {
+        id = address.client
+        self.address = address
+    }
+
+    /// Takes the place of a client that no longer awaits the reply to its blocking command, so that an element which
+    /// is still popped for it is pushed back.
+    public init(orphanOf batch: RemoteBatch, at destination: RemoteDestination) {
+        id = 0
+        self.batch = RemoteBatch(undoing: batch)
+        stage = .inRound(destination)
+    }
+}
+
+/// The options of CLIENT TRACKING BCAST that other nodes need.
+public struct BroadcastTracking: Equatable {
+    let prefixes: [[UInt8]]
+    let skipsOwnWrites: Bool
+}

@@ -1,0 +1,38 @@
+/// The policy of one kind of place where commands run: who gets a piece, how it is encoded, and when it may be repeated.
+///
+/// This is a class to be overridden, because the path of a request has no existentials. All times are monotonic
+/// milliseconds.
+
+open class RemoteDestination {
+    public enum Report {
+        /// The client's command waits for an event. A timeout of 0 is none.
+        case blocked(timeoutMilliseconds: Int64)
+        /// Each piece of the client's batch is answered, or pending again.
+        case roundEnded
+        /// Nil means all keys.
+        case invalidated(keys: [[UInt8]]?)
+    }
+
+    /// `RemoteSession` takes them.
+    var reports: [(client: RemoteClient, report: Report)] = []
+
+    public init() {}
+
+    public final func report(_ report: Report, of client: RemoteClient) { reports.append((client, report)) }
+
+    open func serves(_ target: RemoteBatch.Target) -> Bool { false }
+
+    /// Sends or answers pending pieces, the first of which it serves. Exactly one `roundEnded` follows. A round that
+    /// answers nothing has to take some time.
+    open func startRound(of batch: RemoteBatch, for client: RemoteClient, now: Int64) {}
+
+    /// Ends the round of a blocking command early. Its piece becomes pending only once it is known not to have run.
+    open func cancelWait(of client: RemoteClient, now: Int64) {}
+
+    /// `RemoteClient.broadcast` has changed. Returns the targets that have to confirm it if it `isAwaited`. Otherwise
+    /// the client's whole cache is invalidated once they know.
+    open func subscribe(_ client: RemoteClient, isAwaited: Bool) -> [RemoteBatch.Target] { [] }
+
+    /// The client has disconnected, and its last batch has ended.
+    open func release(_ client: RemoteClient, now: Int64) {}
+}

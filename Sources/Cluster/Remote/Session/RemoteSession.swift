@@ -1,0 +1,238 @@
+/// Runs the commands of one loop's clients elsewhere: at the homes of spread data, at the owners of strong keyspaces,
+/// or at a named node.
+///
+/// A client's consecutive commands form a `RemoteBatch`, and it has one under way, so no retry can reorder its pipeline.
+/// The batch runs in rounds, each at a `RemoteDestination`. Between two rounds the session ends an interrupted wait,
+/// passes large replies on and waits until they are read, and pushes back what was popped for a client that has gone.
+/// All times are monotonic milliseconds.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2NodeState
+import A2RESP
+
+public final class RemoteSession {
+    public enum Event {
+        /// The client's command waits for an event. Call `unblock` at the deadline.
+        case blocked(untilMilliseconds: Int64)
+        /// The replies to the first commands of the batch. The others run after `resume`.
+        case progressed(output: [UInt8])
+        /// The output is nil if it needs too much memory. Call `RemoteBatch.update` too.
+        case completed(RemoteBatch, output: [UInt8]?)
+        /// Nil means all keys.
+        case invalidated(keys: [[UInt8]]?)
+    }
+
+    /// A client's connection, during one of its commands.
+    public typealias Caller = (session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>)
+
+    /// For the clients that have not chosen one.
+    public var defaultConsistency = Consistency.local
+    private let node: Node
+    private let statistics: LoopStatistics
+    private let destinations: [RemoteDestination]
+    private var random: SeededRandom
+    private var code = CodeLookup()
+    /// The batch of the client whose commands the loop is running.
+    private var open: (client: RemoteClient, batch: RemoteBatch)?
+    /// By client id.
+    private var clients: [UInt64: RemoteClient] = [:]
+    private var events: [(client: ClientAddress, event: Event)] = []
+
+    public init(node: Node, destinations: [RemoteDestination], statistics: LoopStatistics, random: SeededRandom) {
+        self.node = node
+        self.destinations = destinations
+        self.statistics = statistics
+        self.random = random
+    }
+
+    public var isIdle: Bool { clients.values.allSatisfy { $0.batch == nil } }
+    public var hasEvents: Bool { !events.isEmpty || destinations.contains { !$0.reports.isEmpty } }
+    /// `send` has to follow before the loop turns to another client, and at once if the batch is complete.
+    public var isBatchOpen: Bool { open != nil }
+    public var isBatchComplete: Bool { open?.batch.isComplete == true }
+
+    // MARK: Building a batch
+
+    /// Appends a command whose route is `forward` or `propose`.
+    public func append(
+        _ command: Command.Reference, _ arguments: Arguments, route: Route, from caller: Caller,
+        executor: inout Executor<some PartitionLocking>
+    ) {
+        let session = caller.session
+        let batch = open?.batch ?? openBatch(for: .commands, caller)
+        assert(open?.client.id == session.pointee.id, "two clients share a batch")
+        if case .propose(let keyspace) = route {
+            session.pointee.strong.openKeyspace = keyspace.id
+        } else {
+            session.pointee.spread.isBatchOpen = true
+        }
+        session.pointee.refreshNeedsSlowPath()
+        // The client began to watch before the data was spread.
+        if session.pointee.isWatching { open?.client.watch = nil }
+        batch.append(
+            route, command: command, arguments: arguments, session: session, reply: caller.reply, code: &code,
+            executor: &executor)
+    }
+
+    /// The fast path for a valid command with one key, which `SpreadAdmission` would let join the open batch. Returns
+    /// whether it has joined.
+    @inline(__always)
+    public func appendPlainly(
+        _ command: Command.Reference, _ arguments: Arguments, from caller: Caller,
+        executor: inout Executor<some PartitionLocking>
+    ) -> Bool {
+        guard let batch = open?.batch, batch.isOfPlainSession, caller.session.pointee.transaction == nil,
+            !caller.session.pointee.isWatching, !command.pointee.flags.contains(.blocking),
+            executor.admitsForPlainSession(command, arguments, caller.session)
+        else { return false }
+        batch.appendPlain(command, arguments, caller.reply)
+        return true
+    }
+
+    /// Opens a batch that runs a command in each keyspace, and leaves their replies in the session for its own run.
+    public func gather(
+        _ command: Command.Reference, _ arguments: Arguments, in keyspaces: [Keyspace], from caller: Caller
+    ) {
+        openBatch(for: .gathering(command, caller.session.pointee.migration.take()), caller)
+            .appendCopies(
+                of: arguments.words, for: keyspaces.map { .keyspace($0.id) }, mayWrite: command.pointee.flags.mayWrite)
+    }
+
+    /// Opens a batch for A2.RELAY.
+    public func relay(_ commands: [[[UInt8]]], to peer: UInt8, from caller: Caller) {
+        openBatch(for: .relay(node: peer), caller).appendRelayed(commands, to: peer)
+    }
+
+    /// Call after a command that may have changed the client's tracking. With `replyStart`, this may open a batch
+    /// that holds the reply back until the other nodes report their writes.
+    public func followTracking(of caller: Caller, replyStart: ReplyWriter.Mark? = nil) {
+        let broadcast = caller.session.pointee.tracking.flatMap {
+            $0.mode == .broadcast ? BroadcastTracking(prefixes: $0.prefixes, skipsOwnWrites: $0.skipsOwnWrites) : nil
+        }
+        guard broadcast != clients[caller.session.pointee.id]?.broadcast else { return }
+        let client = client(of: caller)
+        client.broadcast = broadcast
+        let targets = destinations.flatMap { $0.subscribe(client, isAwaited: replyStart != nil) }
+        guard let replyStart, !targets.isEmpty else { return }
+        let batch = openBatch(for: .subscription, caller)
+        batch.start.mark = replyStart
+        batch.appendCopies(of: [], for: targets, mayWrite: false)
+    }
+
+    private func openBatch(for purpose: RemoteBatch.Purpose, _ caller: Caller) -> RemoteBatch {
+        precondition(open == nil, "two batches are open")
+        let session = caller.session
+        let client = client(of: caller)
+        var context = SessionContext()
+        context.database = session.pointee.database
+        context.protocolVersion = caller.reply.pointee.protocolVersion
+        context.consistency = session.pointee.consistency ?? defaultConsistency
+        context.isNoTouch = session.pointee.isNoTouch
+        context.quietClient = session.pointee.tracking?.skipsOwnWrites == true ? client.id : 0
+        context.address = session.pointee.address
+        if case let user = session.pointee.user, user.access != nil {
+            if client.user?.user !== user { client.user = (user, node.users.portableRules(of: user)) }
+            context.user = client.user?.rules ?? []
+        }
+        let batch = RemoteBatch(for: purpose, context: context, caller: caller, statistics: statistics)
+        open = (client, batch)
+        return batch
+    }
+
+    private func client(of caller: Caller) -> RemoteClient {
+        if let known = clients[caller.session.pointee.id] { return known }
+        let client = RemoteClient(caller.session.pointee.place)
+        clients[client.id] = client
+        return client
+    }
+
+    /// Starts the open batch. The client runs nothing more until that has completed.
+    public func send(from caller: Caller, now: Int64) {
+        guard let (client, batch) = open.take() else { preconditionFailure("no batch is open") }
+        precondition(client.batch == nil, "a client has two batches under way")
+        caller.session.pointee.strong.openKeyspace = nil
+        caller.session.pointee.spread.isBatchOpen = false
+        caller.session.pointee.refreshNeedsSlowPath()
+        batch.close(caller.reply, now: now)
+        client.batch = batch
+        advance(client, now: now)
+    }
+
+    // MARK: A batch under way
+
+    /// The command that the client is blocked in.
+    public func blockingCommand(of id: UInt64) -> Transaction? { clients[id]?.batch?.blockingCommand }
+
+    /// If the destination has served the client meanwhile, it gets that reply instead.
+    public func unblock(_ id: UInt64, _ interruption: RemoteClient.Interruption, now: Int64) {
+        guard let client = clients[id], let batch = client.batch, batch.mayBlock, batch.interruption == nil else {
+            return
+        }
+        batch.interruption = interruption
+        if case .inRound(let destination) = client.stage { destination.cancelWait(of: client, now: now) }
+    }
+
+    /// The client has read the replies of `progressed`.
+    public func resume(_ id: UInt64, now: Int64) {
+        if let client = clients[id], case .backpressured = client.stage { advance(client, now: now) }
+    }
+
+    /// The client has disconnected. The writes of its batch still run, unless they may block.
+    public func forget(_ id: UInt64, now: Int64) {
+        guard !clients.isEmpty, let client = clients[id] else { return }
+        client.address = nil
+        guard case .inRound = client.stage else { return advance(client, now: now) }
+        unblock(id, .timeout, now: now)
+    }
+
+    /// Continues the batches whose rounds have ended, and returns the consequences for the clients.
+    public func takeEvents(now: Int64) -> [(client: ClientAddress, event: Event)] {
+        while let destination = destinations.first(where: { !$0.reports.isEmpty }) {
+            for (client, report) in exchange(&destination.reports, with: []) {
+                switch report {
+                case .roundEnded:
+                    guard case .inRound = client.stage else { preconditionFailure("a round has ended twice") }
+                    advance(client, now: now)
+                case .blocked(let timeoutMilliseconds):
+                    guard let batch = client.batch, batch.mayBlock else { continue }
+                    // Add one, because the first millisecond was partly over.
+                    let end = batch.startMilliseconds + min(timeoutMilliseconds, 1 << 60) + 1
+                    post(.blocked(untilMilliseconds: timeoutMilliseconds > 0 ? end : .max), to: client)
+                case .invalidated(let keys): post(.invalidated(keys: keys), to: client)
+                }
+            }
+        }
+        return exchange(&events, with: [])
+    }
+
+    private func post(_ event: Event, to client: RemoteClient) {
+        if let address = client.address { events.append((address, event)) }
+    }
+
+    private func advance(_ client: RemoteClient, now: Int64) {
+        client.stage = .betweenRounds
+        client.batch?.answerIfInterrupted()
+        if client.address == nil { client.batch = client.batch?.remainderWithoutClient }
+        guard let batch = client.batch else {
+            clients[client.id] = nil
+            for destination in destinations { destination.release(client, now: now) }
+            return
+        }
+        guard let next = batch.firstPending else {
+            if batch.hasFailedWatch { client.watch = nil }
+            client.batch = nil
+            return post(.completed(batch, output: batch.takeOutput(&random)), to: client)
+        }
+        if batch.hasLargeReplies, let output = batch.takeOutput(before: next, &random), client.address != nil {
+            client.stage = .backpressured
+            return post(.progressed(output: output), to: client)
+        }
+        guard let destination = destinations.first(where: { $0.serves(batch.pieces[next].target) }) else {
+            preconditionFailure("no destination serves \(batch.pieces[next].target)")
+        }
+        client.stage = .inRound(destination)
+        destination.startRound(of: batch, for: client, now: now)
+    }
+}

@@ -1,0 +1,232 @@
+/// Sends commands to the voters of strong keyspaces.
+///
+/// A round is one request. Only here may a write be repeated, because the keyspace's log remembers the outcome of each
+/// request slot's last request: see `RequestTracker`. All times are monotonic milliseconds.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+import A2Remote
+import Synchronization
+
+public final class KeyspaceDestination: RemoteDestination {
+    private struct Slot {
+        /// Nil while it releases the watches of a client that has gone, or is free.
+        var client: RemoteClient?
+        /// The pieces of the client's batch that are under way.
+        var pieces: [Int] = []
+        /// For each keyspace, the entries in the latest state that the client has seen.
+        var seenIndexes: [KeyspaceID: Int] = [:]
+        /// Keyspaces whose owner may have a watch of the client.
+        var watched: [KeyspaceID] = []
+    }
+
+    private let node: Node
+    private let loop: Int
+    private let tracker: RequestTracker
+    private var subscriptions = CacheSubscriptions()
+    private var slots: [Slot] = []
+    private var freeSlots: [Int] = []
+    private var slotsByClient: [ObjectIdentifier: Int] = [:]
+
+    /// `leaseMilliseconds` is later than any time at which an earlier process of this node ran.
+    public init(node: Node, loop: Int, leaseMilliseconds: Int64) {
+        self.node = node
+        self.loop = loop
+        tracker = RequestTracker(node, firstNumber: UInt64(max(leaseMilliseconds, 0)) << 20)
+    }
+
+    public var faults: StrongFaults {
+        get { tracker.faults }
+        set { tracker.faults = newValue }
+    }
+
+    public var isIdle: Bool { tracker.pendingCount == 0 }
+    public var hasMessages: Bool { !tracker.messages.isEmpty }
+    public var nextTickMilliseconds: Int64 { tracker.nextTickMilliseconds }
+
+    public func takeMessages() -> [AddressedMessage] { exchange(&tracker.messages, with: []) }
+
+    // MARK: Requests
+
+    public override func serves(_ target: RemoteBatch.Target) -> Bool {
+        if case .keyspace = target { true } else { false }
+    }
+
+    public override func startRound(of batch: RemoteBatch, for client: RemoteClient, now: Int64) {
+        guard let first = batch.firstPending, case .keyspace(let id) = batch.pieces[first].target else {
+            preconditionFailure("a piece names no keyspace")
+        }
+        let slot = slotsByClient[ObjectIdentifier(client)] ?? occupy(Slot(), for: client)
+        var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: slot))
+        var mode = batch.readMode
+        slots[slot].pieces = [first]
+        switch batch.purpose {
+        case .commands, .relay, .restitution: slots[slot].pieces += first + 1..<batch.pieces.count
+        case .subscription: request.intent = .subscribe
+        case .gathering(let command, let migration):
+            request.migration = migration
+            switch command.pointee.reach {
+            case .drop: request.intent = .close
+            case .kill: request.intent = command.pointee.flags.contains(.managesFunctions) ? .killFunction : .killScript
+            // A digest compares copies, so each node asks for its own.
+            case .digest: mode = .nearest
+            default: break
+            }
+        }
+        let usesWatch = batch.pieces.contains { $0.watchRole != .none }
+        if usesWatch, !slots[slot].watched.contains(id) { slots[slot].watched.append(id) }
+        if batch.watchedKeyspace == id {
+            request.watch = if case .owner(let token) = client.watch { token } else { .unknown }
+        }
+        request.context = batch.context
+        request.body = batch.requestBody(of: slots[slot].pieces)
+        request.maySplit = slots[slot].pieces.count > 1
+        request.mayWrite = batch.pieces.contains(where: \.mayWrite)
+        let needsOwner = request.mayWrite || usesWatch || batch.blockingCommand != nil || request.intent != .run
+        request.allowsStaleState = mode != .consistent && !needsOwner
+        request.minimumIndex = slots[slot].seenIndexes[id] ?? 0
+        request.reportsReads = batch.needsReadKeys
+        request.events = node.listeners.audience.events
+        request.isOriginFull = node.memory.isFullForStrongKeys
+        request.trackingGeneration = node.listeners.tracking.generation
+        tracker.start(request, mode, scripts: batch.scripts, now: now)
+        if let start = batch.scriptMilliseconds {
+            tracker.watchScript(requestSlot: slot, unixMilliseconds: start, now: now)
+        }
+    }
+
+    public override func cancelWait(of client: RemoteClient, now: Int64) {
+        guard let slot = slotsByClient[ObjectIdentifier(client)] else { return }
+        let isTimeout = if case .timeout = client.batch?.interruption { client.address != nil } else { false }
+        tracker.cancel(requestSlot: slot, isTimeout: isTimeout, now: now)
+        followProgress(now: now)
+    }
+
+    public override func subscribe(_ client: RemoteClient, isAwaited: Bool) -> [RemoteBatch.Target] {
+        guard client.broadcast != nil else { return [] }
+        if isAwaited { return subscriptions.reachable.map { .keyspace($0) } }
+        tracker.messages += subscriptions.resubscriptions(to: subscriptions.reachable, node)
+        return []
+    }
+
+    // MARK: Request slots
+
+    @discardableResult
+    private func occupy(_ state: Slot, for client: RemoteClient, at wanted: Int? = nil) -> Int {
+        let slot = wanted ?? freeSlots.popLast() ?? slots.count
+        if slot == slots.count { slots.append(state) } else { slots[slot] = state }
+        slots[slot].client = client
+        slotsByClient[ObjectIdentifier(client)] = slot
+        return slot
+    }
+
+    public override func release(_ client: RemoteClient, now: Int64) {
+        guard let slot = slotsByClient.removeValue(forKey: ObjectIdentifier(client)) else { return }
+        slots[slot].client = nil
+        vacate(slot, now: now)
+    }
+
+    /// Releases the slot's watches, one after the other, and then the slot.
+    private func vacate(_ slot: Int, now: Int64) {
+        guard let id = slots[slot].watched.popLast() else { return freeSlots.append(slot) }
+        var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: slot))
+        request.intent = .release
+        tracker.start(request, now: now)
+    }
+
+    // MARK: Outcomes
+
+    public func handle(_ event: ConsensusEvent, now: Int64) {
+        switch event {
+        case .route(let id, let route):
+            tracker.messages += subscriptions.setRoute(route, of: id, isInCharge: loop == 0, node)
+            tracker.setRoute(route, of: id, now: now)
+        case .received(let bytes, let sender):
+            bytes.withView { receive($0, from: sender.node, now: now) }
+        default: return
+        }
+        followProgress(now: now)
+    }
+
+    private func receive(_ bytes: ByteView, from sender: UInt8, now: Int64) {
+        switch bytes.raw.first.flatMap(StrongMessageKind.init(rawValue:)) {
+        case .reply: if let reply = StrongReply(decoding: bytes) { tracker.receive(reply, from: sender, now: now) }
+        case .publications: HeldPublications.publish(bytes, on: node)
+        case .invalidations: CacheInvalidations.deliver(bytes, on: node)
+        case .kill:
+            guard let request = StrongRequest(decoding: bytes) else { return }
+            let id = RequestID(node: sender, requestSlot: request.requestSlot, number: request.number)
+            var outcome = Outcome.busy(node.scripts.strong.withLock { $0?.kind })
+            if let kind = request.intent.killedKind {
+                let reply = Array((node.scripts.killStrong(kind) ? "+OK\r\n" : ":0\r\n").utf8)
+                outcome = .done(replies: [UInt8(reply.count)] + reply)
+            }
+            tracker.messages.append(StrongReply.message(id, index: 0, keyCount: 0, outcome: outcome.encoded))
+        case .request, nil: break
+        }
+    }
+
+    public func tick(now: Int64) {
+        if loop == 0 { tracker.messages += subscriptions.tick(node) }
+        tracker.tick(now: now)
+        followProgress(now: now)
+    }
+
+    private func followProgress(now: Int64) {
+        for (slot, id, progress) in exchange(&tracker.progress, with: []) {
+            guard let client = slots[slot].client, let batch = client.batch else {
+                vacate(slot, now: now)
+                continue
+            }
+            switch progress {
+            case .blocked(let timeoutMilliseconds):
+                report(.blocked(timeoutMilliseconds: timeoutMilliseconds), of: client)
+                continue
+            case .answered(let reply):
+                slots[slot].seenIndexes[id] = max(slots[slot].seenIndexes[id] ?? 0, reply.index)
+                if reply.index > 0 { node.cluster.keyspaces.noteKeyCount(reply.keyCount, of: id, atIndex: reply.index) }
+                take(reply, for: slots[slot].pieces, of: batch, client)
+            case .unanswered(let sent):
+                giveUp(slots[slot].pieces, of: batch, in: id, mayHaveWritten: sent?.mayWrite == true)
+                guard let sent, batch.blockingCommand != nil else { break }
+                occupy(slots[slot], for: client)
+                occupy(slots[slot], for: RemoteClient(orphanOf: batch, at: self), at: slot)
+                tracker.keepCancelling(sent, now: now)
+            }
+            report(.roundEnded, of: client)
+        }
+    }
+
+    private func take(_ reply: StrongReply, for pieces: [Int], of batch: RemoteBatch, _ client: RemoteClient) {
+        switch (reply.outcome, batch.purpose) {
+        case (_, .subscription): batch.answer(pieces[0], with: .empty)
+        case (.done(let replies, let token, let restitution), _) where !replies.isEmpty:
+            let count = batch.answer(pieces, withCounted: replies, on: node)
+            if pieces[..<count].contains(where: { batch.pieces[$0].watchRole != .none }) {
+                client.watch = token.map { .owner($0) }
+            }
+            batch.restitution = restitution
+            batch.scriptCalls += reply.details.calls
+            batch.uncachedKeys += reply.details.readKeys
+        case (.cancelled, _) where batch.interruption != nil: break
+        case (.refused(let error), _): for index in pieces { batch.fail(index, with: .bytes(error)) }
+        case (_, .gathering): batch.fail(pieces[0], with: RequestMemory(node).refusal)
+        case (_, .restitution): batch.answer(pieces[0], with: .empty)
+        default: batch.noteOverflow(of: pieces)
+        }
+    }
+
+    private func giveUp(_ pieces: [Int], of batch: RemoteBatch, in id: KeyspaceID, mayHaveWritten: Bool) {
+        switch batch.purpose {
+        case .restitution: break
+        case .subscription: tracker.messages += subscriptions.resubscriptions(to: [id], node)
+        case _ where mayHaveWritten: node.cluster.keyspaces.uncertainErrors.add(1, ordering: .relaxed)
+        default: node.cluster.keyspaces.noQuorumErrors.add(1, ordering: .relaxed)
+        }
+        for index in pieces {
+            batch.fail(index, with: mayHaveWritten && batch.pieces[index].mayWrite ? .uncertain : .noQuorum)
+        }
+    }
+}

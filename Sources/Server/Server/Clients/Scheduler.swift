@@ -1,0 +1,240 @@
+/// Knows which of a loop's connections need what next, and which ones wait. The loop does the work.
+///
+/// The lists hold slots of the `ConnectionTable`. A connection's flags keep it from being listed twice.
+import A2Base
+import A2NodeState
+import Synchronization
+
+final class Scheduler {
+    /// The monotonic clock, read once per turn, for all timeouts. Stamps and expiry use the executor's wall clock.
+    var nowMilliseconds: Int64 = 0
+    /// No scan in progress can advance, as while writes are held.
+    var areWalksHeld = false
+    /// With input to execute, and with output to send, in this turn.
+    private(set) var ready: [Int] = []
+    private(set) var scheduled: [Int] = []
+    /// With more input than one turn's share, and with more output.
+    private var unread: [Int] = []
+    private var unsent: [Int] = []
+    /// With requests that waited until the replies before them were sent.
+    private var drained: [Int] = []
+    /// With push messages that have not been scheduled yet.
+    private(set) var pushed: [Int] = []
+    /// With replies that wait for the disk.
+    private(set) var awaitingSync: [Int] = []
+    /// To be closed at the end of the turn.
+    private(set) var closing: [Int] = []
+    /// By `Suspension.Trigger`.
+    private var waiting: [[Int]] = Suspension.Trigger.allCases.map { _ in [] }
+    private var deadlines = DeadlineHeap()
+    private let counters: LoopCounters
+
+    /// A send takes about 4 µs. The loop sends to this many listeners, and then serves its other clients again.
+    private static var pushesPerTurnMax: Int { 256 }
+
+    init(_ counters: LoopCounters) { self.counters = counters }
+
+    @inline(__always)
+    var hasLeftovers: Bool { !drained.isEmpty || !unread.isEmpty || !unsent.isEmpty }
+
+    /// The loop must not sleep.
+    @inline(__always)
+    var hasWork: Bool {
+        !ready.isEmpty || !scheduled.isEmpty || hasLeftovers || !pushed.isEmpty || isAwaited(.turn) && !areWalksHeld
+    }
+
+    // MARK: Adding work
+
+    @inline(__always)
+    func makeReady(_ connection: UnsafeMutablePointer<Connection>) {
+        if !exchange(&connection.pointee.isReady, with: true) { ready.append(connection.slot) }
+    }
+
+    @inline(__always)
+    func schedule(_ connection: UnsafeMutablePointer<Connection>) {
+        if !exchange(&connection.pointee.isScheduled, with: true) { scheduled.append(connection.slot) }
+    }
+
+    @inline(__always)
+    func notePush(to connection: UnsafeMutablePointer<Connection>) {
+        if !exchange(&connection.pointee.hasPushes, with: true) { pushed.append(connection.slot) }
+    }
+
+    /// The poller does not report a socket again whose input or room was left unused.
+    func continueReading(_ connection: UnsafeMutablePointer<Connection>) {
+        if connection.pointee.mayHaveInput { unread.append(connection.slot) }
+    }
+
+    func continueSending(_ connection: UnsafeMutablePointer<Connection>) { unsent.append(connection.slot) }
+
+    func endBackpressure(_ connection: UnsafeMutablePointer<Connection>) {
+        connection.pointee.isBackpressured = false
+        drained.append(connection.slot)
+    }
+
+    func awaitSync(_ connection: UnsafeMutablePointer<Connection>) {
+        connection.pointee.isAwaitingSync = true
+        awaitingSync.append(connection.slot)
+    }
+
+    func closeAfterReply(_ connection: UnsafeMutablePointer<Connection>) {
+        connection.pointee.closesAfterReply = true
+        schedule(connection)
+    }
+
+    /// Defers a close, because closing edits the lists that the loop iterates.
+    func closeLater(_ connection: UnsafeMutablePointer<Connection>) {
+        // Keeps the connection from being scheduled again.
+        connection.pointee.isScheduled = true
+        closing.append(connection.slot)
+    }
+
+    // MARK: Taking work
+
+    /// Includes the slots that `execute` makes ready.
+    @inline(__always)
+    func takeReady(_ execute: (Int) -> Void) {
+        var position = 0
+        while position < ready.count {
+            execute(ready[position])
+            position += 1
+        }
+        ready.removeAll(keepingCapacity: true)
+    }
+
+    @inline(__always)
+    func takeScheduled(_ send: (Int) -> Void) {
+        var position = 0
+        while position < scheduled.count {
+            send(scheduled[position])
+            position += 1
+        }
+        scheduled.removeAll(keepingCapacity: true)
+    }
+
+    func takeLeftovers() -> (drained: [Int], unread: [Int], unsent: [Int]) {
+        (exchange(&drained, with: []), exchange(&unread, with: []), exchange(&unsent, with: []))
+    }
+
+    func takePushed(_ schedule: (Int) -> Void) {
+        let count = min(pushed.count, Self.pushesPerTurnMax)
+        pushed[..<count].forEach(schedule)
+        pushed.removeFirst(count)
+    }
+
+    /// `send` returns false for a slot that keeps waiting.
+    func takeSynced(_ send: (Int) -> Bool) {
+        var slots = exchange(&awaitingSync, with: [])
+        slots.removeAll(where: send)
+        assert(awaitingSync.isEmpty, "a reply began to wait while others were sent")
+        awaitingSync = slots
+        announceAwaitingSync()
+    }
+
+    /// From then on, the thread that syncs the log notifies this loop.
+    func announceAwaitingSync() {
+        counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
+    }
+
+    func takeClosing() -> [Int] { exchange(&closing, with: []) }
+
+    /// The connection is being closed, and another may get its slot.
+    func remove(_ connection: UnsafeMutablePointer<Connection>) {
+        let slot = connection.slot
+        endSuspension(of: connection)
+        ready.removeAll { $0 == slot }
+        scheduled.removeAll { $0 == slot }
+        unread.removeAll { $0 == slot }
+        unsent.removeAll { $0 == slot }
+        drained.removeAll { $0 == slot }
+        closing.removeAll { $0 == slot }
+        awaitingSync.removeAll { $0 == slot }
+        if connection.pointee.hasPushes { pushed.removeAll { $0 == slot } }
+        announceAwaitingSync()
+    }
+
+    // MARK: Waiting
+
+    /// Replaces an earlier suspension of the same command.
+    func suspend(
+        _ connection: UnsafeMutablePointer<Connection>, for suspension: Suspension, untilMilliseconds: Int64 = .max
+    ) {
+        change(connection, to: suspension)
+        if untilMilliseconds < .max { deadlines.insert(connection, milliseconds: untilMilliseconds) }
+    }
+
+    func endSuspension(of connection: UnsafeMutablePointer<Connection>) { change(connection, to: nil) }
+
+    private func change(_ connection: UnsafeMutablePointer<Connection>, to suspension: Suspension?) {
+        let former = connection.pointee.waitTraits
+        connection.pointee.setSuspension(suspension)
+        let traits = connection.pointee.waitTraits
+        deadlines.remove(connection)
+        // A forwarded command counts on the node that its client has asked.
+        if traits.isBlocked != former.isBlocked, !connection.session.pointee.spread.isHosted {
+            counters.blockedClients.add(traits.isBlocked ? 1 : -1, ordering: .relaxed)
+        }
+        guard traits.trigger != former.trigger else { return }
+        if let trigger = former.trigger { waiting[trigger.rawValue].removeAll { $0 == connection.slot } }
+        if let trigger = traits.trigger { waiting[trigger.rawValue].append(connection.slot) }
+        if traits.trigger == .turn { areWalksHeld = false }
+        counters.clientsWaiting.store(slots(awaiting: .peersAnswered).count, ordering: .sequentiallyConsistent)
+    }
+
+    /// In the order in which they began to wait.
+    func slots(awaiting trigger: Suspension.Trigger) -> [Int] { waiting[trigger.rawValue] }
+
+    @inline(__always)
+    func isAwaited(_ trigger: Suspension.Trigger) -> Bool { !waiting[trigger.rawValue].isEmpty }
+
+    @inline(__always)
+    var nextDeadlineMilliseconds: Int64 { deadlines.entries.first?.milliseconds ?? .max }
+
+    /// A connection whose deadline has passed. It stays suspended.
+    @inline(__always)
+    func takeOverdue() -> UnsafeMutablePointer<Connection>? {
+        guard let first = deadlines.entries.first, first.milliseconds <= nowMilliseconds else { return nil }
+        deadlines.remove(first.connection)
+        return first.connection
+    }
+}
+
+/// A binary heap, earliest first, because ten thousand clients may be blocked. Each connection knows its position.
+private struct DeadlineHeap {
+    private(set) var entries: [(milliseconds: Int64, connection: UnsafeMutablePointer<Connection>)] = []
+
+    mutating func insert(_ connection: UnsafeMutablePointer<Connection>, milliseconds: Int64) {
+        connection.pointee.deadlinePosition = entries.count
+        entries.append((milliseconds, connection))
+        restoreOrder(from: entries.count - 1)
+    }
+
+    mutating func remove(_ connection: UnsafeMutablePointer<Connection>) {
+        guard let position = connection.pointee.deadlinePosition else { return }
+        assert(entries[position].connection == connection, "a connection has lost its deadline")
+        swap(position, entries.count - 1)
+        entries.removeLast()
+        connection.pointee.deadlinePosition = nil
+        if position < entries.count { restoreOrder(from: position) }
+    }
+
+    private mutating func restoreOrder(from start: Int) {
+        var position = start
+        while position > 0, entries[(position - 1) / 2].milliseconds > entries[position].milliseconds {
+            swap(position, (position - 1) / 2)
+            position = (position - 1) / 2
+        }
+        while case var child = 2 * position + 1, child < entries.count {
+            if child + 1 < entries.count, entries[child + 1].milliseconds < entries[child].milliseconds { child += 1 }
+            if entries[position].milliseconds <= entries[child].milliseconds { return }
+            swap(position, child)
+            position = child
+        }
+    }
+
+    private mutating func swap(_ first: Int, _ second: Int) {
+        entries.swapAt(first, second)
+        entries[first].connection.pointee.deadlinePosition = first
+        entries[second].connection.pointee.deadlinePosition = second
+    }
+}

@@ -1,0 +1,59 @@
+/// Every reason for which a client's commands wait.
+///
+/// `Scheduler.suspend` begins a wait, with an optional deadline. `EventLoop.resume` ends it, and `EventLoop.cancelWait`
+/// ends it early. A new reason is a case with its traits, and the loop derives the rest from these.
+import A2Commands
+import A2Execution
+import A2NodeState
+
+enum Suspension {
+    /// The command has not started, and is routed again: see `WaitReason`.
+    case admission
+    /// Another thread completes its `PendingReply`, or runs its script.
+    case thread
+    /// MIGRATE waits for its target, and then runs again.
+    case migration
+    /// A scan of the partitions is in progress.
+    case walk(Walk, Transaction)
+    /// DEBUG SLEEP.
+    case timer
+    /// BLPOP and the other blocking commands.
+    case keys(Waiter)
+    /// Peers have not acknowledged enough.
+    case peers(PeerWait)
+    /// A peer has been asked for tokens of a quota.
+    case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
+    /// The peer thread has a `QuorumRequest` of the client.
+    case quorum(hasWritten: Bool)
+    /// The `RemoteSession` has a batch of the client.
+    case remote(isBlocked: Bool)
+
+    /// An event after which the loop reviews all clients that wait for it.
+    enum Trigger: Int, CaseIterable {
+        case admissionChanged, peersAnswered, turn
+    }
+
+    struct Traits {
+        /// INFO counts it. Other waits look like an ordinary command that takes a while.
+        var isBlocked = false
+        /// Push messages must not precede the reply.
+        var defersPushes = false
+        /// The command may have written, so a connection that is ending stays open for the reply.
+        var delaysClose = false
+        /// Nil if only a message for this client, or its deadline, ends the wait.
+        var trigger: Trigger?
+    }
+
+    var traits: Traits {
+        switch self {
+        case .admission: Traits(isBlocked: true, trigger: .admissionChanged)
+        case .thread, .quorum(hasWritten: false): Traits(defersPushes: true)
+        case .migration: Traits()
+        case .walk: Traits(defersPushes: true, trigger: .turn)
+        case .timer: Traits(isBlocked: true, defersPushes: true)
+        case .keys, .remote(isBlocked: true): Traits(isBlocked: true)
+        case .peers, .tokens: Traits(isBlocked: true, trigger: .peersAnswered)
+        case .quorum(hasWritten: true), .remote(isBlocked: false): Traits(defersPushes: true, delaysClose: true)
+        }
+    }
+}

@@ -1,0 +1,183 @@
+/// A loop as a home: runs the requests of other nodes' clients.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2RESP
+import A2Remote
+import Synchronization
+
+extension EventLoop {
+    /// False for a message to an origin.
+    func serveAsHome(_ message: ForwardedMessage, on link: LinkEnd) -> Bool {
+        let key = HostedClient.Key(link: link, id: message.id)
+        let isRefused = isStopping && link != .loopback
+        switch message.content {
+        case .request where isRefused, .subscribe(_, isAwaited: true) where isRefused:
+            hosted.post(.reply(ForwardedReply(.stopping)), to: key)
+        case .subscribe where isRefused: break
+        case .request(let request): start(request, for: key)
+        case .subscribe(let broadcast, let isAwaited):
+            let client = openClient(key, address: [])
+            client.subscription = (broadcast, isAwaited)
+            hosted.applySubscription(of: client)
+        case .cancel: if let client = hosted[key] { cancelHosted(client) }
+        case .release: if let client = hosted[key].take() { disconnect(client.connection) }
+        case .askVersions, .awaitVersions: hosted.handovers.add(message, from: link, now: steadyMilliseconds)
+        default: return false
+        }
+        return true
+    }
+
+    /// Nil while that would block.
+    func versions(of partition: Int) -> VersionVector? {
+        executor.reserved.contains(partition) ? nil : executor.versions(partition)
+    }
+
+    private func openClient(_ key: HostedClient.Key, address: [UInt8]) -> HostedClient {
+        if let known = hosted[key] {
+            if known.isOpen { return known }
+            // The notices at its close would be taken for those of the new session.
+            hosted.noteClosed(known)
+        }
+        let client = HostedClient(key, address: address, shared: shared, nowMilliseconds: steadyMilliseconds)
+        attach(client.connection)
+        hosted[key] = client
+        return client
+    }
+
+    private func start(_ request: ForwardedRequest, for key: HostedClient.Key) {
+        guard hosted[key]?.session.hasRequest != true else {
+            return links.fail(key.link, reason: "it sent two requests for one client")
+        }
+        if key.link != .loopback, !request.isRelayed {
+            node.cluster.routing.hostedRequests.add(1, ordering: .relaxed)
+            if !exchange(&spread.isInUse, with: true) { followPlacement() }
+        }
+        let client = openClient(key, address: request.clientAddress)
+        client.phase = .running
+        client.connection.pointee.lastActiveMilliseconds = steadyMilliseconds
+        // A quorum for a command that the last request did not run is too old for this one.
+        client.connection.pointee.quorum = nil
+        client.session.begin(request, restorer: hosted.restorer) { versions(of: StoredCode.partition) }
+        scheduler.makeReady(client.connection)
+    }
+
+    // MARK: Running a request
+
+    func executeHosted(_ client: HostedClient) {
+        let connection = client.connection
+        guard client.session.hasRequest, client.isOpen, !connection.pointee.isSuspended else { return }
+        if client.subscription != nil { hosted.applySubscription(of: client) }
+        if client.phase == .awaitingDisk {
+            if !connection.pointee.isBackpressured { hosted.post(.reply(client.session.finish()), to: client.key) }
+            return
+        }
+        executor.startTiming()
+        let hasEnded = client.session.run(
+            served: spread.served, unwatch: { executor.unwatch(connection.session) },
+            start: { command, arguments in
+                guard runHosted(command, arguments, connection) else { return .postponed }
+                return connection.pointee.isSuspended ? .suspended : .finished
+            })
+        guard hasEnded else { return followWait(of: client) }
+        connection.pointee.quorum?.endRun()
+        if connection.pointee.isSuspended { return }
+        if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
+        let needsDisk = executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
+        guard syncsBeforeReply || needsDisk || exceedsLogSpace else {
+            return hosted.post(.reply(client.session.finish()), to: client.key)
+        }
+        // The loop resumes a backpressured connection once it may send its output.
+        client.phase = .awaitingDisk
+        connection.pointee.isBackpressured = true
+        scheduler.schedule(connection)
+    }
+
+    private func runHosted(
+        _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+    ) -> Bool {
+        if command.pointee.hasSingleKey, !command.pointee.isContainer {
+            let key = arguments[command.pointee.firstKey]
+            let partition = Slots.partition(of: key)
+            let hash = node.partitions[partition].pointee.hash(of: key)
+            if runPlainly(command, arguments: arguments, partition: partition, hash: hash, connection: connection) {
+                return true
+            }
+        }
+        return runSlowPath(command, arguments: arguments, connection: connection)
+    }
+
+    private func followWait(of client: HostedClient) {
+        if let quorum = client.connection.pointee.quorum, quorum.isAboutToAsk {
+            for slot in client.session.laterSlots {
+                quorum.expectCommand(in: PartitionSet(Int(slot) / Slots.perPartition))
+            }
+        }
+        switch (client.phase, client.connection.pointee.suspension) {
+        case (.cancelled, _): return cancelHosted(client)
+        case (.running, .keys(let waiter)): hosted.post(HostedSession.blocked(waiter), to: client.key)
+        case (.running, .peers): hosted.post(.blocked(timeoutMilliseconds: 0, body: []), to: client.key)
+        default: return
+        }
+        client.phase = .blocked
+    }
+
+    /// WAIT reports its count. For a blocking command, the origin learns that it has not run.
+    func cancelHosted(_ client: HostedClient, _ ending: ForwardedReply.Ending = .finished) {
+        if client.phase != .awaitingDisk { client.phase = .cancelled }
+        guard case .keys(let waiter) = client.connection.pointee.suspension else {
+            cancelWait(of: client.connection, .timeout)
+            return
+        }
+        guard withdraw(waiter) else { return }
+        client.session.stop(ending)
+        resume(client.connection)
+    }
+
+    func cancelHostedWithoutPartition() {
+        for client in hosted.all
+        where client.isBlocked && client.session.partition.map(spread.routes.served.contains) == false {
+            cancelHosted(client)
+        }
+    }
+
+    // MARK: An orderly stop
+
+    /// Call in each turn of a loop that is stopping. A request that waits for the disk or a quorum finishes first,
+    /// because closing the connection would make it UNCERTAIN.
+    func drainHosted() {
+        for client in hosted.all where client.isRemote && client.isOpen {
+            if client.session.hasRequest, client.connection.pointee.waitTraits.trigger != .admissionChanged {
+                cancelHosted(client, .stopping)
+            } else {
+                scheduler.closeAfterReply(client.connection)
+            }
+        }
+    }
+
+    /// Otherwise a write that is on its way when the process exits gets UNCERTAIN.
+    func announceEndOfForwarding() {
+        hosted.announceStop()
+        sendForwardedMessages()
+    }
+
+    /// Call after `run`. An origin whose link closed now would change its homes before they have this node's last
+    /// writes, so the loop keeps refusing requests and answering handovers.
+    func serveLinksUntilExit() {
+        acceptor.pause(poller)
+        while true {
+            let count = poller.wait(
+                timeoutMilliseconds: Int(
+                    min(max(nextLinkMilliseconds - steadyMilliseconds, 0), DirectLinkTable.sweepMilliseconds)))
+            readClock()
+            for position in 0..<count { links.note(poller[position]) }
+            shared.mailboxes[index].takeAll().forEach(takeLinkMessage)
+            receiveFromLinks()
+            sendForwardedMessages()
+        }
+    }
+}

@@ -1,0 +1,95 @@
+/// Keeps one loop's `RouteTable` up to date, and reports which version of the holdings its commands still rely on.
+import A2Base
+import A2Execution
+import A2NodeState
+import A2Options
+import A2Remote
+
+final class PlacementFollower {
+    let routes: RouteTable
+    /// The node was loading when this turn began, so `routes` may not know yet which partitions it lacks.
+    private(set) var wasLoading = false
+    /// No command may run without a look at `routes` and `wasLoading`.
+    private(set) var isActive = false
+    private let node: Node
+    private let homes: HomeDestination
+    private let loopIndex: Int
+    /// The node has been spread, or another node has taken it to be.
+    var isInUse = false
+    /// `RouteTable.isActive`, as last followed.
+    private var isRouting = false
+    /// The versions of the holdings and of the plan that `routes` follow.
+    private var adopted: (holdings: UInt64, plan: UInt64) = (0, 0)
+    private var nextViewMilliseconds: Int64 = 0
+    private var published: (homes: [UInt8], view: RoutingView)?
+    /// By client: the version of the holdings under which its job for the script thread was admitted.
+    private var scriptJobs: [UInt64: UInt64] = [:]
+    private var reportedVersion: UInt64 = 0
+
+    /// The health of the peers has no version, so it is read this often.
+    private static let viewMilliseconds: Int64 = 100
+
+    init(_ node: Node, homes: HomeDestination, loopIndex: Int) {
+        self.node = node
+        self.homes = homes
+        self.loopIndex = loopIndex
+        routes = homes.routes
+        node.noteRouting(by: 0, onLoop: loopIndex)
+    }
+
+    /// The partitions that take clients.
+    var served: PartitionSet { wasLoading ? PartitionSet() : routes.served }
+    var hasScriptJobs: Bool { !scriptJobs.isEmpty }
+
+    func describe(in conditions: inout LoopConditions) {
+        if isActive {
+            conditions.routes = isRouting ? routes : nil
+            conditions.wasLoading = wasLoading
+        }
+    }
+
+    func noteScriptJob(of client: ClientAddress, isRunning: Bool) {
+        scriptJobs[client.client] = isRunning ? adopted.holdings : nil
+    }
+
+    /// Call before any command of a turn. Returns whether `adoptView` and `reportAdopted` have to follow.
+    @inline(__always)
+    func beginTurn() -> Bool {
+        // Before the version: a node publishes its holding before it ends loading.
+        wasLoading = node.isLoading
+        isActive = wasLoading || isRouting
+        return node.cluster.holdings.version != reportedVersion || isInUse
+    }
+
+    /// Nil if the routes were not due for an update.
+    func adoptView(now: Int64) -> (hasBecomeSpread: Bool, hasLostPartitions: Bool)? {
+        let versions = (node.cluster.holdings.version, node.cluster.plans.version)
+        guard versions != adopted || now >= nextViewMilliseconds || routes.isActive != isRouting else { return nil }
+        adopted = versions
+        guard isInUse || node.cluster.holdings.isSpread else { return nil }
+        isInUse = true
+        nextViewMilliseconds = now + Self.viewMilliseconds
+        let served = routes.served
+        homes.update(RoutingView(node, region: node.settings.text(.region), now: now), now: now)
+        let wasRouting = exchange(&isRouting, with: routes.isActive)
+        isActive = isRouting || wasLoading
+        publish()
+        return (isRouting && !wasRouting, !served.isSubset(of: routes.served))
+    }
+
+    /// Call while no command of the loop is in progress, apart from those on the script thread.
+    func reportAdopted() {
+        guard reportedVersion != adopted.holdings else { return }
+        reportedVersion = scriptJobs.values.min() ?? adopted.holdings
+        node.noteRouting(by: reportedVersion, onLoop: loopIndex)
+    }
+
+    func publish() {
+        // The other loops only spare their clients the wait for the first one.
+        guard loopIndex == 0 || published == nil, published?.homes != routes.wanted || published?.view != routes.view
+        else { return }
+        published = (routes.wanted, routes.view)
+        node.cluster.routing.publish(
+            homes: routes.wanted, neighbours: routes.view.neighbours, replaces: loopIndex == 0)
+    }
+}

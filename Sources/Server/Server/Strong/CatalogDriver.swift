@@ -1,0 +1,47 @@
+/// Runs the `CatalogKeeper` between the commands of the first loop.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2NodeState
+import A2OS
+import A2RESP
+import A2Strong
+import Synchronization
+
+final class CatalogDriver {
+    let keeper: CatalogKeeper
+    private let shared: ProcessState
+    private var tickets: [UInt64: PendingReply] = [:]
+    private var lastTicket: UInt64 = 0
+
+    init(_ shared: ProcessState) {
+        self.shared = shared
+        keeper = CatalogKeeper(node: shared.node, random: SeededRandom(seed: Entropy.seed))
+    }
+
+    private var isInUse: Bool { shared.node.cluster.keyspaces.generation != 0 || !tickets.isEmpty }
+
+    var nextStepMilliseconds: Int64 { isInUse ? keeper.nextStepMilliseconds : .max }
+
+    func isDue(now: Int64) -> Bool { isInUse && keeper.isDue(now: now) }
+
+    func submit(_ request: KeyspaceRequest, _ reply: PendingReply, now: Int64) {
+        lastTicket += 1
+        tickets[lastTicket] = reply
+        keeper.submit(request, ticket: lastTicket, now: now)
+    }
+
+    func step(_ executor: inout Executor<PartitionLocks>, mayWrite: Bool, now: Int64) {
+        let adopted = shared.counters.map { $0.keyspaceGeneration.load(ordering: .acquiring) }.min() ?? 0
+        keeper.step(&executor, adoptedGeneration: adopted, mayWrite: mayWrite, now: now)
+        if exchange(&keeper.wantsSync, with: false), shared.node.diskGate == nil { shared.log?.mailbox.post(.sync) }
+        for (ticket, reply) in exchange(&keeper.answers, with: []) {
+            tickets.removeValue(forKey: ticket)?.complete { writer in
+                let text = String(reply.dropFirst())
+                if reply.hasPrefix("-") { writer.error(text) } else { text.withBytes { writer.simple($0) } }
+            }
+        }
+        shared.voting.post(exchange(&keeper.inputs, with: []))
+    }
+}

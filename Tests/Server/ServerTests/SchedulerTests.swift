@@ -1,0 +1,44 @@
+/// The scheduler's deadlines and counters, against a model.
+import A2Base
+import A2NodeState
+import Synchronization
+import Testing
+
+@testable import A2Server
+
+@Suite struct SchedulerTests {
+    @Test("Deadlines pass in order, and an ended or replaced wait leaves nothing behind", arguments: 0..<UInt64(5))
+    func deadlines(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        var table = ConnectionTable()
+        let counters = LoopCounters()
+        let scheduler = Scheduler(counters)
+        let connections = (1...UInt64(40)).map {
+            UnsafeMutablePointer(
+                allocating: Connection(
+                    descriptor: Connection.noSocket, session: Session(id: $0, isAuthenticated: true), address: "",
+                    localAddress: "", nowMilliseconds: 0))
+        }
+        for connection in connections { table.insert(connection) }
+        var expected: [Int: Int64] = [:]
+        for now in 0..<Int64(500) {
+            scheduler.nowMilliseconds = now
+            let connection = connections[random.below(connections.count)]
+            expected[connection.slot] = random.below(4) == 0 ? nil : now + Int64(random.below(60))
+            if let until = expected[connection.slot] {
+                scheduler.suspend(connection, for: .admission, untilMilliseconds: until)
+            } else {
+                scheduler.remove(connection)
+            }
+            while let overdue = scheduler.takeOverdue() {
+                #expect(expected.removeValue(forKey: overdue.slot) == now)
+                scheduler.endSuspension(of: overdue)
+            }
+            let blockedCount = counters.blockedClients.load(ordering: .relaxed)
+            #expect(blockedCount == expected.count)
+            #expect(scheduler.nextDeadlineMilliseconds == expected.values.min() ?? .max)
+            #expect(scheduler.slots(awaiting: .admissionChanged).sorted() == expected.keys.sorted())
+        }
+        for slot in connections.indices { table.remove(slot) }
+    }
+}
