@@ -57,7 +57,7 @@ extension Executor {
         context.pointee.leavesAccessAlone = session.pointee.isNoTouch && !command.pointee.flags.contains(.touches)
         defer { context.pointee.leavesAccessAlone = false }
         guard session.pointee.tracking != nil else { return run(command, arguments, reply: reply, session: session) }
-        writer = session.pointee.id
+        writer = session.pointee.writerID
         let effect = run(command, arguments, reply: reply, session: session)
         writer = nil
         if case .handOver = effect { return effect }
@@ -140,7 +140,7 @@ extension Executor {
         let isPlain =
             command.pointee.flags.contains(.runsTransaction)
             ? session.pointee.transaction?.hasOnlySingleKeys == true
-            : session.pointee.transaction == nil && CommandReach(command) == .multi
+            : session.pointee.transaction == nil && command.pointee.reach == .multi
         guard isPlain, arguments.count == 1 else { return nil }
         return .some(run(command, arguments, reply: reply, session: session))
     }
