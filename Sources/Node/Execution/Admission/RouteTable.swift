@@ -33,6 +33,8 @@ public final class RouteTable {
         let from: UInt8
         let to: UInt8
         var partitions: PartitionSet
+        /// Since then requests have been held back.
+        let startMilliseconds: Int64
         var stage = Stage.draining
         var isTrial = false
     }
@@ -76,6 +78,8 @@ public final class RouteTable {
     public static let patienceMilliseconds: Int64 = 5000
     /// The next home answers after a second at the latest. This is for a node that does not answer at all.
     private static let stageMillisecondsMax: Int64 = 2000
+    /// A repeated comparison ends within `patienceMilliseconds`.
+    private static let repeatMillisecondsMax: Int64 = 2500
     /// Until the other nodes agree on a new home, MOVED could send a client in a circle. Forwarding cannot.
     private static let steadyMillisecondsMin: Int64 = 2000
 
@@ -163,7 +167,7 @@ public final class RouteTable {
                 if age >= Self.patienceMilliseconds { down.insert(partition) }
                 continue
             }
-            if homes[partition] != home, !onTrial.contains(partition) { beginHandover(of: partition) }
+            if homes[partition] != home, !onTrial.contains(partition) { beginHandover(of: partition, now: now) }
             guard !moving.contains(partition) else { continue }
             if distant.contains(homes[partition]) { inOtherRegion.insert(partition) }
             if homes[partition] == view.own { atHome.insert(partition) }
@@ -194,7 +198,7 @@ public final class RouteTable {
 
     private func isLinked(_ node: UInt8) -> Bool { link(to: node) != nil }
 
-    private func beginHandover(of partition: Int) {
+    private func beginHandover(of partition: Int, now: Int64) {
         let from = homes[partition]
         let to = wanted[partition]
         guard isLinked(from), !faults.contains(.skipsHandover) else { return install(to, for: PartitionSet(partition)) }
@@ -205,7 +209,8 @@ public final class RouteTable {
         }
         if let joinable { return handovers[joinable].partitions.insert(partition) }
         lastHandover += 1
-        handovers.append(Handover(id: lastHandover, from: from, to: to, partitions: PartitionSet(partition)))
+        handovers.append(
+            Handover(id: lastHandover, from: from, to: to, partitions: PartitionSet(partition), startMilliseconds: now))
     }
 
     private func install(_ home: UInt8, for partitions: PartitionSet) {
@@ -256,15 +261,28 @@ public final class RouteTable {
         reconcile(now: now)
     }
 
-    /// The next home has not caught up in time. It gets only the partitions that the former home cannot keep.
+    /// The next home has not caught up in time. Those partitions that the former home cannot keep wait a little longer
+    /// while it is still sending their writes, and then go to the next home all the same.
     public func timeOutHandover(_ id: UInt64, now: Int64) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers[index]
         let kept = keepable(in: handover)
-        install(handover.to, for: handover.partitions.subtracting(kept))
+        let given = handover.partitions.subtracting(kept)
+        if !handover.isTrial, now < handover.startMilliseconds + Self.repeatMillisecondsMax,
+            view[handover.from]?.isResponsive == true, !faults.contains(.acceptsLaggingHome)
+        {
+            lastHandover += 1
+            handovers.append(
+                Handover(
+                    id: lastHandover, from: handover.from, to: handover.to, partitions: given,
+                    startMilliseconds: handover.startMilliseconds))
+        } else {
+            install(handover.to, for: given)
+        }
         lastHandover += 1
         handovers[index] = Handover(
-            id: lastHandover, from: handover.from, to: handover.to, partitions: kept, isTrial: true)
+            id: lastHandover, from: handover.from, to: handover.to, partitions: kept, startMilliseconds: now,
+            isTrial: true)
         reconcile(now: now)
     }
 
