@@ -90,7 +90,10 @@ struct ChunkTable {
     }
 
     mutating func unmapAll() {
-        for base in bases { _ = a2_unmap(base, HugePages.chunkBytes) }
+        for base in bases {
+            simulated?.noteMapping(at: base, bytes: nil)
+            _ = a2_unmap(base, HugePages.chunkBytes)
+        }
         bases = []
     }
 

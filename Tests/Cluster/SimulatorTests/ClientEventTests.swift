@@ -49,7 +49,7 @@ import Testing
         scenario.run(1, "MGET k other")
         scenario.runAndDropLargeFrame(0, "SET k \(String(repeating: "x", count: bytes))")
         scenario.pass(2000)
-        let keys = takeEvents(1).compactMap { if case .invalidate(_, let key, _) = $0 { key } else { nil } }
+        let keys = takeEvents(1).compactMap { if case .invalidate(_, let key, _, _) = $0 { key } else { nil } }
         #expect(keys == [Array("k".utf8)])
     }
 }
