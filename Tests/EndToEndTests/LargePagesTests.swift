@@ -15,9 +15,9 @@ extension EndToEnd {
             let environment = ["LD_PRELOAD": try Shim.largePages.build(in: directory), "PAGE_BYTES": "\(pageBytes)"]
             let server = try ServerProcess.durable(in: directory, [], environment: environment)
             let client = try server.connect()
-            let kept = (0..<6000).map { bytes("kept:\($0)") }
-            let deleted = kept.indices.map { bytes("deleted:\($0)") }
-            // Values of two sizes are in different spans, which alternate in memory.
+            let kept = (0..<6000).map { bytes("{\($0 % 8)}kept:\($0)") }
+            let deleted = kept.indices.map { bytes("{\($0 % 8)}deleted:\($0)") }
+            // Compaction empties a part of the spans, which lie between the others.
             let keptValue = [UInt8](repeating: 107, count: 480)
             let deletedValue = [UInt8](repeating: 100, count: 800)
             _ = try client.pipeline(zip(kept, deleted).map { [bytes("MSET"), $0, keptValue, $1, deletedValue] })

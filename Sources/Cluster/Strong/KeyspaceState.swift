@@ -39,7 +39,9 @@ public final class KeyspaceState {
         self.definition = definition
         self.node = node
         partition.initialize(
-            to: Partition(index: 0, replica: Replica(node: 1, generation: 0), hashSeed: definition.hashSeed))
+            to: Partition(
+                index: 0, replica: Replica(node: 1, generation: 0), hashSeed: definition.hashSeed,
+                pages: node?.memory.pages ?? .heap))
     }
 
     deinit {
@@ -150,11 +152,13 @@ public final class KeyspaceState {
         partition.pointee.settleWhatIsStable(&context.pointee)
         let moves = partition.pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partition.pointee.freeAbandoned(bucketsMax: bucketsMax)
+        let compacts = partition.pointee.compact(stepsMax: bucketsMax)
+        node?.memory.reportArena(partition)
         let prunes = partition.pointee.pruneOrderedNames()
         partition.pointee.sampleDeadlines(nowMilliseconds: timeMilliseconds)
         rows.age(timeMilliseconds: timeMilliseconds)
         reportMemory()
-        return hasExpired || moves || frees || prunes
+        return hasExpired || moves || frees || compacts || prunes
     }
 
     // MARK: Snapshots

@@ -1,4 +1,5 @@
 /// The memory that data and clients use, `maxmemory`, and the settings that decide how memory is reclaimed.
+import A2Base
 import A2Keyspace
 import A2Options
 import Synchronization
@@ -17,6 +18,11 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let samples = Atomic<Int>(5)
     private let frequencyLogFactor = Atomic<Int>(10)
     private let frequencyDecayMinutes = Atomic<Int>(1)
+    private let arenaTotals = Guarded(ArenaStatistics())
+    /// For partitions that are created later.
+    public let pages: PageSource
+
+    init(pages: PageSource) { self.pages = pages }
 
     /// 0 means no limit. Every write reads it.
     @inlinable @inline(__always)
@@ -43,12 +49,26 @@ public struct MemoryBudget: ~Copyable, Sendable {
         if change != 0 { data.add(change, ordering: .relaxed) }
     }
 
+    /// As of the last upkeep.
+    public var arenas: ArenaStatistics { arenaTotals.withLock { $0 } }
+
+    /// The caller holds the partition's lock.
+    public func reportArena(_ partition: UnsafeMutablePointer<Partition>) {
+        report(partition.pointee.arenaStatistics, of: partition)
+    }
+
+    private func report(_ current: ArenaStatistics, of partition: UnsafeMutablePointer<Partition>) {
+        let former = exchange(&partition.pointee.reportedArena, with: current)
+        if former != current { arenaTotals.withLock { $0.replace(former, with: current) } }
+    }
+
     /// For data that no partition counts.
     public func report(changeBytes: Int) { if changeBytes != 0 { data.add(changeBytes, ordering: .relaxed) } }
 
     /// Call before a partition is destroyed.
     public func withdraw(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition)
+        report(ArenaStatistics(), of: partition)
         data.subtract(partition.pointee.usedBytes, ordering: .relaxed)
     }
 

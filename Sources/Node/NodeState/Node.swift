@@ -21,7 +21,7 @@ public final class Node: Sendable {
     public let quotas: QuotaCoordinator
     public let clientEvents: ClientEvents
     public let listeners: Listeners
-    public let memory = MemoryBudget()
+    public let memory: MemoryBudget
     public let configuration: NodeConfiguration
     public let cluster = ClusterStatus()
 
@@ -44,6 +44,7 @@ public final class Node: Sendable {
         self.statistics = NodeStatistics(statistics, TickRate(nanosecondsPerTick: process.nanosecondsPerTick), commands)
         self.identity = identity
         self.process = process
+        memory = MemoryBudget(pages: partitions[0].pointee.pages)
         users = UserDirectory(commands)
         quotas = QuotaCoordinator(node: replica.node)
         clientEvents = ClientEvents(loopCount: identity.loopCount)

@@ -25,6 +25,8 @@ public struct NodeIdentity: Sendable {
 /// A snapshot of process and machine statistics.
 public struct ProcessReadings: Sendable {
     public var residentBytes = 0
+    /// Resident memory that the `PageSource` keeps for later allocations.
+    public var freePageBytes = 0
     public var userCPUMicroseconds: Int64 = 0
     public var systemCPUMicroseconds: Int64 = 0
     public var childrenUserCPUMicroseconds: Int64 = 0

@@ -1,11 +1,12 @@
-/// A span allocator for tables and slabs, backed by huge pages.
+/// A span allocator for tables and arenas, backed by huge pages.
 ///
 /// With 4 KB pages, a lookup in a large table also misses the TLB; with 2 MB pages it does not. Memory is mapped in 64
 /// MB chunks advised for huge pages, and allocated in size classes at most a quarter apart (above 16 KB, a span wastes
-/// at most a fifth). Freed spans coalesce with their neighbours. Free memory above a limit is returned to the system.
+/// at most a fifth). Freed spans coalesce with their neighbours.
 ///
 /// There are two kinds of free span, which never coalesce with each other: *used* spans are still resident and are
-/// allocated first; *clean* spans are zero-filled by the kernel on the next access.
+/// allocated first; *clean* spans are not resident. A background thread converts between them with `populateAhead`
+/// and `returnExcess`, without the lock, so that allocating and releasing do not wait for the kernel.
 import A2CLinux
 import Synchronization
 
@@ -23,10 +24,8 @@ public final class HugePages: @unchecked Sendable {
     public static let pageBytes = 4096
     /// Larger spans have mappings of their own.
     public static let spanBytesMax = 32 << 20
-    /// Smaller spans are not worth a system call and splitting a huge page.
-    private static let purgeBytesMin = 64 << 10
     static let chunkBytes = 64 << 20
-    private static let hugePageBytes = 2 << 20
+    fileprivate static let hugePageBytes = 2 << 20
 
     private let lock = Lock()
     // All below is guarded by `lock`.
@@ -34,12 +33,14 @@ public final class HugePages: @unchecked Sendable {
     private var cleanBins = SpanBins()
     private var chunks = ChunkTable()
     private var counts = Statistics()
-    private var frontier = Frontier()
-    /// Free resident memory is kept up to this plus an eighth of the memory in use.
+    private var holes = HugePageHoles()
+    /// The size of the last allocation, if the resident free spans will not last for more of its kind.
+    private var wantedPages: Int?
+    /// Free resident memory is kept up to this plus a 64th of the memory in use.
     private let keptBytesMin: Int
     private let systemPageBytes: Int
 
-    public convenience init(keepingBytes: Int = 64 << 20) {
+    public convenience init(keepingBytes: Int = 4 << 20) {
         self.init(keepingBytes: keepingBytes, systemPageBytes: a2_page_bytes())
     }
 
@@ -58,17 +59,28 @@ public final class HugePages: @unchecked Sendable {
         return SpanSize.pages(SpanSize.index(pagesNeeded(bytes))) * pageBytes
     }
 
-    /// Returns at least `bytes` of uninitialized memory, 4 KB aligned; pass the same `bytes` to `release`. Running out
-    /// of memory is fatal, as for other allocations.
+    /// Returns at least `bytes` of uninitialized memory; pass the same `bytes` to `release`. It is aligned to 4 KB, and to
+    /// 64 KB if all allocations have that size. Running out of memory is fatal, as for other allocations.
     public func allocate(_ bytes: Int) -> UnsafeMutableRawPointer {
-        take(bytes).base
-    }
-
-    /// The same, zeroed. Clean memory is not touched.
-    public func allocateZeroed(_ bytes: Int) -> UnsafeMutableRawPointer {
-        let (base, isClean) = take(bytes)
-        if !isClean { base.initializeMemory(as: UInt8.self, repeating: 0, count: bytes) }
-        return base
+        precondition(bytes > 0, "a span of \(bytes) bytes")
+        lock.lock()
+        defer { lock.unlock() }
+        let length = Self.spanBytes(for: bytes)
+        counts.inUseBytes += length
+        if length > Self.spanBytesMax {
+            counts.reservedBytes += length
+            return Self.map(length, alignment: Self.hugePageBytes)
+        }
+        let pages = length / Self.pageBytes
+        defer { wantedPages = lacksReserve(pages: pages) ? pages : nil }
+        guard let span = chunks.remove(atLeast: pages, from: &usedBins) else {
+            let clean = takeClean(pages: pages, fillsHugePage: false)
+            return chunks.address(of: clean)
+        }
+        counts.freeBytes -= length
+        let rest = span.dropFirst(pages)
+        if rest.pages > 0 { chunks.insert(rest, isClean: false, into: &usedBins) }
+        return chunks.address(of: span)
     }
 
     public func release(_ base: UnsafeMutableRawPointer, _ bytes: Int) {
@@ -81,90 +93,95 @@ public final class HugePages: @unchecked Sendable {
             _ = a2_unmap(base, length)
             return
         }
-        counts.freeBytes += length
-        let freed = chunks.merge(chunks.span(at: base, pages: length / Self.pageBytes), isClean: false, in: &usedBins)
-        let isAboveBound = counts.freeBytes > max(keptBytesMin, counts.inUseBytes / 8)
-        if isAboveBound, freed.pages * Self.pageBytes >= Self.purgeBytesMin { purge(freed) } else { keep(freed) }
+        keep(chunks.span(at: base, pages: length / Self.pageBytes))
     }
 
-    /// MEMORY PURGE: returns all free memory to the system, including the pages that were populated ahead.
-    public func purgeAll() {
+    private func keep(_ span: Span) {
+        counts.freeBytes += span.pages * Self.pageBytes
+        chunks.insert(chunks.merge(span, isClean: false, in: &usedBins), isClean: false, into: &usedBins)
+    }
+
+    private func takeClean(pages: Int, fillsHugePage: Bool) -> Span {
+        let found = chunks.remove(atLeast: pages, from: &cleanBins) ?? addChunk()
+        let boundary = Self.roundUp(Int(found.first) + pages, to: fillsHugePage ? HugePageHoles.pagesEach : 1)
+        let span = Span(first: found.first, pages: min(boundary - Int(found.first), found.pages))
+        if span.pages < found.pages { chunks.insert(found.dropFirst(span.pages), isClean: true, into: &cleanBins) }
+        holes.fill(span)
+        return span
+    }
+
+    // MARK: Returning memory
+
+    /// Returns the free memory above the limit to the system.
+    public func returnExcess() {
+        while returnPiece(keepingBytes: keptBytesMin + statistics.inUseBytes / 64) {}
+        // One at a time and under the lock, so that this advice cannot overtake a later one for the same huge page.
+        while lock.withLock({ holes.takeWhole().map { allowHugePage($0) } }) != nil {}
+    }
+
+    /// MEMORY PURGE: returns all free memory to the system.
+    public func purgeAll() { while returnPiece(keepingBytes: 0) {} }
+
+    /// Returns the end of the largest free span, within one huge page. False if nothing is left to return.
+    private func returnPiece(keepingBytes: Int) -> Bool {
         lock.lock()
         defer { lock.unlock() }
-        var spans: [Span] = []
-        while let span = chunks.remove(atLeast: 1, from: &usedBins) { spans.append(span) }
-        for span in spans { purge(span) }
-        spans = []
-        while let span = chunks.remove(atLeast: 1, from: &cleanBins) { spans.append(span) }
-        for span in spans {
-            _ = returnSystemPages(within: span)
-            chunks.insert(span, isClean: true, into: &cleanBins)
-        }
-        frontier = Frontier()
-    }
-
-    private func keep(_ span: Span) { chunks.insert(span, isClean: false, into: &usedBins) }
-
-    /// Returns the byte offsets in `span` that now read as zero, or nil if the system refused. A system page that the
-    /// span covers only in part stays, because the kernel would erase the neighbouring span's part too.
-    private func returnSystemPages(within span: Span) -> Range<Int>? {
-        let base = chunks.address(of: span)
-        let address = Int(bitPattern: base)
-        let offset = Self.roundUp(address, to: systemPageBytes) - address
-        let bytes = (span.pages * Self.pageBytes - offset) / systemPageBytes * systemPageBytes
-        guard bytes > 0 else { return 0..<0 }
-        return a2_advise_unneeded(base + offset, bytes) == 0 ? offset..<offset + bytes : nil
-    }
-
-    private func purge(_ span: Span) {
-        let bytes = span.pages * Self.pageBytes
-        guard let returned = returnSystemPages(within: span) else { return keep(span) }
-        // `allocateZeroed` relies on every byte of a clean span being zero.
-        let base = chunks.address(of: span)
-        base.initializeMemory(as: UInt8.self, repeating: 0, count: returned.lowerBound)
-        (base + returned.upperBound).initializeMemory(as: UInt8.self, repeating: 0, count: bytes - returned.upperBound)
-        counts.freeBytes -= bytes
-        let merged = chunks.merge(span, isClean: true, in: &cleanBins)
-        chunks.insert(merged, isClean: true, into: &cleanBins)
-    }
-
-    private func take(_ bytes: Int) -> (base: UnsafeMutableRawPointer, isClean: Bool) {
-        precondition(bytes > 0, "a span of \(bytes) bytes")
+        guard counts.freeBytes > keepingBytes, let span = chunks.removeLargest(from: &usedBins) else { return false }
+        let hugePage = (Int(span.first) + span.pages - 1) / HugePageHoles.pagesEach
+        let front = Span(first: span.first, pages: max(hugePage * HugePageHoles.pagesEach - Int(span.first), 0))
+        if front.pages > 0 { chunks.insert(front, isClean: false, into: &usedBins) }
+        let piece = span.dropFirst(front.pages)
+        counts.freeBytes -= piece.pages * Self.pageBytes
+        let splits = holes.punch(piece)
+        let base = chunks.address(of: piece)
+        lock.unlock()
+        if splits { _ = a2_advise_not_huge(base - Int(bitPattern: base) % Self.hugePageBytes, Self.hugePageBytes) }
+        Self.returnPages(at: base, bytes: piece.pages * Self.pageBytes, systemPageBytes: systemPageBytes)
         lock.lock()
-        defer { lock.unlock() }
-        let length = Self.spanBytes(for: bytes)
-        counts.inUseBytes += length
-        if length > Self.spanBytesMax {
-            counts.reservedBytes += length
-            return (Self.map(length, alignment: Self.hugePageBytes), true)
-        }
-        let pages = length / Self.pageBytes
-        if let span = chunks.remove(atLeast: pages, from: &usedBins) {
-            counts.freeBytes -= length
-            let rest = span.dropFirst(pages)
-            if rest.pages > 0 { chunks.insert(rest, isClean: false, into: &usedBins) }
-            return (chunks.address(of: span), false)
-        }
-        let span = chunks.remove(atLeast: pages, from: &cleanBins) ?? addChunk()
-        let rest = span.dropFirst(pages)
-        if rest.pages > 0 { chunks.insert(rest, isClean: true, into: &cleanBins) }
-        let base = chunks.address(of: span)
-        frontier.advance(to: UInt(bitPattern: base) + UInt(length))
-        return (base, true)
+        chunks.insert(chunks.merge(piece, isClean: true, in: &cleanBins), isClean: true, into: &cleanBins)
+        return true
+    }
+
+    /// A system page that the range covers only in part stays, because the kernel would erase the neighbour's part too.
+    public static func returnPages(at base: UnsafeMutableRawPointer, bytes: Int, systemPageBytes: Int? = nil) {
+        let unit = systemPageBytes ?? a2_page_bytes()
+        let offset = roundUp(Int(bitPattern: base), to: unit) - Int(bitPattern: base)
+        let wholeBytes = (bytes - offset) / unit * unit
+        if wholeBytes > 0 { _ = a2_advise_unneeded(base + offset, wholeBytes) }
+    }
+
+    private func allowHugePage(_ hugePage: Int) {
+        let base = chunks.address(of: Span(first: UInt32(hugePage * HugePageHoles.pagesEach), pages: 0))
+        _ = a2_advise_huge(base, Self.hugePageBytes)
+    }
+
+    // MARK: Populating
+
+    /// A small pool has no reserve, and neither do allocations of more than a huge page.
+    private func lacksReserve(pages: Int) -> Bool {
+        guard counts.inUseBytes > Self.hugePageBytes / 2, pages <= HugePageHoles.pagesEach else { return false }
+        return counts.freeBytes < min(counts.inUseBytes / 8, keptBytesMin / 2 + min(counts.inUseBytes / 64, 6 << 20))
+            || !usedBins.hasSpan(atLeast: pages)
     }
 
     /// Prefaults the next huge page to be allocated. The kernel takes milliseconds to clear 2 MB on first access, too
     /// long for an event loop. Returns whether it did any work. A background thread calls it again when `isBehind`.
     public func populateAhead() -> Bool {
         lock.lock()
-        let next = frontier.nextToPopulate()
+        defer { lock.unlock() }
+        guard let pages = wantedPages else { return false }
+        let span = takeClean(pages: pages, fillsHugePage: true)
+        let base = chunks.address(of: span)
         lock.unlock()
-        guard let next, let base = UnsafeMutableRawPointer(bitPattern: next) else { return false }
-        return a2_populate(base, Self.hugePageBytes) == 0
+        Self.populate(base, span.pages * Self.pageBytes)
+        lock.lock()
+        keep(span)
+        if !lacksReserve(pages: pages) { wantedPages = nil }
+        return true
     }
 
     /// Whether `populateAhead` has work. Becomes true once per 2 MB, not for every span.
-    public var isBehind: Bool { lock.withLock { frontier.isBehind } }
+    public var isBehind: Bool { lock.withLock { wantedPages != nil } }
 
     /// Prefaults memory that is already allocated.
     public static func populate(_ base: UnsafeMutableRawPointer, _ bytes: Int) {
@@ -172,9 +189,24 @@ public final class HugePages: @unchecked Sendable {
         while done < bytes, a2_populate(base + done, min(hugePageBytes, bytes - done)) == 0 { done += hugePageBytes }
     }
 
+    // MARK: Mapping
+
+    /// Zeroed memory for the life of the process, of which only the small pages that are touched become resident.
+    public static func mapSparse(_ bytes: Int) -> UnsafeMutableRawPointer {
+        let base = map(bytes, alignment: hugePageBytes)
+        _ = a2_advise_not_huge(base, bytes)
+        return base
+    }
+
     private func addChunk() -> Span {
         counts.reservedBytes += Self.chunkBytes
-        return chunks.add(Self.map(Self.chunkBytes, alignment: Self.chunkBytes))
+        let base = Self.map(Self.chunkBytes, alignment: Self.chunkBytes)
+        // A node with a few keys must not pay for a huge page.
+        let isFirst = holes.isEmpty
+        if isFirst { _ = a2_advise_not_huge(base, Self.hugePageBytes) }
+        let span = chunks.add(base)
+        holes.addChunk(cleanSpan: span, isFirstSplit: isFirst)
+        return span
     }
 
     private static func map(_ bytes: Int, alignment: Int) -> UnsafeMutableRawPointer {
@@ -189,30 +221,51 @@ public final class HugePages: @unchecked Sendable {
     private static func roundUp(_ bytes: Int, to unit: Int) -> Int { (bytes + unit - 1) & ~(unit - 1) }
 }
 
-/// The end of the allocated part of a chunk, and of the prefaulted part after it.
-private struct Frontier {
-    private var used: UInt = 0
-    private var resident: UInt = 0
+/// Tracks the huge pages of which a part was returned to the system. The kernel would soon assemble such a page again, and
+/// so make the holes resident, unless it is advised against that for as long as they exist.
+private struct HugePageHoles {
+    static let pagesEach = HugePages.hugePageBytes / HugePages.pageBytes
 
-    private static let pageBytes: UInt = 2 << 20
-    private static let aheadBytes: UInt = 8 << 20
-    private static let chunkBytes = UInt(HugePages.chunkBytes)
+    private var hugePages: [(cleanPages: Int, isSplit: Bool)] = []
+    /// Split huge pages that may have become all clean or all resident.
+    private var candidates: Set<Int> = []
 
-    mutating func advance(to end: UInt) {
-        let isSameChunk = (end - 1) / Self.chunkBytes == (used == 0 ? 0 : (used - 1) / Self.chunkBytes)
-        used = isSameChunk ? max(used, end) : end
-        if !isSameChunk || resident < used { resident = (used + Self.pageBytes - 1) & ~(Self.pageBytes - 1) }
+    var isEmpty: Bool { hugePages.isEmpty }
+
+    mutating func addChunk(cleanSpan span: Span, isFirstSplit: Bool) {
+        hugePages.append((span.pages % Self.pagesEach, isFirstSplit))
+        hugePages += repeatElement((cleanPages: Self.pagesEach, isSplit: false), count: span.pages / Self.pagesEach)
     }
 
-    var isBehind: Bool {
-        guard used > 0 else { return false }
-        let chunkEnd = ((used - 1) / Self.chunkBytes + 1) * Self.chunkBytes
-        return resident < min(used + Self.aheadBytes, chunkEnd)
+    private func isWhole(_ index: Int) -> Bool { hugePages[index].cleanPages % Self.pagesEach == 0 }
+
+    private mutating func count(cleanPages change: Int, in index: Int) {
+        hugePages[index].cleanPages += change
+        assert(0...Self.pagesEach ~= hugePages[index].cleanPages, "a huge page with a wrong count")
+        if hugePages[index].isSplit, isWhole(index) { candidates.insert(index) }
     }
 
-    mutating func nextToPopulate() -> UInt? {
-        guard isBehind else { return nil }
-        defer { resident += Self.pageBytes }
-        return resident
+    mutating func fill(_ span: Span) {
+        var rest = span
+        while rest.pages > 0 {
+            let pages = min(rest.pages, Self.pagesEach - Int(rest.first) % Self.pagesEach)
+            count(cleanPages: -pages, in: Int(rest.first) / Self.pagesEach)
+            rest = rest.dropFirst(pages)
+        }
+    }
+
+    /// The span lies within one huge page. Returns whether that has to be split now.
+    mutating func punch(_ span: Span) -> Bool {
+        let index = Int(span.first) / Self.pagesEach
+        count(cleanPages: span.pages, in: index)
+        return span.pages < Self.pagesEach && !exchange(&hugePages[index].isSplit, with: true)
+    }
+
+    /// A huge page that need not stay split.
+    mutating func takeWhole() -> Int? {
+        while let index = candidates.popFirst() {
+            if isWhole(index), exchange(&hugePages[index].isSplit, with: false) { return index }
+        }
+        return nil
     }
 }

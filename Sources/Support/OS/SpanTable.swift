@@ -42,6 +42,8 @@ struct SpanBins {
     /// First span by size index, 0 for none: page 0 is never free, it holds a page table.
     var heads = InlineArray<48, UInt32>(repeating: 0)
     var occupied: UInt64 = 0
+
+    func hasSpan(atLeast pages: Int) -> Bool { occupied >> UInt64(SpanSize.index(pages)) != 0 }
 }
 
 struct PageEntry {
@@ -130,6 +132,11 @@ struct ChunkTable {
         let span = Span(first: first, pages: Int(entry(first).pointee.free & ~PageEntry.cleanBit))
         unlink(span, from: &bins)
         return span
+    }
+
+    func removeLargest(from bins: inout SpanBins) -> Span? {
+        guard bins.occupied != 0 else { return nil }
+        return remove(atLeast: SpanSize.pages(63 - bins.occupied.leadingZeroBitCount), from: &bins)
     }
 
     /// Joins `span` with the free spans of its kind before and after it, which leave their lists.

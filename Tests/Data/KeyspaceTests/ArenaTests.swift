@@ -24,7 +24,10 @@ import Testing
         var blocks: [Block] = []
         for step in 0..<6000 {
             if random.below(100) < (step / 1500 % 2 == 0 ? 65 : 40) || blocks.isEmpty {
-                let sizes = [21 + random.below(60), 64, 1 + random.below(600), 4090 + random.below(12), 20_000]
+                let sizes = [
+                    21 + random.below(60), 64, 1 + random.below(600), 8200 >> random.below(4) - random.below(12),
+                    20_000,
+                ]
                 let bytes = sizes[random.below(random.below(10) == 0 ? 5 : 4)]
                 let block = Block(address: arena.allocate(bytes), bytes: bytes, mark: UInt8(step & 0xFF))
                 block.fill()
@@ -34,37 +37,42 @@ import Testing
                 #expect(block.isIntact, "seed \(seed), step \(step): \(block.bytes) bytes")
                 arena.free(block.address, block.bytes)
             }
-            if step % 16 == 0 { arena.releaseUnusedSpans() }
+            guard step % 16 == 0 else { continue }
+            arena.allocator.pointee.closeOpenRun()
+            for span in arena.allocator.pointee.spans {
+                _ = arena.allocator.pointee.setEvacuating(random.below(4) == 0, span)
+            }
         }
         #expect(blocks.allSatisfy { $0.isIntact }, "seed \(seed)")
         #expect(arena.liveBytes == blocks.reduce(0) { $0 + Arena.roundedUp($1.bytes) })
         for block in blocks { #expect(Int(bitPattern: block.address) % 8 == 0) }
         for block in blocks { arena.free(block.address, block.bytes) }
         #expect(arena.liveBytes == 0)
-        arena.removeAll()
+        arena.allocator.pointee.closeOpenRun()
         #expect(arena.spanBytes == 0)
     }
 
-    @Test("A size class gives its spans back once none of its blocks is in use")
-    func unusedSpans() {
+    @Test("Freed neighbours serve larger blocks, and a span is released with its last block")
+    func reuse() {
         var arena = Arena(pages: .heap)
-        let kept = Block(address: arena.allocate(56), bytes: 56, mark: 7)
-        kept.fill()
-        let burst = (0..<1000).map { _ in arena.allocate(112) }
-        for address in burst.dropFirst() { arena.free(address, 112) }
-        arena.releaseUnusedSpans()
-        #expect(arena.spanBytes > 112_000)
-        arena.free(burst[0], 112)
-        arena.releaseUnusedSpans()
-        #expect(arena.spanBytes == 4096 && kept.isIntact)
-        arena.free(arena.allocate(112), 112)
+        let burst = (0..<5000).map { _ in arena.allocate(112) }
+        let fullBytes = arena.spanBytes
+        for index in burst.indices where index % 100 != 0 { arena.free(burst[index], 112) }
+        let larger = (0..<200).map { _ in arena.allocate(2000) }
+        #expect(arena.spanBytes == fullBytes)
+        for address in larger { arena.free(address, 2000) }
+        for index in burst.indices.dropFirst() where index % 100 == 0 { arena.free(burst[index], 112) }
+        arena.allocator.pointee.closeOpenRun()
+        #expect(arena.spanBytes == ArenaSpan.bytes)
     }
 
-    @Test("A size class is never smaller than asked for, and wastes at most a quarter")
+    @Test("A size class is never smaller than asked for, and wastes at most a sixteenth")
     func classes() {
-        for bytes in 1...5000 {
+        for bytes in 1...9000 {
             let rounded = Arena.roundedUp(bytes)
-            #expect(rounded >= bytes && rounded <= max(bytes + 16, bytes + bytes / 4), "\(bytes) → \(rounded)")
+            #expect(rounded >= bytes && rounded <= max(bytes + 7, bytes + bytes / 16), "\(bytes) → \(rounded)")
+            guard bytes <= SizeClass.bytesMax else { continue }
+            #expect(SizeClass.index(within: rounded - 8) == SizeClass.index(within: rounded) - 1, "\(rounded)")
         }
     }
 

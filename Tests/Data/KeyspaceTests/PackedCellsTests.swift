@@ -33,6 +33,8 @@ private struct Fuzzer: ~Copyable {
     let packing: Packing
     var random: SeededRandom
     var cells: PackedCells
+    let arena: Arena
+    let memory: BlockMemory
     /// In the order that the layout promises, if it promises one.
     var model: [ModelCell] = []
     var clock = Stamp(tick: 1 << 48, replica: Replica(node: 1, generation: 0))
@@ -45,7 +47,11 @@ private struct Fuzzer: ~Copyable {
         self.type = type
         self.packing = packing
         random = SeededRandom(seed: seed)
-        cells = PackedCells(type, packing, hashSeed: Self.hashSeed)
+        let arena = Arena(pages: .heap)
+        // AddressSanitizer knows the bounds only of blocks in the heap.
+        memory = seed % 3 == 0 ? arena.blocks : .heap
+        self.arena = arena
+        cells = PackedCells(type, packing, hashSeed: Self.hashSeed, memory: memory)
     }
 
     mutating func choose<Value>(_ values: [Value]) -> Value { values[random.below(values.count)] }
@@ -185,7 +191,7 @@ private struct Fuzzer: ~Copyable {
             return ByteView(start: head, count: out - head).array + rest.array
         }
         _ = cells.free()
-        cells = PackedCells(type, packing, hashSeed: Self.hashSeed)
+        cells = PackedCells(type, packing, hashSeed: Self.hashSeed, memory: memory)
         bytes.withView { cells.decodeClosed($0, entryStamp: stamp, hasValues: type != .set) }
     }
 
@@ -266,12 +272,16 @@ private struct Fuzzer: ~Copyable {
             default: remove()
             }
             if !model.isEmpty, random.below(8) == 0 { closeAndOpen() }
+            var mover = BlockMover(memory, scope: .everything, stepsMax: .max)
+            var index = 0
+            while cells.moveBlock(at: index, &mover) { index += 1 }
             if step % (steps / 12) == 0 { try check() }
         }
         try check()
         while !cells.free(blocksMax: 3) {}
         let footprintBytes = cells.footprintBytes
-        try #require(footprintBytes == 0)
+        let blockBytes = arena.allocator.pointee.blockBytes
+        try #require(footprintBytes == 0 && blockBytes == 0)
     }
 }
 

@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test(
-        "Spans never overlap, zeroed ones are zero, all memory comes back",
+        "Spans never overlap, and all memory comes back",
         arguments: zip([3, 4, 5] as [UInt64], [4 << 10, 16 << 10, 64 << 10]))
     func randomUse(seed: UInt64, systemPageBytes: Int) {
         var random = SeededRandom(seed: seed)
@@ -57,12 +57,8 @@ import Testing
                 continue
             }
             let bytes = 4096 * (1 + random.below(1 << random.below(step % 500 == 0 ? 15 : 10)))
-            let zeroed = random.below(2) == 0
-            let base = zeroed ? pages.allocateZeroed(bytes) : pages.allocate(bytes)
-            if zeroed {
-                let words = UnsafeBufferPointer(start: base.assumingMemoryBound(to: UInt64.self), count: bytes / 8)
-                #expect(words.allSatisfy { $0 == 0 }, "seed \(seed), step \(step)")
-            }
+            let base = pages.allocate(bytes)
+            if random.below(8) == 0 { _ = pages.populateAhead() } else { pages.returnExcess() }
             held.append(Held(base: base, bytes: bytes, mark: random.next()))
             fill(held[held.count - 1])
         }
@@ -70,9 +66,10 @@ import Testing
             #expect(isIntact(one), "seed \(seed)")
             pages.release(one.base, one.bytes)
         }
+        pages.returnExcess()
         let end = pages.statistics
         #expect(end.inUseBytes == 0)
-        #expect(end.freeBytes <= (4 << 20) + 60 * (64 << 10))
+        #expect(end.freeBytes <= 4 << 20)
         #expect(end.reservedBytes % HugePages.chunkBytes == 0)
     }
 
@@ -96,6 +93,7 @@ import Testing
         span.initializeMemory(as: UInt8.self, repeating: 1, count: 32 << 20)
         #expect(residentBytes(at: span, 32 << 20) == 32 << 20)
         pages.release(span, 32 << 20)
+        pages.returnExcess()
         #expect(residentBytes(at: span, 32 << 20) == 0)
         #expect(pages.statistics == HugePages(keepingBytes: 0).statistics.adding(reserved: HugePages.chunkBytes))
     }
@@ -106,13 +104,13 @@ import Testing
         let kept = pages.allocate(8192)
         let freed = pages.allocate(8192)
         for span in [kept, freed] { span.initializeMemory(as: UInt8.self, repeating: 1, count: 8192) }
+        let large = pages.allocate(2 << 20)
         while pages.populateAhead() {}
+        pages.release(large, 2 << 20)
         pages.release(freed, 8192)
         pages.purgeAll()
-        // The kernel may assemble the huge page of the span in use again at any time.
-        #expect(residentBytes(at: freed + 2 << 20, 4 << 20) == 0 && pages.statistics.freeBytes == 0)
+        #expect(residentBytes(at: freed, 6 << 20) == 0 && pages.statistics.freeBytes == 0)
         #expect(UnsafeRawBufferPointer(start: kept, count: 8192).allSatisfy { $0 == 1 })
-        #expect(UnsafeRawBufferPointer(start: pages.allocateZeroed(8192), count: 8192).allSatisfy { $0 == 0 })
     }
 
     @Test("Populating ahead ends, touches nothing that is in use, and makes resident what comes next")
@@ -120,7 +118,9 @@ import Testing
         let pages = HugePages()
         let first = pages.allocate(4096)
         first.initializeMemory(as: UInt8.self, repeating: 7, count: 4096)
-        let before = residentBytes(at: first, 16 << 20)
+        #expect(!pages.isBehind && residentBytes(at: first, 16 << 20) < 1 << 20, "a small pool stays small")
+        _ = pages.allocate(32 << 20)
+        let last = pages.allocate(4096)
         var steps = 0
         #expect(pages.isBehind)
         while pages.populateAhead() { steps += 1 }
@@ -137,7 +137,7 @@ import Testing
         #expect(behind.count == 2, "behind after \(behind.count) of 1024 pages")
         #expect(first.load(fromByteOffset: 4095, as: UInt8.self) == 7)
         // Kernels before 5.14 cannot do it, and then nothing happens.
-        if steps > 0 { #expect(residentBytes(at: first, 16 << 20) - before > 4 << 20) }
+        if madvise(first, 4096, 23) == 0 { #expect(residentBytes(at: last, 16 << 20) > 4 << 20) }
     }
 }
 

@@ -49,7 +49,7 @@ struct AbandonedTables {
     var isEmpty: Bool { items.isEmpty }
 
     fileprivate mutating func append(_ item: Item) {
-        bytes += item.cells.pointee.footprintBytes
+        bytes += item.cells.pointee.footprintBytes()
         items.append(item)
     }
 
@@ -69,9 +69,8 @@ extension Partition {
         _ = item.free(bucketsMax: .max, &self)
     }
 
-    /// Frees one slice, and the spans that the arena no longer uses. Returns whether more remains.
+    /// Frees one slice. Returns whether more remains.
     public mutating func freeAbandoned(bucketsMax: Int) -> Bool {
-        arena.releaseUnusedSpans()
         guard var item = collections.abandoned.items.popLast() else { return false }
         let before = footprintBytes
         let isDone = item.free(bucketsMax: bucketsMax, &self)
@@ -115,6 +114,6 @@ extension Entry {
     /// The same for the entry of a collection.
     func releaseCollection(_ pages: PageSource) {
         if !isClosed { AbandonedTables.Item(cells: collection.destroy()).releaseOwned(pages) }
-        BlockMemory.free(address, ownerBytes)
+        if ownerBytes > Arena.blockBytesMax { address.deallocate() }
     }
 }

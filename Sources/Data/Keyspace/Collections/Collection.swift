@@ -97,11 +97,11 @@ extension UnsafeMutablePointer<Collection> {
     static func allocate(_ type: ValueType, database: Int, owner: Entry, partition: inout Partition) -> Self {
         // Readers of the system databases expect an entry for every cell.
         let packing = database < Limits.databasesMax ? partition.collections.packing : .off
-        // In the heap, those that are open only until they settle would leave holes between the closed ones.
         let collection = partition.arena.allocate(Collection.bytes).bindMemory(to: Collection.self, capacity: 1)
         collection.initialize(
             to: Collection(
-                storage: CollectionStorage(type, packing, hashSeed: partition.hashSeed), type: type, database: database,
+                storage: CollectionStorage(type, packing, hashSeed: partition.hashSeed, memory: partition.arena.blocks),
+                type: type, database: database,
                 owner: owner))
         return collection
     }
@@ -134,24 +134,28 @@ extension UnsafeMutablePointer<Collection> {
         CellPlace(database: pointee.database, key: pointee.owner.key, type: pointee.type, part: .element, element: name)
     }
 
-    /// Memory usage including the elements, estimated from a sample.
-    var footprintBytes: Int {
-        Collection.bytes + pointee.storage.footprintBytes + (pointee.order?.pointee.footprintBytes ?? 0)
+    /// Memory usage including the elements, estimated from about `samplesMax` of the loose ones.
+    func footprintBytes(samplesMax: Int) -> Int {
+        Arena.roundedUp(Collection.bytes) + pointee.storage.footprintBytes(samplesMax: samplesMax)
+            + (pointee.order?.pointee.footprintBytes ?? 0)
     }
 }
 
 extension Table {
-    /// The average size of a sample of entries.
-    var bytesPerEntry: Int {
+    static var samplesDefault: Int { 64 }
+
+    /// The memory of the entries and the overflow buckets, estimated from about `samplesMax` entries.
+    func entryBytes(samplesMax: Int) -> Int {
         var seen = 0
         var bytes = 0
         var position: UInt64? = 0
-        while let at = position, seen < 64 {
+        while let at = position, seen < samplesMax {
+            bytes += overflowBytes(at: at)
             position = visit(at) { slot in
                 seen += 1
                 bytes += slot.entry.footprintBytes
             }
         }
-        return seen > 0 ? bytes / seen : 0
+        return seen > 0 ? bytes + bytes / seen * (count - seen) : 0
     }
 }

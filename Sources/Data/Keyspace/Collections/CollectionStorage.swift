@@ -10,9 +10,9 @@ struct CollectionStorage: ~Copyable {
     fileprivate var table: Table
     var packed: PackedCells
 
-    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64) {
+    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64, memory: BlockMemory) {
         table = Table(hashSeed: hashSeed)
-        packed = PackedCells(type, packing, hashSeed: hashSeed)
+        packed = PackedCells(type, packing, hashSeed: hashSeed, memory: memory)
     }
 
     /// All cells, including the marks and those that readers do not see.
@@ -69,6 +69,10 @@ struct CollectionStorage: ~Copyable {
         if before == 0 { return 0 }
         if table.isMoving { table.move(bucketsMax: 4, &arena, pages) } else { table.shrinkIfSparse(&arena, pages) }
         return table.bucketBytes - before
+    }
+
+    func moveOverflowBuckets(at position: UInt64, _ mover: inout BlockMover) {
+        table.moveOverflowBuckets(at: position, &mover)
     }
 
     /// Empties the table without freeing its entries.
@@ -158,7 +162,9 @@ struct CollectionStorage: ~Copyable {
     var bucketBytes: Int { table.bucketBytes }
 
     /// Estimated from a sample of the loose cells.
-    var footprintBytes: Int { table.bucketBytes + table.bytesPerEntry * table.count + packed.footprintBytes }
+    func footprintBytes(samplesMax: Int = Table.samplesDefault) -> Int {
+        table.bucketBytes + table.entryBytes(samplesMax: samplesMax) + packed.footprintBytes
+    }
 
     #if DEBUG
         var overflowBytes: Int { table.overflowBytes }
@@ -199,7 +205,8 @@ extension UnsafeMutablePointer<Collection> {
         let detached = UnsafeMutablePointer<CollectionStorage>.allocate(capacity: 1)
         detached.initialize(
             to: CollectionStorage(
-                pointee.type, pointee.storage.packed.packing, hashSeed: pointee.storage.table.hashSeed))
+                pointee.type, pointee.storage.packed.packing, hashSeed: pointee.storage.table.hashSeed,
+                memory: pointee.storage.packed.named.memory))
         swap(&detached.pointee, &pointee.storage)
         return detached
     }

@@ -80,6 +80,11 @@ extension UnsafeMutablePointer<Collection> {
         entry.isOrdered = false
     }
 
+    func replaceInOrder(_ entry: Entry, withCopy copy: Entry) {
+        guard entry.isOrdered, let order = pointee.order, order.pointee.isKnown else { return }
+        order.pointee.tree.replace(item(entry), withCopy: copy)
+    }
+
     // MARK: updating the order before a read and at the end of a frame
 
     func updateOrder(_ ownedBytes: inout Int) {

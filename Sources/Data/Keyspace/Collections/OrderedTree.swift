@@ -174,6 +174,21 @@ struct OrderedTree: ~Copyable {
         node.removeElement(at: left + 1, as: Branch.self)
     }
 
+    /// Points an item at a copy of its entry.
+    func replace(_ item: OrderedItem, withCopy copy: Entry) {
+        guard var node = root else { preconditionFailure("an item of an empty tree") }
+        let moved = OrderedItem(rank: item.rank, entry: copy)
+        while !node.isLeaf {
+            let branch = node.branches + node.branchIndex { !(item < $0) }
+            if branch.pointee.first.entry.address == item.entry.address { branch.pointee.first = moved }
+            node = branch.pointee.node
+        }
+        let index = node.items.countBefore(node.count) { $0 < item }
+        precondition(
+            index < node.count && node.items[index].entry.address == item.entry.address, "an item that is out of order")
+        node.items[index] = moved
+    }
+
     // MARK: reading
 
     /// The number of leading items that satisfy `isBefore`.

@@ -118,7 +118,7 @@
     extension Entry {
         /// For the entry of a collection: its share of `Partition.ownedBytes`, without what its loose cells own.
         var structureBytes: Int {
-            let own = BlockMemory.footprint(ownerBytes)
+            let own = Arena.roundedUp(ownerBytes)
             if isClosed { return own }
             return own + collection.pointee.storage.bucketBytes
                 + collection.pointee.storage.packed.footprintBytes

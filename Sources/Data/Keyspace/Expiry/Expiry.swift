@@ -24,7 +24,9 @@ extension Partition {
     }
 
     mutating func countBuckets(_ bytes: Int, of table: UnsafeMutablePointer<Table>) {
-        if collection(of: table) == nil { tableBytes += bytes } else { ownedBytes += bytes }
+        guard collection(of: table) == nil else { return ownedBytes += bytes }
+        tableBytes += bytes
+        mayResizeTables = true
     }
 
     mutating func countDeadline(
@@ -94,14 +96,16 @@ extension Partition {
         sample.step(UnsafeMutableBufferPointer(start: tables, count: databaseCount), nowMilliseconds)
     }
 
-    /// Continues resizing tables. Returns whether work remains.
+    /// Shrinks sparse tables, and continues resizing. Returns whether work remains.
     public mutating func moveTables(bucketsMax: Int) -> Bool {
-        var isMoving = false
-        for database in 0..<databaseCount where tables[database].isMoving {
+        guard mayResizeTables else { return false }
+        mayResizeTables = false
+        for database in 0..<databaseCount {
             changeableTable(database).pointee.move(bucketsMax: bucketsMax, &arena, pages)
-            isMoving = isMoving || tables[database].isMoving
-            recountTableBytes()
+            changeableTable(database).pointee.shrinkIfSparse(&arena, pages)
+            if tables[database].isMoving { mayResizeTables = true }
         }
-        return isMoving
+        recountTableBytes()
+        return mayResizeTables
     }
 }

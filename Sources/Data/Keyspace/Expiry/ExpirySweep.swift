@@ -186,10 +186,6 @@ final class ExpirySweep {
         restMilliseconds = min(
             max(rest, Self.restMillisecondsMin), Self.restMillisecondsMax)
         nextMilliseconds = now + restMilliseconds
-        for database in 0..<partition.databaseCount {
-            partition.changeableTable(database).pointee.shrinkIfSparse(&partition.arena, partition.pages)
-        }
-        partition.recountTableBytes()
     }
 }
 

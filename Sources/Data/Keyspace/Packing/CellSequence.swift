@@ -8,10 +8,12 @@ import A2CRDT
 struct CellSequence {
     private var blocks = BlockDirectory()
     private var templates = FieldTemplates()
+    let memory: BlockMemory
     private let isStream: Bool
     private let packing: Packing
 
-    init(isStream: Bool, _ packing: Packing) {
+    init(isStream: Bool, _ packing: Packing, memory: BlockMemory) {
+        self.memory = memory
         self.isStream = isStream
         self.packing = packing
     }
@@ -28,9 +30,16 @@ struct CellSequence {
 
     /// Returns whether nothing is left.
     mutating func free(blocksMax: Int) -> Bool {
-        for _ in 0..<min(blocksMax, blocks.high - blocks.low) { blocks.remove(at: blocks.high - 1).free() }
+        for _ in 0..<min(blocksMax, blocks.high - blocks.low) { blocks.remove(at: blocks.high - 1).free(in: memory) }
         if blocks.isEmpty { templates.removeAll() }
         return blocks.isEmpty
+    }
+
+    /// See `PackedCells.moveBlock`.
+    mutating func moveBlock(at index: Int, _ mover: inout BlockMover) -> Bool {
+        guard index < blocks.high - blocks.low else { return false }
+        blocks.change(blocks.low + index) { $0.move(&mover) }
+        return true
     }
 
     // MARK: reading
@@ -222,7 +231,7 @@ struct CellSequence {
         let isBetweenBlocks = next?.index ?? 0 == 0
         let appends = isBetweenBlocks && slot > blocks.low && hasRoom(slot - 1, head)
         if appends || next != nil && hasRoom(slot, head) {
-            blocks.change(appends ? slot - 1 : slot) { $0.insert(head, body, before: appends ? nil : next) }
+            blocks.change(appends ? slot - 1 : slot) { $0.insert(head, body, before: appends ? nil : next, in: memory) }
             return true
         }
         if isBetweenBlocks { addBlock(head, body, at: slot) } else { split(slot) }
@@ -232,19 +241,19 @@ struct CellSequence {
     @inline(never)
     private mutating func addBlock(_ head: CellHead, _ body: ByteView, at slot: Int) {
         for neighbour in max(slot - 1, blocks.low)..<min(slot + 1, blocks.high) {
-            blocks.change(neighbour) { $0.trim() }
+            blocks.change(neighbour) { $0.trim(in: memory) }
         }
         let isFirst = slot == blocks.low && !blocks.isEmpty
         blocks.insert(
             SequenceBlock(
                 first: head, last: head, count: 1, content: body, roomBefore: isFirst ? 64 : 0,
-                roomAfter: isFirst ? 0 : 64), at: slot)
+                roomAfter: isFirst ? 0 : 64, in: memory), at: slot)
     }
 
     @inline(never)
     private mutating func split(_ slot: Int) {
         var second = blocks[slot]
-        blocks.change(slot) { second = $0.split() }
+        blocks.change(slot) { second = $0.split(in: memory) }
         blocks.insert(second, at: slot + 1)
     }
 
@@ -262,11 +271,11 @@ struct CellSequence {
 
     private mutating func remove(_ cursor: SequenceBlock.Cursor, in slot: Int) {
         guard blocks[slot].count > 1 else {
-            blocks.remove(at: slot).free()
+            blocks.remove(at: slot).free(in: memory)
             if blocks.isEmpty { templates.removeAll() }
             return
         }
-        blocks.change(slot) { $0.remove(cursor) }
+        blocks.change(slot) { $0.remove(cursor, in: memory) }
         guard blocks[slot].count * 2 < packing.blockCellsMax else { return }
         if !joinIfSparse(slot) { _ = joinIfSparse(slot - 1) }
     }
@@ -283,7 +292,7 @@ struct CellSequence {
         else { return false }
         let index = slot - blocks.low
         _ = blocks.remove(at: slot + 1)
-        blocks.change(blocks.low + index) { $0.join(next) }
+        blocks.change(blocks.low + index) { $0.join(next, in: memory) }
         return true
     }
 

@@ -7,7 +7,7 @@
 /// entry's deadline, like a plain string. Walks read it as it is, and so does `ClosedHash`. Other commands and frames *open* it, which copies the block and
 /// unpacks no cell, and the partition closes it again when they end.
 ///
-/// The entry of every collection comes from `BlockMemory`, and moves only when a frame ends.
+/// The entry of every collection counts as owned memory, and moves only between frames.
 import A2Base
 import A2CIntrinsics
 import A2CRDT
@@ -45,7 +45,7 @@ struct ClosedCollection {
                 body(place, entry)
             }
         }
-        var cells = PackedCells(type, .standard, hashSeed: 0)
+        var cells = PackedCells(type, .standard, hashSeed: 0, memory: .heap)
         cells.decodeClosed(bytes, entryStamp: owner.stamp, hasValues: type != .set)
         place.part = .element
         cells.forEach { cell in
@@ -124,27 +124,27 @@ extension Entry {
     @inline(always)
     func ownerSuits(valueLength: Int) -> Bool {
         let headBytes = allocatedBytes &- storedValueLength
-        return BlockMemory.footprint(headBytes &+ max(valueLength, 8))
-            == BlockMemory.footprint(headBytes &+ max(storedValueLength, 8))
+        return Arena.roundedUp(headBytes &+ max(valueLength, 8))
+            == Arena.roundedUp(headBytes &+ max(storedValueLength, 8))
     }
 
     static func allocateOwner(
         key: ByteView, valueLength: Int, deadline: Int64?, stamp: Stamp, access: UInt32, _ partition: inout Partition
     ) -> Entry {
         let bytes = bytesNeeded(key: key.count, value: max(valueLength, 8), deadline: deadline != nil)
-        let owner = Entry(address: BlockMemory.allocate(bytes))
+        let owner = Entry(address: partition.arena.blocks.allocate(bytes))
         owner.initialize(
             kind: .collection, key: key, valueLength: valueLength, deadline: deadline, stamp: stamp, access: access)
-        partition.ownedBytes += BlockMemory.footprint(bytes)
+        partition.ownedBytes += Arena.roundedUp(bytes)
         partition.owningEntries += 1
         return owner
     }
 
     /// Frees the entry, but not an open collection that it points to.
     func freeOwner(_ partition: inout Partition) {
-        partition.ownedBytes -= BlockMemory.footprint(ownerBytes)
+        partition.ownedBytes -= Arena.roundedUp(ownerBytes)
         partition.owningEntries -= 1
-        BlockMemory.free(address, ownerBytes)
+        partition.arena.blocks.free(address, ownerBytes)
     }
 
     /// For the entry of a collection. A closed one stays open until the partition's next `settleTouched`.

@@ -13,25 +13,28 @@ struct NamedBlock {
     static var nameBytesMax: Int { 255 }
     static var stampsMax: Int { 4 }
     private static var headerBytes: Int { 8 }
-    /// A block that moves costs more than the rest of a write, most of it in cache misses inside malloc. So it grows by
+    /// A block that moves costs more than the rest of a write, most of it in cache misses inside the allocator. So it grows by
     /// two cells at a time, and does not shrink at once.
     private static var spareBytesMax: Int { 112 }
     private static var growthBytesMax: Int { 64 }
 
     /// The caller writes `length` bytes of stamps and cells.
-    init(length: Int, count: Int, stampCount: Int, hasValues: Bool) {
-        address = BlockMemory.allocate(Self.headerBytes + length)
+    init(length: Int, count: Int, stampCount: Int, hasValues: Bool, in memory: BlockMemory) {
+        address = memory.allocate(Self.headerBytes + length)
         self.length = length
         shape = UInt32(truncatingIfNeeded: count << 8 | stampCount << 1 | (hasValues ? 1 : 0))
     }
 
-    init(stamps first: Stamp, _ others: [Stamp] = [], hasValues: Bool) {
-        self.init(length: 8 + 8 * others.count, count: 0, stampCount: 1 + others.count, hasValues: hasValues)
+    init(stamps first: Stamp, _ others: [Stamp] = [], hasValues: Bool, in memory: BlockMemory) {
+        self.init(
+            length: 8 + 8 * others.count, count: 0, stampCount: 1 + others.count, hasValues: hasValues, in: memory)
         self[stamp: 0] = first
         for index in others.indices { self[stamp: index + 1] = others[index] }
     }
 
-    func free() { BlockMemory.free(address, Self.headerBytes + length) }
+    func free(in memory: BlockMemory) { memory.free(address, footprintBytes) }
+
+    mutating func move(_ mover: inout BlockMover) { mover.move(address, bytes: footprintBytes) { address = $0 } }
 
     /// The length of the stamps and cells. Offsets count from the first stamp.
     @inline(__always)
@@ -53,17 +56,17 @@ struct NamedBlock {
         nonmutating set { shape = shape & 255 | UInt32(truncatingIfNeeded: newValue) << 8 }
     }
 
-    /// The excess of the allocation over the smallest that would hold the block. A multiple of 16.
+    /// The excess of the allocation over the smallest that would hold the block. A multiple of 8.
     @inline(__always)
     private var spareBytes: Int {
-        get { Int(shape & 0xF0) }
-        nonmutating set { shape = shape & ~0xF0 | UInt32(truncatingIfNeeded: newValue) }
+        get { Int(shape & 0xF0) >> 1 }
+        nonmutating set { shape = shape & ~0xF0 | UInt32(truncatingIfNeeded: newValue) << 1 }
     }
 
     @inline(__always) var stampCount: Int { Int(shape >> 1 & 7) }
     @inline(__always) var hasValues: Bool { shape & 1 == 1 }
     @inline(__always) var firstOffset: Int { stampCount &* 8 }
-    @inline(__always) var footprintBytes: Int { BlockMemory.footprint(Self.headerBytes &+ length) &+ spareBytes }
+    @inline(__always) var footprintBytes: Int { Arena.roundedUp(Self.headerBytes &+ length) &+ spareBytes }
 
     @inline(__always)
     var bytes: UnsafeMutablePointer<UInt8> { (address + Self.headerBytes).assumingMemoryBound(to: UInt8.self) }
@@ -91,19 +94,23 @@ struct NamedBlock {
     }
 
     /// Replaces the bytes from `offset` to `end`, which hold `cellsAdded` fewer cells than the new ones. May move the block.
-    mutating func replace(_ offset: Int, _ end: Int, with new: ByteView, cellsAdded: Int) {
+    mutating func replace(_ offset: Int, _ end: Int, with new: ByteView, cellsAdded: Int, in memory: BlockMemory) {
         let former = self
         let rest = length &- end
         let needed = offset &+ new.count &+ rest
-        let smallest = BlockMemory.footprint(Self.headerBytes &+ needed)
+        let smallest = Arena.roundedUp(Self.headerBytes &+ needed)
         var spare = footprintBytes &- smallest
         let fits = spare >= 0 && spare <= Self.spareBytesMax
-        if !fits { spare = spare < 0 && cellsAdded == 1 ? min(new.count &+ 15, Self.growthBytesMax) & ~15 : 0 }
+        if !fits {
+            let growth = spare < 0 && cellsAdded == 1 ? min(new.count, Self.growthBytesMax) : 0
+            spare = Arena.roundedUp(Self.headerBytes &+ needed &+ growth) &- smallest
+            if spare > Self.spareBytesMax { spare = 0 }
+        }
         if !fits || BlockMemory.movesAlways {
-            address = BlockMemory.allocate(smallest &+ spare &- 8)
+            address = memory.allocate(smallest &+ spare)
             a2_memory_copy(address, former.address, Self.headerBytes &+ offset)
             if rest > 0 { a2_memory_copy(bytes + offset + new.count, former.bytes + end, rest) }
-            former.free()
+            former.free(in: memory)
         } else if rest > 0, new.count != end &- offset {
             a2_memory_move(bytes + offset + new.count, bytes + end, rest)
         }
@@ -113,15 +120,17 @@ struct NamedBlock {
         count &+= cellsAdded
     }
 
-    mutating func append(_ cell: PackedCell) {
+    mutating func append(_ cell: PackedCell, in memory: BlockMemory) {
         PackedCell.withScratch { out in
-            replace(length, length, with: ByteView(start: out, count: cells.encode(cell, to: out)), cellsAdded: 1)
+            replace(
+                length, length, with: ByteView(start: out, count: cells.encode(cell, to: out)), cellsAdded: 1,
+                in: memory)
         }
     }
 
     /// Moves the cells at the offsets that `isTaken` selects into a new block with the same stamps; nil if there are none.
-    mutating func extract(where isTaken: (Int) -> Bool) -> NamedBlock? {
-        var taken = NamedBlock(length: length, count: 0, stampCount: stampCount, hasValues: hasValues)
+    mutating func extract(in memory: BlockMemory, where isTaken: (Int) -> Bool) -> NamedBlock? {
+        var taken = NamedBlock(length: length, count: 0, stampCount: stampCount, hasValues: hasValues, in: memory)
         a2_memory_copy(taken.bytes, bytes, firstOffset)
         var offset = firstOffset
         var keptEnd = firstOffset
@@ -139,11 +148,11 @@ struct NamedBlock {
             offset += cellBytes
         }
         guard taken.count > 0 else {
-            taken.free()
+            taken.free(in: memory)
             return nil
         }
-        replace(keptEnd, length, with: .empty, cellsAdded: -taken.count)
-        taken.replace(takenEnd, taken.length, with: .empty, cellsAdded: 0)
+        replace(keptEnd, length, with: .empty, cellsAdded: -taken.count, in: memory)
+        taken.replace(takenEnd, taken.length, with: .empty, cellsAdded: 0, in: memory)
         return taken
     }
 }

@@ -16,10 +16,12 @@ struct NamedCells {
     private(set) var count = 0
     private(set) var footprintBytes = 0
     private let hashSeed: UInt64
+    let memory: BlockMemory
     private let type: ValueType
     private let packing: Packing
 
-    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64) {
+    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64, memory: BlockMemory) {
+        self.memory = memory
         self.type = type
         self.packing = packing
         self.hashSeed = hashSeed
@@ -37,14 +39,15 @@ struct NamedCells {
 
     /// Returns whether nothing is left. Nothing else may be called afterwards.
     mutating func free(blocksMax: Int) -> Bool {
+        let memory = memory
         if isSmall {
-            small.take()?.free()
+            small.take()?.free(in: memory)
             footprintBytes = 0
             return true
         }
         for _ in 0..<min(blocksMax, bucketCount) {
             bucketCount -= 1
-            change(bucketCount) { $0.take()?.free() }
+            change(bucketCount) { $0.take()?.free(in: memory) }
         }
         guard bucketCount == 0 else { return false }
         resizeBuckets(to: 0)
@@ -60,9 +63,16 @@ struct NamedCells {
         var block = self[bucket]
         footprintBytes -= block?.footprintBytes ?? 0
         body(&block)
-        if block?.count == 0 { block.take()?.free() }
+        if block?.count == 0 { block.take()?.free(in: memory) }
         footprintBytes += block?.footprintBytes ?? 0
         if isSmall { small = block } else { buckets[bucket] = block }
+    }
+
+    /// See `PackedCells.moveBlock`.
+    mutating func moveBlock(at bucket: Int, _ mover: inout BlockMover) -> Bool {
+        guard bucket < bucketCount else { return false }
+        if isSmall { small?.move(&mover) } else { buckets[bucket]?.move(&mover) }
+        return true
     }
 
     // MARK: single cells
@@ -127,12 +137,13 @@ struct NamedCells {
             return put(cell, at: locate(cell.name, keyHash(cell.name, seed: hashSeed)))
         }
         let type = type
+        let memory = memory
         let isFirst = count == 0
         change(spot.bucket) { stored in
-            var block = stored ?? NamedBlock(stamps: cell.stamp, hasValues: type != .set)
+            var block = stored ?? NamedBlock(stamps: cell.stamp, hasValues: type != .set, in: memory)
             // A block of placeholders has no stamp yet.
             if isFirst { block[stamp: 0] = cell.stamp }
-            block.put(cell, over: spot.offset, byScore: type == .sortedSet)
+            block.put(cell, over: spot.offset, byScore: type == .sortedSet, in: memory)
             stored = block
         }
         if spot.stamp != nil { return true }
@@ -144,9 +155,10 @@ struct NamedCells {
     /// Removes the cell or placeholder, if there is one.
     mutating func remove(at spot: Spot) {
         guard let offset = spot.offset else { return }
+        let memory = memory
         change(spot.bucket) { block in
             guard let end = block?.cells.end(ofCellAt: offset) else { return }
-            block?.replace(offset, end, with: .empty, cellsAdded: -1)
+            block?.replace(offset, end, with: .empty, cellsAdded: -1, in: memory)
         }
         if spot.stamp != nil { count -= 1 }
         shrinkIfSparse()
@@ -160,17 +172,18 @@ struct NamedCells {
     /// Leaves a placeholder in the place of the cell, or else at the end.
     mutating func holdPlace(of name: ByteView, at spot: Spot) {
         if spot.isPlaceholder { remove(at: spot) }
+        let memory = memory
         guard name.count <= NamedBlock.nameBytesMax, spot.stamp != nil || fitsSmall((small?.count ?? 0) + 1) else {
             return
         }
         change(0) { stored in
-            var block = stored ?? NamedBlock(stamps: .zero, hasValues: true)
+            var block = stored ?? NamedBlock(stamps: .zero, hasValues: true, in: memory)
             let cell = spot.stamp == nil ? nil : spot.offset
             PackedCell.withScratch { out in
                 block.replace(
                     cell ?? block.length, cell.map { block.cells.end(ofCellAt: $0) } ?? block.length,
                     with: ByteView(start: out, count: block.cells.encodePlaceholder(name, to: out)),
-                    cellsAdded: cell == nil ? 1 : 0)
+                    cellsAdded: cell == nil ? 1 : 0, in: memory)
             }
             stored = block
         }
@@ -179,9 +192,12 @@ struct NamedCells {
 
     mutating func removePlaceholders(where isUnused: (ByteView) -> Bool) {
         guard placeholderCount > 0, let block = small else { return }
+        let memory = memory
         PackedCell.withScratch { scratch in
             change(0) {
-                $0?.extract { block.cells.isPlaceholder(at: $0) && isUnused(block.cells.name(at: $0, scratch)) }?.free()
+                $0?.extract(in: memory) {
+                    block.cells.isPlaceholder(at: $0) && isUnused(block.cells.name(at: $0, scratch))
+                }?.free(in: memory)
             }
         }
     }
@@ -229,6 +245,7 @@ struct NamedCells {
         if bucketCount == buckets.count { resizeBuckets(to: bucketCount + bucketCount / 2) }
         let added = bucketCount
         let seed = hashSeed
+        let memory = memory
         buckets[added] = nil
         bucketCount += 1
         buckets[Self.parent(of: bucketCount)]?.prefetch()
@@ -236,7 +253,7 @@ struct NamedCells {
         var moved: NamedBlock?
         PackedCell.withScratch { scratch in
             change(Self.parent(of: added)) {
-                moved = $0?.extract {
+                moved = $0?.extract(in: memory) {
                     Self.bucket(of: keyHash(block.cells.name(at: $0, scratch), seed: seed), among: added + 1) == added
                 }
             }
@@ -245,17 +262,18 @@ struct NamedCells {
     }
 
     private mutating func shrinkIfSparse() {
+        let memory = memory
         while bucketCount > 1, count * 3 < bucketCount * packing.bucketCellsMax {
             bucketCount -= 1
             guard let last = buckets[bucketCount] else { continue }
             change(Self.parent(of: bucketCount)) { stored in
-                var block = stored ?? NamedBlock(stamps: last[stamp: 0], hasValues: last.hasValues)
+                var block = stored ?? NamedBlock(stamps: last[stamp: 0], hasValues: last.hasValues, in: memory)
                 PackedCell.withScratch { scratch in
-                    last.cells.forEachOffset { block.append(last.cells.cell(at: $0, scratch)) }
+                    last.cells.forEachOffset { block.append(last.cells.cell(at: $0, scratch), in: memory) }
                 }
                 stored = block
             }
-            change(bucketCount) { $0.take()?.free() }
+            change(bucketCount) { $0.take()?.free(in: memory) }
         }
         if buckets.count > 4 * bucketCount { resizeBuckets(to: max(2 * bucketCount, 4)) }
     }
@@ -293,17 +311,20 @@ struct NamedCells {
     }
 
     mutating func removeAll(where isRemoved: (Stamp) -> Bool, _ removed: (PackedCell) -> Void) {
+        let memory = memory
         for bucket in 0..<bucketCount {
             guard let block = self[bucket] else { continue }
             var taken: NamedBlock?
             change(bucket) {
-                taken = $0?.extract { !block.cells.isPlaceholder(at: $0) && isRemoved(block.cells.stamp(at: $0)) }
+                taken = $0?.extract(in: memory) {
+                    !block.cells.isPlaceholder(at: $0) && isRemoved(block.cells.stamp(at: $0))
+                }
             }
             guard let taken else { continue }
             count -= taken.count
             PackedCell.withScratch { scratch in taken.cells.forEachOffset { removed(taken.cells.cell(at: $0, scratch)) }
             }
-            taken.free()
+            taken.free(in: memory)
         }
         shrinkIfSparse()
     }
@@ -337,8 +358,9 @@ struct NamedCells {
             spentBytes += block.cells.stampBytes(at: offset)
         }
         guard spentBytes * 16 > block.length else { return }
+        let memory = memory
         let stamps = latest.stamps.sorted(by: >).prefix(NamedBlock.stampsMax)
-        var shared = NamedBlock(stamps: stamps[0], Array(stamps.dropFirst()), hasValues: false)
+        var shared = NamedBlock(stamps: stamps[0], Array(stamps.dropFirst()), hasValues: false, in: memory)
         var cells = ByteBuffer(capacity: block.length + 8 * block.count + 16)
         PackedCell.withScratch { scratch in
             block.cells.forEachOffset { offset in
@@ -347,9 +369,9 @@ struct NamedCells {
                 cells.commit(shared.cells.encode(cell, to: cells.writable))
             }
         }
-        shared.replace(shared.length, shared.length, with: cells.view, cellsAdded: block.count)
+        shared.replace(shared.length, shared.length, with: cells.view, cellsAdded: block.count, in: memory)
         change(0) {
-            $0?.free()
+            $0?.free(in: memory)
             $0 = shared
         }
     }
@@ -399,11 +421,13 @@ extension NamedBlock {
         }
     }
 
-    fileprivate mutating func put(_ cell: PackedCell, over former: Int?, byScore: Bool) {
+    fileprivate mutating func put(_ cell: PackedCell, over former: Int?, byScore: Bool, in memory: BlockMemory) {
         PackedCell.withScratch { out in
             let new = ByteView(start: out, count: cells.encode(cell, to: out))
             if let former {
-                replace(former, cells.end(ofCellAt: former), with: byScore ? .empty : new, cellsAdded: byScore ? -1 : 0)
+                replace(
+                    former, cells.end(ofCellAt: former), with: byScore ? .empty : new, cellsAdded: byScore ? -1 : 0,
+                    in: memory)
                 if !byScore { return }
             }
             var offset = length
@@ -411,7 +435,7 @@ extension NamedBlock {
                 let rank = cell.score.orderedBits
                 offset = search { $0.precedes(rank: rank, name: cell.name) }.offset
             }
-            replace(offset, offset, with: new, cellsAdded: 1)
+            replace(offset, offset, with: new, cellsAdded: 1, in: memory)
         }
     }
 }

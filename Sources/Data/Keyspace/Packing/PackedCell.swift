@@ -120,34 +120,3 @@ extension PackedCell {
         }
     }
 }
-
-/// Blocks come from malloc. `Arena` never gives a free block to another size class, so collections that grow in turn would
-/// leave one behind in every class.
-enum BlockMemory {
-    /// The size of malloc's chunk for this many bytes.
-    @inline(__always)
-    static func footprint(_ bytes: Int) -> Int { max((bytes &+ 23) & ~15, 32) }
-
-    /// The block has room for every length with the same footprint.
-    @inline(__always)
-    static func allocate(_ bytes: Int) -> UnsafeMutableRawPointer {
-        guard let block = a2_memory_allocate(footprint(bytes) &- 8) else { preconditionFailure("out of memory") }
-        return block
-    }
-
-    @inline(__always)
-    static func free(_ block: UnsafeMutableRawPointer, _ bytes: Int) {
-        if movesAlways { a2_memory_zero(block, bytes) }
-        a2_memory_free(block)
-    }
-
-    /// A debug build moves a block at every write and erases the old one, so that tests notice a view that outlives a write.
-    @inline(__always)
-    static var movesAlways: Bool {
-        #if DEBUG
-            true
-        #else
-            false
-        #endif
-    }
-}

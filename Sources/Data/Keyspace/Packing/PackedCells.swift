@@ -19,10 +19,10 @@ struct PackedCells: ~Copyable {
     private var latest: [Stamp] = []
     private static var latestCount: Int { 4096 }
 
-    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64) {
+    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64, memory: BlockMemory) {
         self.packing = packing
-        named = NamedCells(type, packing, hashSeed: hashSeed)
-        sequence = CellSequence(isStream: type == .stream, packing)
+        named = NamedCells(type, packing, hashSeed: hashSeed, memory: memory)
+        sequence = CellSequence(isStream: type == .stream, packing, memory: memory)
         switch packing == .off ? .string : type {
         case .hash, .set, .sortedSet: layout = .named
         case .list, .stream: layout = .sequence
@@ -38,6 +38,11 @@ struct PackedCells: ~Copyable {
     /// Frees some blocks, and returns whether nothing is left. Nothing else may be called afterwards.
     mutating func free(blocksMax: Int = .max) -> Bool {
         layout == .sequence ? sequence.free(blocksMax: blocksMax) : named.free(blocksMax: blocksMax)
+    }
+
+    /// Offers one block to the mover. Returns false if the index is past the last block.
+    mutating func moveBlock(at index: Int, _ mover: inout BlockMover) -> Bool {
+        layout == .sequence ? sequence.moveBlock(at: index, &mover) : named.moveBlock(at: index, &mover)
     }
 
     /// There must be no cells.
@@ -250,7 +255,8 @@ struct PackedCells: ~Copyable {
         guard layout == .sequence else {
             let cells = NamedBytes(closed: bytes, entryStamp: entryStamp, hasValues: hasValues)
             let block = NamedBlock(
-                length: cells.length, count: cells.count, stampCount: cells.stampCount, hasValues: hasValues)
+                length: cells.length, count: cells.count, stampCount: cells.stampCount, hasValues: hasValues,
+                in: named.memory)
             block[stamp: 0] = cells.firstStamp
             a2_memory_copy(block.bytes + 8, cells.closedRest.start, cells.closedRest.count)
             return named.adopt(block)
@@ -265,7 +271,7 @@ struct PackedCells: ~Copyable {
         sequence.adopt(
             SequenceBlock(
                 first: first, last: last, count: count, content: ByteView(start: at, count: end - at), roomBefore: 64,
-                roomAfter: 64))
+                roomAfter: 64, in: sequence.memory))
     }
 
     private static func origin(_ stamp: Stamp) -> CellHead { CellHead(stamp: stamp.rawValue) }

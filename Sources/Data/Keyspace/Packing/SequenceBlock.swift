@@ -46,9 +46,12 @@ struct SequenceBlock {
     private var header: UnsafeMutablePointer<Header>
 
     /// `content` is the bodies and links from `first` to `last`.
-    init(first: CellHead, last: CellHead, count: Int, content: ByteView, roomBefore: Int, roomAfter: Int) {
+    init(
+        first: CellHead, last: CellHead, count: Int, content: ByteView, roomBefore: Int, roomAfter: Int,
+        in memory: BlockMemory
+    ) {
         let capacity = roomBefore + content.count + roomAfter
-        header = BlockMemory.allocate(MemoryLayout<Header>.size + capacity).assumingMemoryBound(to: Header.self)
+        header = memory.allocate(MemoryLayout<Header>.size + capacity).assumingMemoryBound(to: Header.self)
         header.initialize(
             to: Header(
                 first: first, last: last, start: UInt16(roomBefore), end: UInt16(roomBefore + content.count),
@@ -56,7 +59,11 @@ struct SequenceBlock {
         a2_memory_copy(start, content.start, content.count)
     }
 
-    func free() { BlockMemory.free(header, MemoryLayout<Header>.size + capacity) }
+    func free(in memory: BlockMemory) { memory.free(header, footprintBytes) }
+
+    mutating func move(_ mover: inout BlockMover) {
+        mover.move(header, bytes: footprintBytes) { header = $0.assumingMemoryBound(to: Header.self) }
+    }
 
     @inline(__always)
     private var bytes: UnsafeMutablePointer<UInt8> {
@@ -68,7 +75,7 @@ struct SequenceBlock {
     @inline(__always) private var capacity: Int { Int(header.pointee.capacity) }
     @inline(__always) var count: Int { Int(header.pointee.count) }
     @inline(__always) var content: ByteView { ByteView(start: start, count: end - start) }
-    @inline(__always) var footprintBytes: Int { BlockMemory.footprint(MemoryLayout<Header>.size &+ capacity) }
+    @inline(__always) var footprintBytes: Int { Arena.roundedUp(MemoryLayout<Header>.size &+ capacity) }
     @inline(__always) var first: Cursor { Cursor(head: header.pointee.first, body: start, index: 0) }
 
     @inline(__always)
@@ -118,11 +125,12 @@ struct SequenceBlock {
     /// Replaces the bytes from `low` to `high` with a gap, and returns the gap. May move the block.
     @inline(__always)
     private mutating func makeGap(
-        _ low: UnsafeMutablePointer<UInt8>, _ high: UnsafeMutablePointer<UInt8>, bytes gap: Int, atFront: Bool
+        _ low: UnsafeMutablePointer<UInt8>, _ high: UnsafeMutablePointer<UInt8>, bytes gap: Int, atFront: Bool,
+        in memory: BlockMemory
     ) -> UnsafeMutablePointer<UInt8> {
         let growth = gap &- (high - low)
         if BlockMemory.movesAlways || growth > (atFront ? start - bytes : bytes + capacity - end) {
-            return moveWithGap(low, high, gap, atFront: atFront)
+            return moveWithGap(low, high, gap, atFront: atFront, in: memory)
         }
         if atFront {
             header.pointee.start = UInt16(truncatingIfNeeded: start - bytes &- growth)
@@ -135,7 +143,8 @@ struct SequenceBlock {
 
     @inline(never)
     private mutating func moveWithGap(
-        _ low: UnsafeMutablePointer<UInt8>, _ high: UnsafeMutablePointer<UInt8>, _ gap: Int, atFront: Bool
+        _ low: UnsafeMutablePointer<UInt8>, _ high: UnsafeMutablePointer<UInt8>, _ gap: Int, atFront: Bool,
+        in memory: BlockMemory
     ) -> UnsafeMutablePointer<UInt8> {
         let former = self
         let before = low - start
@@ -152,15 +161,15 @@ struct SequenceBlock {
         if atFront { roomBefore -= growth } else { roomAfter -= growth }
         self = SequenceBlock(
             first: first.head, last: last.head, count: count, content: content.slice(0, before),
-            roomBefore: roomBefore, roomAfter: gap + after + roomAfter)
+            roomBefore: roomBefore, roomAfter: gap + after + roomAfter, in: memory)
         a2_memory_copy(end + gap, high, after)
         header.pointee.end += UInt16(gap + after)
-        former.free()
+        former.free(in: memory)
         return start + before
     }
 
     /// Inserts a cell before `next`, or at the end.
-    mutating func insert(_ head: CellHead, _ body: ByteView, before next: Cursor?) {
+    mutating func insert(_ head: CellHead, _ body: ByteView, before next: Cursor?, in memory: BlockMemory) {
         var previous = next == nil ? last : next?.index == 0 ? nil : next
         if next != nil { previous?.move(backwards: true) }
         PackedCell.withScratch { links in
@@ -170,7 +179,7 @@ struct SequenceBlock {
             if let next { head.writeLink(to: next.head, &out) }
             let gap = makeGap(
                 previous?.endOfBody ?? start, next?.body ?? end, bytes: out - links &+ body.count,
-                atFront: previous == nil)
+                atFront: previous == nil, in: memory)
             for index in 0..<firstLink { gap[index] = links[index] }
             a2_memory_copy(gap + firstLink, body.start, body.count)
             for index in firstLink..<out - links { gap[body.count &+ index] = links[index] }
@@ -181,16 +190,16 @@ struct SequenceBlock {
     }
 
     /// The block must have another cell.
-    mutating func remove(_ cell: Cursor) {
+    mutating func remove(_ cell: Cursor, in memory: BlockMemory) {
         var previous = cell
         var next = cell
         if cell.index == 0 {
             next.move(backwards: false)
-            _ = makeGap(start, next.body, bytes: 0, atFront: true)
+            _ = makeGap(start, next.body, bytes: 0, atFront: true, in: memory)
             header.pointee.first = next.head
         } else if cell.index == count - 1 {
             previous.move(backwards: true)
-            _ = makeGap(previous.endOfBody, end, bytes: 0, atFront: false)
+            _ = makeGap(previous.endOfBody, end, bytes: 0, atFront: false, in: memory)
             header.pointee.last = previous.head
         } else {
             previous.move(backwards: true)
@@ -199,43 +208,44 @@ struct SequenceBlock {
                 var out = link
                 previous.head.writeLink(to: next.head, &out)
                 a2_memory_copy(
-                    makeGap(previous.endOfBody, next.body, bytes: out - link, atFront: false), link, out - link)
+                    makeGap(previous.endOfBody, next.body, bytes: out - link, atFront: false, in: memory), link,
+                    out - link)
             }
-            if content.count * 2 < capacity { trim() }
+            if content.count * 2 < capacity { trim(in: memory) }
         }
         header.pointee.count -= 1
     }
 
     /// Gives up the free space.
-    mutating func trim() {
+    mutating func trim(in memory: BlockMemory) {
         guard capacity - content.count >= 16 else { return }
         let former = self
         self = SequenceBlock(
-            first: first.head, last: last.head, count: count, content: content, roomBefore: 0, roomAfter: 0)
-        former.free()
+            first: first.head, last: last.head, count: count, content: content, roomBefore: 0, roomAfter: 0, in: memory)
+        former.free(in: memory)
     }
 
     /// Moves the second half of the cells into a new block.
-    mutating func split() -> SequenceBlock {
+    mutating func split(in memory: BlockMemory) -> SequenceBlock {
         var cell = cursor(at: count / 2)
         let second = SequenceBlock(
             first: cell.head, last: last.head, count: count - cell.index,
-            content: ByteView(start: cell.body, count: end - cell.body), roomBefore: 0, roomAfter: 0)
+            content: ByteView(start: cell.body, count: end - cell.body), roomBefore: 0, roomAfter: 0, in: memory)
         cell.move(backwards: true)
         header.pointee.last = cell.head
         header.pointee.count = UInt16(cell.index + 1)
         header.pointee.end = UInt16(cell.endOfBody - bytes)
-        trim()
+        trim(in: memory)
         return second
     }
 
     /// Appends the cells of the next block, and frees it.
-    mutating func join(_ next: SequenceBlock) {
-        insert(next.first.head, next.content, before: nil)
+    mutating func join(_ next: SequenceBlock, in memory: BlockMemory) {
+        insert(next.first.head, next.content, before: nil, in: memory)
         header.pointee.last = next.last.head
         header.pointee.count += UInt16(next.count - 1)
-        next.free()
-        trim()
+        next.free(in: memory)
+        trim(in: memory)
     }
 
     /// All cells must have the stamp zero. Their links then stay as they are.

@@ -21,8 +21,9 @@ public struct Partition: ~Copyable {
     /// Keys that a client watches, and whether they were written since.
     var watches: WatchList
 
-    let pages: PageSource
+    public let pages: PageSource
     var arena: Arena
+    var compaction = Compaction()
 
     public var causal: CausalState
     /// Tracks keys whose stamps do not reveal an earlier remove.
@@ -41,7 +42,7 @@ public struct Partition: ~Copyable {
     /// Nil until the first range scan.
     var names: OrderedNames?
 
-    /// Bytes of shared blocks and histories, which entries own outside the arena.
+    /// Bytes that entries own and `Arena.liveBytes` does not count: shared blocks, histories and collections.
     var ownedBytes = 0
     /// Bytes of cached visible values in general states.
     var shownBytes = 0
@@ -49,8 +50,11 @@ public struct Partition: ~Copyable {
     var owningEntries = 0
     /// The memory usage last added to the node's total.
     private var reportedBytes = 0
+    public var reportedArena = ArenaStatistics()
     /// Bytes of all tables' bucket arrays.
     var tableBytes = 0
+    /// A table has grown or lost an entry. Without that, upkeep need not load the tables of all databases.
+    var mayResizeTables = false
 
     /// No key here expires earlier, so the sweep can skip the partition until then.
     public internal(set) var earliestDeadlineMilliseconds = Int64.max
@@ -98,6 +102,7 @@ public struct Partition: ~Copyable {
             swap(&changeableTable(database).pointee, &other.changeableTable(database).pointee)
         }
         swap(&arena, &other.arena)
+        swap(&compaction, &other.compaction)
         swap(&resurrectedKeys, &other.resurrectedKeys)
         swap(&unsettled, &other.unsettled)
         swap(&waitingCounters, &other.waitingCounters)
@@ -109,6 +114,7 @@ public struct Partition: ~Copyable {
         swap(&shownBytes, &other.shownBytes)
         swap(&owningEntries, &other.owningEntries)
         swap(&tableBytes, &other.tableBytes)
+        swap(&mayResizeTables, &other.mayResizeTables)
         swap(&earliestDeadlineMilliseconds, &other.earliestDeadlineMilliseconds)
         removal.exchangeOrphans(with: other.removal)
         swap(&quotas.counts.keys, &other.quotas.counts.keys)
@@ -242,9 +248,10 @@ public struct Partition: ~Copyable {
         switch entry.kind {
         case .shared: entry.block.release()
         case .general: entry.general.release()
-        case .collection: entry.releaseCollection(pages)
+        case .collection: return entry.releaseCollection(pages)
         case .bytes, .integer, .counter, .marked: break
         }
+        if entry.allocatedBytes > Arena.blockBytesMax { entry.address.deallocate() }
     }
 
     @inline(__always)
@@ -298,6 +305,7 @@ public struct Partition: ~Copyable {
         if entry.isGone { table.pointee.countGone(entry, -1) }
         if entry.hasDeadline { table.pointee.volatileCount -= 1 }
         table.pointee.remove(position, hash, &arena)
+        mayResizeTables = true
         // The removed entry may have hidden another type.
         if collections.mayBeContested, collection(of: table) == nil { showWinner(table - tables, entry.key, hash) }
         free(entry)

@@ -189,8 +189,18 @@ public struct Entry {
     var allocatedBytes: Int { keyOffset + keyLength + valueLength }
 
     /// Memory used by the entry and everything that it owns.
-    public var footprintBytes: Int {
-        if kind == .collection { return BlockMemory.footprint(ownerBytes) + (isClosed ? 0 : collection.footprintBytes) }
+    public var footprintBytes: Int { footprintBytes(samplesMax: Table.samplesDefault) }
+
+    /// The same, from at least the default number of a collection's loose cells.
+    public func footprintBytes(samplesMax: Int) -> Int {
+        if kind == .collection {
+            // A collection that was opened only to be read is closed again after the command.
+            if isClosed || collection.pointee.isOpened && !collection.pointee.isTouched {
+                return Arena.roundedUp(ownerBytes)
+            }
+            return Arena.roundedUp(ownerBytes)
+                + collection.footprintBytes(samplesMax: max(samplesMax, Table.samplesDefault))
+        }
         return Arena.roundedUp(allocatedBytes) + (kind == .shared ? block.footprintBytes : 0)
             + (kind == .general ? general.takeUnretainedValue().footprintBytes : 0)
     }

@@ -394,6 +394,24 @@ struct Table: ~Copyable {
         return end(of: position)
     }
 
+    func moveOverflowBuckets(at position: UInt64, _ mover: inout BlockMover) {
+        var previous = bucket(for: position)
+        while let bucket = previous, let overflow = bucket.link {
+            mover.move(overflow.address, bytes: Bucket.bytes) { bucket.setLink(Bucket($0)) }
+            previous = bucket.link
+        }
+    }
+
+    func overflowBytes(at position: UInt64) -> Int {
+        var bytes = 0
+        var next = bucket(for: position)?.link
+        while let bucket = next {
+            bytes += Bucket.bytes
+            next = bucket.link
+        }
+        return bytes
+    }
+
     private func start(ofBucketWith position: UInt64) -> UInt64? {
         if oldBuckets != nil {
             let old = Self.index(position, oldBucketCount)

@@ -162,7 +162,12 @@ struct InfoReport {
         let resident = readings.residentBytes
         let backlogBytes = node.backlog.capacity + node.backlog.largeFrameBytes
         let overhead = backlogBytes + readings.clientBytes
-        let ratio = used == 0 ? 0 : Double(resident) / Double(used)
+        let arenas = node.memory.arenas
+        let active = used + arenas.unusedBytes
+        let mapped = active + readings.freePageBytes
+        func ratio(_ bytes: Int, to base: Int) -> String {
+            String(fixed: base == 0 ? 0 : Double(bytes) / Double(base), decimals: 2)
+        }
         let share = peak == 0 ? 0 : Double(used) * 100 / Double(peak)
         let data = node.memory.dataBytes
         let lua = node.scripts.memoryBytes.load(ordering: .relaxed)
@@ -177,8 +182,8 @@ struct InfoReport {
             ("used_memory_overhead", "\(overhead)"), ("used_memory_startup", "0"),
             ("used_memory_dataset", "\(data)"),
             ("used_memory_dataset_perc", String(fixed: dataShare, decimals: 2) + "%"),
-            ("allocator_allocated", "\(used)"), ("allocator_active", "\(resident)"),
-            ("allocator_resident", "\(resident)"),
+            ("allocator_allocated", "\(used)"), ("allocator_active", "\(active)"),
+            ("allocator_resident", "\(mapped)"),
             ("total_system_memory", "\(node.identity.physicalMemoryBytes)"),
             ("total_system_memory_human", String(humanBytes: node.identity.physicalMemoryBytes)),
             ("used_memory_lua", "\(lua)"), ("used_memory_vm_eval", "\(lua)"),
@@ -192,14 +197,15 @@ struct InfoReport {
             ("used_memory_scripts_human", String(humanBytes: evaluated.bytes + code.textBytes)),
             ("maxmemory", "\(limit)"),
             ("maxmemory_human", String(humanBytes: limit)), ("maxmemory_policy", settings.text(.maxmemoryPolicy)),
-            ("allocator_frag_ratio", "1.00"), ("allocator_frag_bytes", "0"), ("allocator_rss_ratio", "1.00"),
-            ("allocator_rss_bytes", "0"), ("rss_overhead_ratio", "1.00"), ("rss_overhead_bytes", "0"),
-            ("mem_fragmentation_ratio", String(fixed: ratio, decimals: 2)),
+            ("allocator_frag_ratio", ratio(active, to: used)), ("allocator_frag_bytes", "\(active - used)"),
+            ("allocator_rss_ratio", ratio(mapped, to: active)), ("allocator_rss_bytes", "\(mapped - active)"),
+            ("rss_overhead_ratio", ratio(resident, to: mapped)), ("rss_overhead_bytes", "\(resident - mapped)"),
+            ("mem_fragmentation_ratio", ratio(resident, to: used)),
             ("mem_fragmentation_bytes", "\(resident - used)"),
             ("mem_not_counted_for_evict", "\(overhead)"), ("mem_replication_backlog", "\(node.backlog.capacity)"),
             ("mem_total_replication_buffers", "\(backlogBytes)"), ("mem_clients_slaves", "0"),
             ("mem_clients_normal", "\(readings.clientBytes)"), ("mem_cluster_links", "0"), ("mem_aof_buffer", "0"),
-            ("mem_allocator", "a2"), ("active_defrag_running", "0"), ("lazyfree_pending_objects", "0"),
+            ("mem_allocator", "a2"), ("active_defrag_running", arenas.runningCompactions > 0 ? "1" : "0"), ("lazyfree_pending_objects", "0"),
             ("lazyfreed_objects", "0"),
         ]
     }
@@ -232,7 +238,7 @@ struct InfoReport {
             ("a2_publish_dropped", "\(node.listeners.interest.dropped.load(ordering: .relaxed))"),
             ("latest_fork_usec", "0"), ("total_forks", "0"),
             ("migrate_cached_sockets", "\(readings.migrationConnections)"),
-            ("slave_expires_tracked_keys", "0"), ("active_defrag_hits", "0"), ("active_defrag_misses", "0"),
+            ("slave_expires_tracked_keys", "0"), ("active_defrag_hits", "\(node.memory.arenas.movedBlocks)"), ("active_defrag_misses", "0"),
             ("active_defrag_key_hits", "0"), ("active_defrag_key_misses", "0"), ("total_active_defrag_time", "0"),
             ("current_active_defrag_time", "0"),
             ("tracking_total_keys", "\(node.listeners.tracking.keyCount.load(ordering: .relaxed))"),

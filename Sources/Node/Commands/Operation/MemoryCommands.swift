@@ -45,7 +45,7 @@ let memoryCommands: [Command] = [
             Command(
                 name: "USAGE", arity: -3, flags: [.readOnly], keys: [.one("RO", at: 2)],
                 arguments: "key [SAMPLES count]",
-                summary: "Reports about how many bytes a key and its value occupy. SAMPLES is accepted and ignored.",
+                summary: "Reports how many bytes a key and its value occupy. SAMPLES 0 measures all elements.",
                 since: "4.0.0",
                 group: "server", handler: memoryUsage),
         ])
@@ -54,14 +54,17 @@ let memoryCommands: [Command] = [
 @Sendable
 private func memoryUsage(_ call: inout Invocation) throws(CommandError) {
     var index = 3
+    var samplesMax = 1
     while index < call.arguments.count {
         guard call.arguments.isWord(index, "samples"), index + 1 < call.arguments.count else { throw .syntax }
-        guard try call.arguments.integer(index + 1) >= 0 else { throw .syntax }
+        let count = try call.arguments.integer(index + 1)
+        guard count >= 0 else { throw .syntax }
+        samplesMax = count == 0 ? .max : Int(count)
         index += 2
     }
     guard let description = call.key(2).describe() else { return call.reply.null() }
     // Add the key's share of its table: one slot plus spare capacity.
-    call.reply.integer(description.footprintBytes + 10)
+    call.reply.integer(description.entry.footprintBytes(samplesMax: samplesMax) + 10)
 }
 
 @Sendable
@@ -157,7 +160,7 @@ private func memoryHelp(_ call: inout Invocation) throws(CommandError) {
         "STATS",
         "    Breaks this node's memory down into data, client buffers and replication backlog.",
         "USAGE key [SAMPLES count]",
-        "    Reports about how many bytes a key and its value occupy. The size of a collection",
-        "    is extrapolated from about 64 elements, whatever SAMPLES says.",
+        "    Reports how many bytes a key and its value occupy. Elements that are not packed are",
+        "    extrapolated from a sample of at least 64; SAMPLES 0 measures all.",
     ])
 }

@@ -33,8 +33,8 @@ extension Executor {
         walk.finish(&call)
     }
 
-    /// One slice of a partition's background work: frees expired keys, compacts stable history, and resizes tables.
-    /// Returns whether more is ready.
+    /// One slice of a partition's background work: frees expired keys, settles stable history, resizes tables, and
+    /// compacts memory. Returns whether more is ready.
     public mutating func maintain(_ index: Int, bucketsMax: Int) -> Bool {
         if reserved.contains(index) { return false }
         locking.acquire(index)
@@ -50,12 +50,14 @@ extension Executor {
         let drops = partitions[index].pointee.dropSpentResets(hasAllOwnWrites: writes, &context.pointee)
         let moves = partitions[index].pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partitions[index].pointee.freeAbandoned(bucketsMax: bucketsMax)
+        let compacts = !sweeps && partitions[index].pointee.compact(stepsMax: bucketsMax)
         node.memory.report(partitions[index])
+        node.memory.reportArena(partitions[index])
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
         tellListeners()
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         locking.release(index)
-        return sweeps || drops || moves || frees
+        return sweeps || drops || moves || frees || compacts
     }
 
     public var takesWrites: Bool { node.shutGate == nil && !node.isLoading }

@@ -34,12 +34,13 @@ final class SharedBox: Sendable {
 }
 
 extension ProcessInterface {
-    init(_ box: SharedBox, _ pages: HugePages, port: Int, peerPort: Int, loopCount: Int) {
+    init(_ box: SharedBox, _ memory: MemoryThread, port: Int, peerPort: Int, loopCount: Int) {
         self.init()
         readings = {
             var readings = ProcessReadings(box.counters, port: box.shared?.bound.withLock { $0?.port } ?? port)
             readings.migrationConnections = box.shared?.migrations.idleCount ?? 0
             readings.peerPort = peerPort
+            readings.freePageBytes = memory.freeBytes
             readings.certificate = box.certificate.map { ($0.fingerprint, $0.secondsLeft) }
             readings.peerInputBytes = box.peers?.inputBytes.load(ordering: .relaxed) ?? 0
             readings.peerOutputBytes = box.peers?.outputBytes.load(ordering: .relaxed) ?? 0
@@ -87,7 +88,7 @@ extension ProcessInterface {
         events = { box.logger?.events.all ?? [] }
         releaseMemory = {
             ProcessFacts.trimHeap()
-            pages.purgeAll()
+            memory.purgeAll()
         }
         shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
         simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }

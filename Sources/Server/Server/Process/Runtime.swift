@@ -90,18 +90,15 @@ final class Runtime {
     ) throws(SystemError) -> ProcessState {
         // OpenSSL loads its providers at the first hash, which would count against the time of the first script.
         _ = SHA256.digest(.empty)
-        let pages = HugePages()
-        let populator = try Populator(pages)
-        let source = PageSource(allocate: { populator.allocate($0) }, release: { pages.release($0, $1) })
+        let memory = try MemoryThread()
         let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber, generation: 0)
         let locks = PartitionLocks(
-            replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed, pages: source)
-        let backlogMemory = pages.allocateZeroed(settings.backlogBytes)
+            replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed, pages: memory.pageSource)
+        let backlogMemory = HugePages.mapSparse(settings.backlogBytes)
         let log = try settings.store.map { (store) throws(SystemError) in try makeLog(store.keeper, logger) }
         let backlog = Backlog(
             capacity: settings.backlogBytes, memory: backlogMemory, start: settings.store?.backlogStart ?? 0,
             log: log?.buffer)
-        try populator.start(also: backlogMemory, settings.backlogBytes)
         let box = SharedBox()
         let node = Node(
             replica: replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: locks.array,
@@ -112,7 +109,7 @@ final class Runtime {
             }, settings: settings.options,
             identity: NodeIdentity(
                 settings.options, loopCount: settings.threads, configurationPath: settings.configurationPath),
-            process: ProcessInterface(box, pages, port: port, peerPort: peerPort, loopCount: settings.threads))
+            process: ProcessInterface(box, memory, port: port, peerPort: peerPort, loopCount: settings.threads))
         var mailboxes: [Mailbox<LoopMessage>] = []
         for _ in 0..<settings.threads { mailboxes.append(Mailbox(try WakeUp())) }
         let shared = try ProcessState(
@@ -120,6 +117,7 @@ final class Runtime {
             directory: settings.store?.path, stop: stop,
             logger: logger)
         box.fill(shared)
+        try memory.start(for: node)
         return shared
     }
 

@@ -200,6 +200,8 @@ int a2_unmap(void *base, size_t bytes) { return RETRY(munmap(base, bytes)); }
 
 int a2_advise_huge(void *base, size_t bytes) { return RETRY(madvise(base, bytes, MADV_HUGEPAGE)); }
 
+int a2_advise_not_huge(void *base, size_t bytes) { return RETRY(madvise(base, bytes, MADV_NOHUGEPAGE)); }
+
 // MADV_POPULATE_WRITE, which Debian 12's headers know and older kernels refuse.
 int a2_populate(void *base, size_t bytes) {
     size_t before = (uintptr_t)base % a2_page_bytes();

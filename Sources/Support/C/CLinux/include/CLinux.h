@@ -184,6 +184,7 @@ void *_Nullable a2_map(size_t bytes, size_t alignment);
 size_t a2_page_bytes(void);
 int a2_unmap(void *_Nonnull base, size_t bytes);
 int a2_advise_huge(void *_Nonnull base, size_t bytes);
+int a2_advise_not_huge(void *_Nonnull base, size_t bytes);
 // a2_populate makes pages resident without changing them. a2_advise_unneeded frees pages, which then read as zero.
 int a2_populate(void *_Nonnull base, size_t bytes);
 int a2_advise_unneeded(void *_Nonnull base, size_t bytes);
