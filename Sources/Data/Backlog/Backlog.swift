@@ -5,6 +5,8 @@
 /// written last. A position counts bytes since the node started and never wraps. A peer that falls more than the
 /// capacity behind does not slow down writers: it catches up from the log or by state transfer.
 ///
+/// Only the part of the ring that a reader may need is resident; see `releaseMemory`.
+///
 /// A large frame has only its header in the ring; see `LargeFrames`.
 ///
 /// Peers are sent only local writes. A node with a log also appends the data that it receives, for the log alone. The
@@ -44,6 +46,11 @@ public final class Backlog: @unchecked Sendable {
     /// The first position. Positions from before a restart are lower.
     public let start: UInt64
     private let reserved: Atomic<UInt64>
+    /// The memory of the entries before this position may have been returned to the system.
+    private let releasedEnd: Atomic<UInt64>
+    /// Writers wait at this position while the memory there is being returned.
+    private let writableEnd = Atomic<UInt64>(.max)
+    private let peersNeedFrom = Atomic<UInt64>(.max)
     /// Nil on a node without a log.
     public let log: LogBuffer?
     private let largeFrames: Guarded<LargeFrames>
@@ -65,6 +72,7 @@ public final class Backlog: @unchecked Sendable {
         self.start = start
         self.log = log
         reserved = Atomic(start)
+        releasedEnd = Atomic(start)
         largeFrames = Guarded(LargeFrames(capacityBytes: capacity))
         log?.begin(at: start, capacity: capacity)
     }
@@ -83,9 +91,18 @@ public final class Backlog: @unchecked Sendable {
     /// The positions whose entries may still be read here.
     public var readableRange: ClosedRange<UInt64> {
         let droppedEnd = largeFrames.withLock { $0.droppedEnd }
-        let end = self.end
-        return max(start, droppedEnd, end > UInt64(capacity) ? end - UInt64(capacity) : 0)...end
+        let resident = residentRange
+        return max(resident.lowerBound, droppedEnd)...resident.upperBound
     }
+
+    private var residentRange: Range<UInt64> {
+        let releasedEnd = releasedEnd.load(ordering: .acquiring)
+        let end = self.end
+        return max(releasedEnd, end - min(end, UInt64(capacity)))..<end
+    }
+
+    /// The bytes of the entries in the ring, which is about the memory that it takes.
+    public var residentBytes: Int { residentRange.count }
 
     /// The largest entry that the ring takes.
     public var frameBytesMax: Int { capacity / 4 }
@@ -130,13 +147,46 @@ public final class Backlog: @unchecked Sendable {
         largeFrames.withLock { $0.release(before: unwanted, orExcessBefore: acknowledged) }
     }
 
+    /// Keeps the entries from this position on in memory, as far as the capacity allows.
+    public func keepForPeers(from position: UInt64) { peersNeedFrom.store(position, ordering: .relaxed) }
+
+    /// Passes `release` the memory of the entries before `position` that neither the log nor a peer needs. That memory may
+    /// read as zero afterwards. Only one thread may call this.
+    public func releaseMemory(before position: UInt64, _ release: (UnsafeMutableRawBufferPointer) -> Void) {
+        let unneededEnd = min(position, end, log?.consumed ?? .max, peersNeedFrom.load(ordering: .relaxed))
+        let pieceBytes = UInt64(min(capacity / 16, 256 << 10))
+        var piece = (residentRange.lowerBound + pieceBytes - 1) / pieceBytes * pieceBytes
+        while piece + pieceBytes <= unneededEnd {
+            // Either this thread sees the reservation of a writer that reuses the piece, or that writer sees the limit.
+            let nextLap = piece + UInt64(capacity)
+            writableEnd.store(nextLap, ordering: .sequentiallyConsistent)
+            if reserved.load(ordering: .sequentiallyConsistent) <= nextLap {
+                releasedEnd.store(piece + pieceBytes, ordering: .relaxed)
+                atomicMemoryFence(ordering: .sequentiallyConsistent)
+                release(UnsafeMutableRawBufferPointer(start: memory + offset(piece), count: Int(pieceBytes)))
+            }
+            writableEnd.store(.max, ordering: .sequentiallyConsistent)
+            piece += pieceBytes
+        }
+    }
+
+    /// Passes `body` the memory of the next `bytes` that will be written, unless entries occupy it.
+    func visitMemoryAhead(bytes: Int, _ body: (UnsafeMutableRawBufferPointer) -> Void) {
+        let count = min(bytes, capacity - residentBytes)
+        let start = offset(end)
+        let first = min(count, capacity - start)
+        if first > 0 { body(UnsafeMutableRawBufferPointer(start: memory + start, count: first)) }
+        if first < count { body(UnsafeMutableRawBufferPointer(start: memory, count: count - first)) }
+    }
+
     @inline(__always)
     private func reserve(_ length: Int) -> UInt64 {
         let total = UInt64(Self.wordBytes + (length + 7) & ~7)
-        let position = reserved.add(total, ordering: .relaxed).oldValue
+        let position = reserved.add(total, ordering: .sequentiallyConsistent).oldValue
         // The reservation must be visible before any byte is written: readers use it to detect overwrites.
         atomicMemoryFence(ordering: .acquiringAndReleasing)
         if let log { log.waitForRoom(upTo: position + total) }
+        while position &+ total > writableEnd.load(ordering: .sequentiallyConsistent) { a2_pause() }
         return position
     }
 
@@ -180,21 +230,25 @@ public final class Backlog: @unchecked Sendable {
         case lost
     }
 
+    @inline(__always)
+    private func isLost(_ position: UInt64) -> Bool {
+        position < releasedEnd.load(ordering: .acquiring) || end - position > UInt64(capacity)
+    }
+
     /// Copies the frames at `position` into `buffer`, if they were written here.
     public func read(at position: UInt64, into buffer: inout ByteBuffer) -> Reading {
         if position < start { return .lost }
-        let end = self.end
         if position >= end { return .end }
-        if end - position > UInt64(capacity) { return .lost }
+        if isLost(position) { return .lost }
         guard let (kind, length) = entry(at: position) else {
             // Reserved but not yet written, or overwritten since we looked.
-            return self.end - position > UInt64(capacity) ? .lost : .end
+            return isLost(position) ? .lost : .end
         }
         let mark = buffer.count
         if kind.isOwn { copy(position, length, into: &buffer) }
         // A writer may have overwritten the entry during the copy, so check again.
         atomicMemoryFence(ordering: .acquiring)
-        if self.end - position > UInt64(capacity) {
+        if isLost(position) {
             buffer.truncate(to: mark)
             return .lost
         }

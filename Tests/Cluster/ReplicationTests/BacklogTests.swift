@@ -176,6 +176,49 @@ private final class Tally: Sendable {
         #expect(tally.failures.withLock { $0 } == [])
         #expect(tally.read.load(ordering: .relaxed) > 1000)
     }
+
+    @Test("Memory is released once it is old and no peer needs it, and a reader there has lost its place")
+    func release() {
+        let ring = Ring(4 << 20)
+        var residence = BacklogResidence()
+        func step() {
+            residence.step(
+                ring.backlog, release: { _ = $0.initializeMemory(as: UInt8.self, repeating: 0) }, populate: { _ in })
+        }
+        let entry = [UInt8](repeating: 7, count: 65_528)
+        step()
+        for _ in 0..<96 { ring.append(entry, splitAt: 0) }
+        ring.backlog.keepForPeers(from: 3 << 20)
+        for _ in 0..<4 { step() }
+        #expect(ring.backlog.residentBytes == 4 << 20)
+        step()
+        #expect(ring.backlog.readableRange == (3 << 20)...(6 << 20))
+        #expect(ring.read(at: 3 << 20 - 65_536).0 == .lost)
+        for number: UInt64 in 48..<96 { #expect(ring.read(at: number << 16).1.last == 7) }
+        ring.backlog.keepForPeers(from: .max)
+        step()
+        #expect(ring.backlog.residentBytes == 1 << 20)
+    }
+
+    @Test("A piece that a writer has reused meanwhile is not released")
+    func releaseOvertaken() {
+        let ring = Ring(4096)
+        let entry = [UInt8](repeating: 7, count: 248)
+        for _ in 0..<16 { ring.append(entry, splitAt: 0) }
+        let written = DispatchSemaphore(value: 0)
+        ring.backlog.releaseMemory(before: 4096) { piece in
+            if ring.backlog.end == 4096 {
+                Thread.detachNewThread {
+                    ring.append([UInt8](repeating: 9, count: 1016), splitAt: 0)
+                    written.signal()
+                }
+                while ring.backlog.end == 4096 { sched_yield() }
+            }
+            piece.initializeMemory(as: UInt8.self, repeating: 0)
+        }
+        written.wait()
+        #expect(ring.read(at: 4096).1 == [UInt8](repeating: 9, count: 1016))
+    }
 }
 
 @Suite struct BacklogKindTests {

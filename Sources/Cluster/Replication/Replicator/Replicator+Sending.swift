@@ -76,13 +76,30 @@ extension Replicator {
         return true
     }
 
+    /// The position that all linked peers have acknowledged, and whether a member has no link.
+    private var peersProgress: (acknowledged: UInt64, isPeerAway: Bool) {
+        let linked = Array(network.upstreams)
+        return (
+            linked.map(\.sending.acknowledged).min() ?? node.backlog.end,
+            network.members.present.count { $0.replica.node != replica.node } > linked.count
+        )
+    }
+
     /// Frees the large frames that no link needs any more.
     func releaseLargeFrames() {
         guard node.backlog.largeFrameBytes > 0 else { return }
-        let linked = Array(network.upstreams)
-        node.backlog.releaseLargeFrames(
-            acknowledged: linked.map(\.sending.acknowledged).min() ?? node.backlog.end,
-            isPeerAway: network.members.present.count { $0.replica.node != replica.node } > linked.count)
+        let (acknowledged, isPeerAway) = peersProgress
+        node.backlog.releaseLargeFrames(acknowledged: acknowledged, isPeerAway: isPeerAway)
+    }
+
+    /// A peer whose link breaks catches up from the log. Without one, it needs everything that it has not acknowledged.
+    func keepBacklogForPeers() {
+        guard node.backlog.log == nil else {
+            let cursors = Array(network.upstreams).map(\.sending.cursor)
+            return node.backlog.keepForPeers(from: cursors.min() ?? node.backlog.end)
+        }
+        let (acknowledged, isPeerAway) = peersProgress
+        node.backlog.keepForPeers(from: isPeerAway ? 0 : acknowledged)
     }
 
     /// Sends the pending heartbeat once all earlier frames and states have been sent.

@@ -24,6 +24,7 @@ extension Replicator {
         network.notify(.heartbeatDue)
         guard isCounting else { return }
         raiseFences(now)
+        keepBacklogForPeers()
         clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
         raiseFencesOfGone()
         enterFences()

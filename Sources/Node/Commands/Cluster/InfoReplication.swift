@@ -27,8 +27,7 @@ extension Node {
 }
 
 extension InfoReport {
-    private var backlogCapacity: UInt64 { UInt64(node.backlog.capacity) }
-    var backlogBytes: UInt64 { min(node.backlog.end, backlogCapacity) }
+    var backlogBytes: UInt64 { UInt64(node.backlog.residentBytes) }
     private var presentPeers: [ClusterReport.Peer] { cluster.peers.filter(\.isPresent) }
 
     /// Sanitizes text supplied by peers, because ",", "=" and line breaks are separators in INFO.
@@ -53,7 +52,7 @@ extension InfoReport {
             ("master_replid2", String(repeating: "0", count: 40)), ("master_repl_offset", "\(node.backlog.end)"),
             ("second_repl_offset", "-1"), ("repl_backlog_active", "1"),
             ("repl_backlog_size", "\(node.backlog.capacity)"),
-            ("repl_backlog_first_byte_offset", "\(node.backlog.end - backlogBytes + 1)"),
+            ("repl_backlog_first_byte_offset", "\(node.backlog.readableRange.lowerBound + 1)"),
             ("repl_backlog_histlen", "\(backlogBytes)"),
         ]
     }

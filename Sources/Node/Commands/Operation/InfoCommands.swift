@@ -160,7 +160,7 @@ struct InfoReport {
         let (used, peak) = node.memory.usedAndPeakBytes()
         let limit = settings.integer(.maxmemory)
         let resident = readings.residentBytes
-        let backlogBytes = node.backlog.capacity + node.backlog.largeFrameBytes
+        let backlogBytes = node.backlog.residentBytes + node.backlog.largeFrameBytes
         let overhead = backlogBytes + readings.clientBytes
         let arenas = node.memory.arenas
         let active = used + arenas.unusedBytes
@@ -202,10 +202,11 @@ struct InfoReport {
             ("rss_overhead_ratio", ratio(resident, to: mapped)), ("rss_overhead_bytes", "\(resident - mapped)"),
             ("mem_fragmentation_ratio", ratio(resident, to: used)),
             ("mem_fragmentation_bytes", "\(resident - used)"),
-            ("mem_not_counted_for_evict", "\(overhead)"), ("mem_replication_backlog", "\(node.backlog.capacity)"),
+            ("mem_not_counted_for_evict", "\(overhead)"), ("mem_replication_backlog", "\(node.backlog.residentBytes)"),
             ("mem_total_replication_buffers", "\(backlogBytes)"), ("mem_clients_slaves", "0"),
             ("mem_clients_normal", "\(readings.clientBytes)"), ("mem_cluster_links", "0"), ("mem_aof_buffer", "0"),
-            ("mem_allocator", "a2"), ("active_defrag_running", arenas.runningCompactions > 0 ? "1" : "0"), ("lazyfree_pending_objects", "0"),
+            ("mem_allocator", "a2"), ("active_defrag_running", arenas.runningCompactions > 0 ? "1" : "0"),
+            ("lazyfree_pending_objects", "0"),
             ("lazyfreed_objects", "0"),
         ]
     }
@@ -238,7 +239,8 @@ struct InfoReport {
             ("a2_publish_dropped", "\(node.listeners.interest.dropped.load(ordering: .relaxed))"),
             ("latest_fork_usec", "0"), ("total_forks", "0"),
             ("migrate_cached_sockets", "\(readings.migrationConnections)"),
-            ("slave_expires_tracked_keys", "0"), ("active_defrag_hits", "\(node.memory.arenas.movedBlocks)"), ("active_defrag_misses", "0"),
+            ("slave_expires_tracked_keys", "0"), ("active_defrag_hits", "\(node.memory.arenas.movedBlocks)"),
+            ("active_defrag_misses", "0"),
             ("active_defrag_key_hits", "0"), ("active_defrag_key_misses", "0"), ("total_active_defrag_time", "0"),
             ("current_active_defrag_time", "0"),
             ("tracking_total_keys", "\(node.listeners.tracking.keyCount.load(ordering: .relaxed))"),

@@ -27,7 +27,7 @@ let memoryCommands: [Command] = [
             Command(
                 name: "MALLOC-STATS", arity: 2, flags: [.walks],
                 summary:
-                    "Reports the bytes reserved by a2's allocator, used by data, and reserved for the replication backlog.",
+                    "Reports the bytes reserved by a2's allocator, used by data, and used by the replication backlog.",
                 since: "4.0.0",
                 group: "server", complexity: "O(1): it adds up the counters of 256 partitions.", tips: about,
                 handler: memoryAllocator),
@@ -79,9 +79,9 @@ private func replyMemoryStatistics(_ call: inout Invocation, _ survey: KeyspaceS
     let keys = survey.keyCount
     let numbers: [(StaticString, Int)] = [
         ("peak.allocated", memory.peak), ("total.allocated", memory.used),
-        ("startup.allocated", 0), ("replication.backlog", call.node.backlog.capacity), ("clients.slaves", 0),
+        ("startup.allocated", 0), ("replication.backlog", call.node.backlog.residentBytes), ("clients.slaves", 0),
         ("clients.normal", readings.clientBytes), ("cluster.links", 0), ("aof.buffer", 0), ("lua.caches", 0),
-        ("functions.caches", 0), ("overhead.total", call.node.backlog.capacity + readings.clientBytes),
+        ("functions.caches", 0), ("overhead.total", call.node.backlog.residentBytes + readings.clientBytes),
         ("keys.count", keys), ("keys.bytes-per-key", keys == 0 ? 0 : data / keys),
         ("dataset.bytes", data),
     ]
@@ -114,7 +114,7 @@ private func memoryDoctor(_ call: inout Invocation) throws(CommandError) {
             text += " * Peak memory: \(String(humanBytes: memory.peak)), more than 150% of what is in use now.\n"
         }
         let resident = Double(readings.residentBytes)
-        if resident > Double(memory.used + call.node.backlog.capacity) * 1.4 {
+        if resident > Double(memory.used + call.node.backlog.residentBytes) * 1.4 {
             text +=
                 " * Resident memory is \(String(humanBytes: readings.residentBytes)) for"
                 + " \(String(humanBytes: memory.used)) of data. MEMORY PURGE may give some back.\n"
@@ -135,7 +135,7 @@ private func memoryAllocator(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(
         SurveyWalk(call.node) { call, survey in
             let used = call.node.memory.dataBytes
-            "spans:\(survey.spanBytes) used:\(used) backlog:\(call.node.backlog.capacity)\n".withBytes {
+            "spans:\(survey.spanBytes) used:\(used) backlog:\(call.node.backlog.residentBytes)\n".withBytes {
                 call.reply.verbatim("txt", $0)
             }
         })
@@ -154,7 +154,7 @@ private func memoryHelp(_ call: inout Invocation) throws(CommandError) {
         "    Checks for a high peak, excess resident memory and a nearly reached maxmemory.",
         "MALLOC-STATS",
         "    Reports the bytes reserved by a2's allocator (spans), used by data (used),",
-        "    and reserved for the replication backlog (backlog).",
+        "    and used by the replication backlog (backlog).",
         "PURGE",
         "    Gives unused heap pages back to the operating system.",
         "STATS",

@@ -51,6 +51,7 @@ final class MemoryThread: Sendable {
     private func run(_ node: Node) throws(SystemError) {
         let poller = try Poller(capacity: 1)
         try poller.add(wakeUp.descriptor, token: 0, for: .read)
+        var backlog = BacklogResidence()
         var heap = HeapTrimming()
         var dueMilliseconds: Int64 = 0
         while true {
@@ -60,9 +61,15 @@ final class MemoryThread: Sendable {
                 dueMilliseconds = now + Self.intervalMilliseconds
                 spans.returnExcess()
                 tables.returnExcess()
+                backlog.step(node.backlog) { piece in
+                    piece.baseAddress.map { HugePages.returnPages(at: $0, bytes: piece.count) }
+                } populate: { piece in
+                    piece.baseAddress.map { HugePages.populate($0, piece.count) }
+                }
                 let usedBytes = node.memory.usedAndPeakBytes().used
                 heap.step(usedBytes: usedBytes, nowMilliseconds: now, trim: ProcessFacts.trimHeap) {
                     ProcessFacts.residentBytes - usedBytes - node.memory.arenas.unusedBytes - freeBytes
+                        - node.backlog.residentBytes
                 }
             }
             if poller.wait(timeoutMilliseconds: Int(dueMilliseconds - now)) > 0 { wakeUp.clear() }

@@ -357,8 +357,8 @@ public enum OptionTable {
             summary: "Minutes after which an LFU access counter is decremented."),
         OptionRow(
             .backlogBytes, section: "memory", kind: .bytes(1 << 20...1 << 29), defaultText: "64mb",
-            summary: "Size of the replication backlog, which also buffers writes for the write-ahead log. Rounded up "
-                + "to a power of two."),
+            summary: "Maximum size of the replication backlog, which also buffers writes for the write-ahead log. "
+                + "Rounded up to a power of two. Only recent and unacknowledged writes take memory."),
         OptionRow(
             .maxmemoryClients, section: "memory", kind: .text, defaultText: "0", changeable: true,
             summary:
