@@ -80,6 +80,24 @@ import Testing
         #expect(bench.context.pointee.expiredKeys == 5000)
     }
 
+    @Test("A sweep visits the buckets near the keys that expire, in every database")
+    func cost() {
+        let bench = PartitionBench()
+        for number in 0..<5000 { bench.set("k\(number)", "v", deadline: bench.now + 86_400_000) }
+        while bench.partition.pointee.moveTables(bucketsMax: 128) {}
+        for number: UInt8 in 0..<4 {
+            bench.with([number], database: Int(number % 2)) {
+                $0.set(.bytes(ByteView("v")), deadline: .at(milliseconds: bench.now + 10))
+            }
+            _ = bench.commit()
+        }
+        bench.now += 20
+        let before = Table.visits
+        while bench.partition.pointee.sweepExpired(bucketsMax: 16, &bench.context.pointee) {}
+        #expect(Table.visits - before < 50)
+        #expect(bench.context.pointee.expiredKeys == 4)
+    }
+
     // MARK: eviction
 
     /// Keys k0…k9, used in that order a minute apart; the odd ones expire, the later the sooner.

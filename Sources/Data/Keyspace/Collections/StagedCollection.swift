@@ -61,8 +61,8 @@ final class StagedCollection {
         cells.pointee.order = order
         collection.forgetLatestWrites()
         collection.forgetClearIndex()
-        // A sweep that ran meanwhile has not seen these deadlines.
-        if collection.pointee.storage.volatileCount > 0 { partition.pointee.earliestDeadlineMilliseconds = 0 }
+        // These deadlines are not indexed under the key's hash yet.
+        if collection.pointee.storage.volatileCount > 0 { partition.pointee.noteDeadline(0, hash: 0, in: collection) }
     }
 
     /// Call exactly once, last.

@@ -254,6 +254,7 @@ extension PartitionDraft {
             partition.pointee.changeableTable(other).pointee.removeBuckets(
                 &partition.pointee.arena, partition.pointee.pages)
         }
+        partition.pointee.deadlines = DeadlineIndex()
         partition.pointee.arena.removeAll()
     }
 }

@@ -7,7 +7,7 @@ struct DeadlineSample {
 
     private static let restMilliseconds: Int64 = 1000
     private static let bucketsAtFirst = 32
-    private static let buckets = 4
+    private static let buckets = 2
     /// A new sample has the weight 1 / `weight` in the moving average.
     private static let weight: Int64 = 8
     /// Deadlines are capped at a thousand years ahead, so that their sums cannot overflow.

@@ -171,9 +171,16 @@ public final class ExpiredRemoval {
             if partition.tables[database].volatileCount > 0
                 || partition.collections.expiringHashes > 0 && partition.tables[database].count > 0
             {
-                buckets += 1
-                next = selectExpired(
-                    in: &partition, selection: selection, database: database, from: position, context: &context)
+                // The index lacks the range that the sweep is in.
+                let due =
+                    partition.sweep.isUnderWay
+                    ? position : partition.deadlines.firstDue(from: position, at: now)?.lowerBound
+                if let due {
+                    buckets += 1
+                    next = selectExpired(
+                        in: &partition, selection: selection, database: database, from: max(position, due),
+                        context: &context)
+                }
             }
             position = next ?? 0
             if next == nil { database += 1 }

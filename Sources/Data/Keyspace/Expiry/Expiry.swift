@@ -35,12 +35,26 @@ extension Partition {
         if hadDeadline { table.pointee.volatileCount -= 1 }
         guard let deadline else { return }
         table.pointee.volatileCount += 1
-        earliestDeadlineMilliseconds = min(earliestDeadlineMilliseconds, deadline)
+        noteDeadline(deadline, hash: hash, in: collection(of: table))
         if let collection = collection(of: table), collection.pointee.order == nil,
             collection.pointee.type.rules.hasExpiringFields
         {
             collection.orderFieldDeadlines(first: hash, &self)
         }
+    }
+
+    @inline(__always)
+    mutating func noteDeadline(_ deadline: Int64, hash: UInt64, in collection: UnsafeMutablePointer<Collection>?) {
+        deadlines.note(deadline, hash: collection.map { $0.pointee.storage.hash(of: $0.pointee.owner.key) } ?? hash)
+    }
+
+    /// No key here expires earlier, unless a sweep is under way.
+    public var earliestDeadlineMilliseconds: Int64 { mutating get { deadlines.earliestMilliseconds } }
+
+    /// Call while no sweep is under way. A partition without deadlines needs no index.
+    mutating func resizeDeadlineIndex() {
+        let count = deadlines.earliestMilliseconds == .max ? 0 : keyCount
+        deadlines.resize(keyCount: count)
     }
 
     /// Frees an entry whose owned memory has passed to another.
@@ -106,6 +120,7 @@ extension Partition {
             if tables[database].isMoving { mayResizeTables = true }
         }
         recountTableBytes()
+        if !sweep.isUnderWay { resizeDeadlineIndex() }
         return mayResizeTables
     }
 }

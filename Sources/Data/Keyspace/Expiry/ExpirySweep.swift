@@ -1,22 +1,21 @@
 /// The expiry sweep. Expiry is a function of state and time, so this file only reclaims memory.
 ///
 /// A read never returns a key past its deadline, reclaimed or not. The sweep scans partitions in slices and frees keys
-/// that are expired and causally stable. Each partition tracks its earliest deadline and the yield of its last sweep,
-/// so idle partitions cost nothing and a mass expiry does not stall clients. While a member is unreachable nothing
-/// becomes stable, and the sweep selects keys for `ExpiredRemoval`.
+/// that are expired and causally stable. It visits only the ranges that the `DeadlineIndex` shows as due, and rests
+/// longer after a sweep that found little. While a member is unreachable nothing becomes stable, and the sweep selects
+/// keys for `ExpiredRemoval`.
 import A2Base
 import A2CRDT
 
 final class ExpirySweep {
-    /// The sweep's cursor: a database and a hash position.
+    /// The sweep's cursor: a range of hashes, which is nil between sweeps, and a database and a position in that range.
+    private var range: ClosedRange<UInt64>?
     private var database = 0
     private var position: UInt64 = 0
-    private(set) var isUnderWay = false
     /// When a slice or a reader last looked at an expired key.
     var lookedMilliseconds = Int64.min
     var hasForgotten = false
     /// Seen since the sweep began.
-    private var earliestSeenMilliseconds = Int64.max
     private var visited = 0
     /// Keys freed, or only flagged as gone because a member may still lack the deadline.
     private var reclaimed = 0
@@ -28,6 +27,8 @@ final class ExpirySweep {
     private static let restMillisecondsMax: Int64 = 10_000
     /// The maximum pause while tracking clients or subscribers need expiry notifications.
     private static let heardRestMillisecondsMax: Int64 = 1000
+
+    var isUnderWay: Bool { range != nil }
 
     func endPause() { nextMilliseconds = .min }
 
@@ -44,34 +45,36 @@ final class ExpirySweep {
             let haste =
                 isExpiryHeard(&partition, &context) ? max(restMilliseconds - Self.heardRestMillisecondsMax, 0) : 0
             guard nextMilliseconds <= now + haste else { return false }
-            isUnderWay = true
-            database = 0
-            position = 0
-            earliestSeenMilliseconds = .max
             visited = 0
             reclaimed = 0
-            // Deadlines set from here on lower this again.
-            partition.earliestDeadlineMilliseconds = .max
+            partition.resizeDeadlineIndex()
+            beginRange(from: 0, partition.deadlines, now)
         }
         lookedMilliseconds = now
         let selects = mayWrite && partition.causal.mayHaveYoungKeys(at: now)
         var left = bucketsMax
         // A hash with expired fields may fill a slice alone.
         while left > 0, partition.removal.selected.count < ExpiredRemoval.fieldsMax {
+            guard let range else {
+                finish(now)
+                return false
+            }
             while database < partition.databaseCount, partition.tables[database].volatileCount == 0,
                 partition.collections.expiringHashes == 0 || partition.tables[database].count == 0
             {
                 database += 1
-                position = 0
+                position = range.lowerBound
             }
             if database == partition.databaseCount {
-                finish(&partition, now)
-                return false
+                self.range = nil
+                if range.upperBound < .max { beginRange(from: range.upperBound + 1, partition.deadlines, now) }
+                if isUnderWay { left -= 1 }
+                continue
             }
             let sweptDatabase = database
             let start = position
             let selected = partition.removal.selected.count
-            sweepBucket(&partition, now, &context)
+            sweepBucket(of: range, &partition, now, &context)
             if selects {
                 _ = partition.removal.selectExpired(
                     in: &partition, selection: .overdue, database: sweptDatabase, from: start, context: &context)
@@ -82,11 +85,21 @@ final class ExpirySweep {
         return true
     }
 
+    private func beginRange(from start: UInt64, _ deadlines: borrowing DeadlineIndex, _ now: Int64) {
+        range = deadlines.firstDue(from: start, at: now)
+        guard let range else { return }
+        deadlines.clear(range)
+        database = 0
+        position = range.lowerBound
+    }
+
     private func isExpiryHeard(_ partition: inout Partition, _ context: inout ExecutionContext) -> Bool {
         partition.collectsWrites(0, &context) || context.audience.events.contains(.expired)
     }
 
-    private func sweepBucket(_ partition: inout Partition, _ now: Int64, _ context: inout ExecutionContext) {
+    private func sweepBucket(
+        of range: ClosedRange<UInt64>, _ partition: inout Partition, _ now: Int64, _ context: inout ExecutionContext
+    ) {
         var expired = InlineArray<16, UInt>(repeating: 0)
         var count = 0
         var earliest = Int64.max
@@ -142,12 +155,13 @@ final class ExpirySweep {
         partition.settleTouched(.zero)
         self.visited += visited
         reclaimed += count + newlyGone
-        earliestSeenMilliseconds = min(earliestSeenMilliseconds, earliest)
-        if let next {
+        // The last bucket may reach into the next range, which only makes this bound lower than it has to be.
+        partition.deadlines.note(earliest, hash: position)
+        if let next, next <= range.upperBound {
             position = next
         } else {
             database += 1
-            position = 0
+            position = range.lowerBound
         }
     }
 
@@ -177,9 +191,7 @@ final class ExpirySweep {
         }
     }
 
-    private func finish(_ partition: inout Partition, _ now: Int64) {
-        isUnderWay = false
-        partition.earliestDeadlineMilliseconds = min(partition.earliestDeadlineMilliseconds, earliestSeenMilliseconds)
+    private func finish(_ now: Int64) {
         // Sweep again sooner if this one freed at least a tenth of the keys that it visited.
         let paid = reclaimed * 10 >= visited
         let rest = paid ? restMilliseconds / 2 : restMilliseconds * 2

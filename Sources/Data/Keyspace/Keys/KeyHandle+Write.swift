@@ -255,9 +255,7 @@ extension KeyHandle {
     @inline(__always)
     func setDeadline(_ entry: Entry, _ deadline: Int64) {
         entry.deadlineMilliseconds = deadline
-        if deadline < partition.pointee.earliestDeadlineMilliseconds {
-            partition.pointee.earliestDeadlineMilliseconds = deadline
-        }
+        partition.pointee.noteDeadline(deadline, hash: hash, in: collection)
     }
 
     /// EXPIREAT. The caller has checked that the key exists and that the time is in the future.

@@ -56,8 +56,7 @@ public struct Partition: ~Copyable {
     /// A table has grown or lost an entry. Without that, upkeep need not load the tables of all databases.
     var mayResizeTables = false
 
-    /// No key here expires earlier, so the sweep can skip the partition until then.
-    public internal(set) var earliestDeadlineMilliseconds = Int64.max
+    var deadlines = DeadlineIndex()
     let sweep = ExpirySweep()
     public let removal = ExpiredRemoval()
     var sample = DeadlineSample()
@@ -115,7 +114,7 @@ public struct Partition: ~Copyable {
         swap(&owningEntries, &other.owningEntries)
         swap(&tableBytes, &other.tableBytes)
         swap(&mayResizeTables, &other.mayResizeTables)
-        swap(&earliestDeadlineMilliseconds, &other.earliestDeadlineMilliseconds)
+        swap(&deadlines, &other.deadlines)
         removal.exchangeOrphans(with: other.removal)
         swap(&quotas.counts.keys, &other.quotas.counts.keys)
         watches.markAllWritten()
@@ -149,7 +148,7 @@ public struct Partition: ~Copyable {
         mutating get {
             arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
                 + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes
-                + packer.footprintBytes
+                + packer.footprintBytes + deadlines.footprintBytes
         }
     }
 

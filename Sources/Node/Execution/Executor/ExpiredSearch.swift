@@ -1,6 +1,6 @@
 /// The search for expired keys that a node at maxmemory runs before it evicts a live key or rejects a write.
 ///
-/// Expired keys are not indexed, so the search scans the partitions in turn. If it finds few it pauses; otherwise every
+/// The search scans the due ranges of the partitions in turn. If it finds few it pauses; otherwise every
 /// write to a full cache would pay for a scan.
 import A2Base
 import A2Keyspace
