@@ -162,6 +162,7 @@ public struct MessageMaker {
                                 Topic(Topic.Kind.allCases[$0.random.below(4)], $0.bytes()), begins: $0.flag())
                         })
                 case .publish: .publish(channel: Topic(flag() ? .channel : .shardChannel, bytes()), payload: view)
+                case .reads: .reads(view)
                 case .entrance: .entrance(Entrance(host: "h", port: UInt16(random.below(9)), tlsPort: 1))
                 case .quotas: .quotas(list { $0.quotaMessage() })
                 case .consent: .consent

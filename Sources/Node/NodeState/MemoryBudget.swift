@@ -14,11 +14,15 @@ public struct MemoryBudget: ~Copyable, Sendable {
     public let writesRefused = Atomic<UInt64>(0)
     /// DEBUG SET-ACTIVE-EXPIRE 0 stops the sweep; reads still hide expired keys.
     public let sweepsExpired = Atomic<Bool>(true)
+    /// The last attempt to evict found nothing.
+    private let hasEvictionFailed = Atomic<Bool>(false)
     private let policy = Atomic<Int>(0)
     private let samples = Atomic<Int>(5)
     private let frequencyLogFactor = Atomic<Int>(10)
     private let frequencyDecayMinutes = Atomic<Int>(1)
     private let arenaTotals = Guarded(ArenaStatistics())
+    /// The peer thread sets it; see `ReadRelay`.
+    public let reportRound = Guarded(ReportRound.off)
     /// For partitions that are created later.
     public let pages: PageSource
 
@@ -87,6 +91,24 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return limit > 0 && dataBytes + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit
     }
 
+    /// For code that cannot evict because it holds partitions. A full cache is above its limit most of the time, since
+    /// other loops and peers write too, and is short of memory only if eviction has failed.
+    public var isExhausted: Bool {
+        isOverLimit && (evictionPolicy == .noEviction || hasEvictionFailed.load(ordering: .relaxed))
+    }
+
+    public func noteEviction(hasFailed: Bool) {
+        if hasEvictionFailed.load(ordering: .relaxed) != hasFailed {
+            hasEvictionFailed.store(hasFailed, ordering: .relaxed)
+        }
+    }
+
+    /// Whether data exceeds maxmemory by more than the evictions of a peer, which are on their way, will free.
+    public var isFarOverLimit: Bool {
+        let limit = limitBytes
+        return limit > 0 && dataBytes - limit >= limit / 32
+    }
+
     /// The most data that client memory pressure may evict. Client buffers are temporary, whereas an evicted key is
     /// lost on every node.
     public var evictableBytes: Int { dataBytes - limitBytes / 2 }
@@ -128,5 +150,6 @@ public struct MemoryBudget: ~Copyable, Sendable {
         access.countsFrequency = evictionPolicy.countsFrequency
         access.logFactor = frequencyLogFactor.load(ordering: .relaxed)
         access.decayMinutes = frequencyDecayMinutes.load(ordering: .relaxed)
+        access.round = reportRound.withLock { $0 }
     }
 }

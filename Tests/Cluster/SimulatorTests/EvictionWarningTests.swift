@@ -2,6 +2,8 @@
 import A2Base
 import A2Commands
 import A2Execution
+import A2Keyspace
+import A2Membership
 import A2NodeState
 import A2RESP
 import Testing
@@ -54,5 +56,26 @@ import Testing
         #expect(!scenario.report(0).evictionWarning.isEmpty)
         scenario.pass(12_000)
         #expect(scenario.report(0).evictionWarning.isEmpty)
+    }
+
+    @Test("A node keeps the keys that only its peer's clients read", arguments: ["allkeys-lru", "allkeys-lfu"])
+    func remoteReads(policy: String) {
+        let scenario = Scenario.mesh(2)
+        for index in 0..<2 { scenario.run(index, "CONFIG SET maxmemory-policy \(policy) maxmemory 200000") }
+        let value = String(repeating: "x", count: 1000)
+        let hot = (0..<10).map { "{a}hot\($0)" }
+        for key in hot { scenario.run(0, "SET \(key) \(value)") }
+        var found = ReplyValue.integer(0)
+        for turn in 0..<30 {
+            scenario.node(1).core.executor.publishCounters()
+            for index in 0..<2 {
+                let seconds = UInt32(scenario.cluster.moment(index).unixMilliseconds / 1000)
+                scenario.node(index).core.executor.context.pointee.access.seconds = seconds
+            }
+            found = scenario.run(1, "TOUCH " + hot.joined(separator: " "))
+            for number in 0..<20 { scenario.run(0, "SET {a}cold\(turn):\(number) \(value)", later: 10) }
+        }
+        #expect(found == .integer(10))
+        #expect(scenario.node(0).core.executor.context.pointee.evictedKeys > 300)
     }
 }

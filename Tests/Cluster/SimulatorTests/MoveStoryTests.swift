@@ -237,8 +237,10 @@
             #expect(story.cluster.slots[2].node?.core.sent.isEmpty == false)
         }
 
-        @Test("A node at 80% of maxmemory takes nothing and says so, and the holders keep their copies")
-        func lacksMemory() throws {
+        @Test(
+            "A node at 80% of maxmemory takes nothing and says so, and the holders keep their copies, until it has room or may evict",
+            arguments: [("maxmemory", "0"), ("maxmemory-policy", "allkeys-lru")])
+        func lacksMemory(option: String, value: String) throws {
             let story = MoveStory(without: [])
             let taker = try #require(story.cluster.slots[2].node)
             let giver = try #require(story.cluster.slots[0].node)
@@ -249,7 +251,7 @@
             #expect(taker.core.node.cluster.holdings.view.waits.map(\.reason) == [.memory])
             #expect(taker.lines.count { $0.text.contains("80% of maxmemory") } == 1)
             #expect(giver.phase(MoveStory.partition) == .confirmed)
-            try taker.core.node.change([("maxmemory", "0")])
+            try taker.core.node.change([(option, value)])
             #expect(story.play("t1") == [])
             #expect(giver.phase(MoveStory.partition) == .absent)
         }

@@ -72,8 +72,9 @@ struct MoveReview<Locking: PartitionLocking> {
         let isMemberAway = members.contains { $0.link?.receiving.question.hasFence != true }
         var room = Self.fillingMax - next.partitions(in: .filling).count
         if !isMemberAway, !own.unconfirmed.isEmpty { room = 0 }
-        let limitBytes = network.node.memory.limitBytes
-        let lacksMemory = limitBytes > 0 && network.node.memory.dataBytes >= limitBytes - limitBytes / 5
+        let lacksMemory = !missing.isEmpty && lacksMemory
+        // Eviction is still making room for the last partitions.
+        if network.node.memory.isFarOverLimit { room = 0 }
         // A partition without a base keeps its place until a holder returns, so those with one go first.
         let sourced = network.downstreams.reduce(PartitionSet()) {
             $0.union(HoldingExchange(network: network).bases(on: $1))
@@ -90,6 +91,17 @@ struct MoveReview<Locking: PartitionLocking> {
                 wait(partition, .turn)
             }
         }
+    }
+
+    /// A cache is always full, and evicts keys for a new partition.
+    private var lacksMemory: Bool {
+        let limitBytes = network.node.memory.limitBytes
+        guard limitBytes > 0, network.node.memory.dataBytes >= limitBytes - limitBytes / 5 else { return false }
+        // Only the primary may remove keys.
+        if network.node[gate: .following] != nil { return true }
+        var chooser = EvictionChooser()
+        return chooser.choose(on: network.node, locking: replicator.executor.locking, replicator.executor.context)
+            == nil
     }
 
     private mutating func advanceTaken(_ partition: Int, mayConfirm: Bool) {

@@ -17,6 +17,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let antiEntropy: AntiEntropy<Locking>
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
+    private let reads: ReadRelay<Locking>
     private let commandRelay: CommandRelay<Locking>
     private let quorums: QuorumExchange<Locking>
     private let freshness: FreshnessCheck<Locking>
@@ -37,6 +38,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         antiEntropy = AntiEntropy(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
+        reads = ReadRelay(replicator)
         commandRelay = CommandRelay(replicator)
         reporter = ClusterReporter(replicator)
         quorums = QuorumExchange(replicator)
@@ -52,6 +54,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(antiEntropy)
         network.register(quotas)
         network.register(pubSub)
+        network.register(reads)
         network.register(commandRelay)
         network.register(quorums)
         network.register(reporter)

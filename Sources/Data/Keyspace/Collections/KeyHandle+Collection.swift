@@ -124,7 +124,7 @@ extension KeyHandle {
         case .wrongType: context.pointee.keyspaceHits &+= 1
         case .found(let handle):
             context.pointee.keyspaceHits &+= 1
-            noteAccess(handle.collection.pointee.owner)
+            noteRead(handle.collection.pointee.owner)
         }
         return found
     }

@@ -10,6 +10,7 @@ public enum EvictionPolicy: Int, Sendable, CaseIterable {
     var considersVolatileOnly: Bool { rawValue >= Self.volatileLRU.rawValue }
 
     public var countsFrequency: Bool { self == .allKeysLFU || self == .volatileLFU }
+    public var readsAccess: Bool { countsFrequency || self == .allKeysLRU || self == .volatileLRU }
 }
 
 public struct EvictionCandidate {
@@ -18,6 +19,8 @@ public struct EvictionCandidate {
     let key: [UInt8]
     /// Higher scores are evicted first.
     let score: UInt64
+    /// See `AccessClock.coldness`.
+    public let coldness: Int
 
     /// Deletes the key as a client's DEL would, if it still exists.
     public func evict(
@@ -71,7 +74,8 @@ public struct EvictionSampler {
                             entry, replica: partition.replica, clock: context.access, random: &context.random)
                         if score > best?.score ?? 0 {
                             best = EvictionCandidate(
-                                partition: partition.index, database: database, key: entry.key.array, score: score)
+                                partition: partition.index, database: database, key: entry.key.array, score: score,
+                                coldness: context.access.coldness(entry.access))
                         }
                     } ?? 0
             }
@@ -91,8 +95,8 @@ public struct EvictionSampler {
         switch policy {
         case .noEviction: return 0
         case .allKeysRandom, .volatileRandom: return 1 + random.next() >> 1
-        case .allKeysLRU, .volatileLRU: return 2 + UInt64(clock.idleSeconds(entry.access)) * 2 + own
-        case .allKeysLFU, .volatileLFU: return 2 + UInt64(255 - clock.decayedFrequency(entry.access)) * 2 + own
+        case .allKeysLRU, .volatileLRU, .allKeysLFU, .volatileLFU:
+            return 2 + UInt64(clock.coldness(entry.access)) * 2 + own
         case .volatileTTL: return UInt64(Int64.max - max(entry.deadlineMilliseconds, 0)) + 1
         }
     }

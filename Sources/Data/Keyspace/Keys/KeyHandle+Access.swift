@@ -9,13 +9,13 @@ extension KeyHandle {
     public func setIdle(seconds: Int64) {
         let access = context.pointee.access
         guard !access.countsFrequency, let entry = shownEntry else { return }
-        entry.access = access.seconds &- UInt32(clamping: min(seconds, Int64(Int32.max)))
+        entry.access = access.word(idleSeconds: seconds)
     }
 
     /// Sets the frequency counter. Does nothing unless the policy is LFU.
     public func setFrequency(_ counter: UInt8) {
         let access = context.pointee.access
         guard access.countsFrequency, let entry = shownEntry else { return }
-        entry.access = access.initialWord & ~0xFF | UInt32(counter)
+        entry.access = access.word(frequency: UInt32(counter))
     }
 }

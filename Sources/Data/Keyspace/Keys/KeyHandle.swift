@@ -140,7 +140,7 @@ extension KeyHandle {
             return false
         }
         context.pointee.keyspaceHits &+= 1
-        noteAccess(entry)
+        noteRead(entry)
         return true
     }
 
@@ -154,7 +154,7 @@ extension KeyHandle {
     public func read() -> StringValue {
         guard let position = liveEntry() else { return readOther() }
         context.pointee.keyspaceHits &+= 1
-        noteAccess(position.entry)
+        noteRead(position.entry)
         return value(of: position.entry)
     }
 

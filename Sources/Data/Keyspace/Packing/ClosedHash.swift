@@ -29,7 +29,7 @@ public struct ClosedHash {
     public init?(reading key: KeyHandle) {
         self.init(key)
         key.context.pointee.keyspaceHits &+= 1
-        key.noteAccess(slot.entry)
+        key.noteRead(slot.entry)
     }
 
     public var count: Int { cells.count }

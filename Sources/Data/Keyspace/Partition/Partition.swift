@@ -60,6 +60,7 @@ public struct Partition: ~Copyable {
     let sweep = ExpirySweep()
     public let removal = ExpiredRemoval()
     var sample = DeadlineSample()
+    public var readReports = ReadReports()
     public var quotas = QuotaBook()
 
     public init(

@@ -280,15 +280,6 @@ private func objectReferenceCount(_ call: inout Invocation) throws(CommandError)
     call.reply.integer(isShared && sharesIntegers ? Int64(Int32.max) : 1)
 }
 
-extension EvictionPolicy {
-    fileprivate var readsAccess: Bool {
-        switch self {
-        case .allKeysLRU, .volatileLRU, .allKeysLFU, .volatileLFU: true
-        case .noEviction, .allKeysRandom, .volatileRandom, .volatileTTL: false
-        }
-    }
-}
-
 @Sendable
 private func objectIdleTime(_ call: inout Invocation) throws(CommandError) {
     guard let description = call.describedKey() else { return }

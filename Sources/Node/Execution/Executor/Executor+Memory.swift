@@ -1,7 +1,6 @@
-/// maxmemory: client writes are limited, but peers' frames always apply.
+/// maxmemory: client writes are limited, but peers' frames always apply, and upkeep evicts for them.
 ///
-/// Expired keys are removed first, under every policy. An eviction is an ordinary delete with its own frame. Keys are
-/// sampled from random partitions, as Redis samples its table, and the best candidate of a round is evicted.
+/// Expired keys are removed first, under every policy. An eviction is an ordinary delete with its own frame.
 import A2Base
 import A2Commands
 import A2Keyspace
@@ -13,6 +12,12 @@ extension Executor {
     public mutating func isOutOfMemory() -> Bool {
         guard node.memory.isOverLimit else { return false }
         if keyspaces.scope != nil { return node.memory.isFullForStrongKeys }
+        let hasFailed = failsToMakeRoom()
+        node.memory.noteEviction(hasFailed: hasFailed)
+        return hasFailed
+    }
+
+    private mutating func failsToMakeRoom() -> Bool {
         // Only the primary may remove keys.
         if node[gate: .following] != nil { return true }
         let policy = node.memory.evictionPolicy
@@ -29,14 +34,26 @@ extension Executor {
         // Bound the evictions that one write waits for; the next write continues.
         var delayed = 0
         for _ in 0..<128 {
-            guard node.memory.evictableBytes > 0, let freedBytes = evictOne(policy) else { return true }
+            guard node.memory.evictableBytes > 0, let freedBytes = evictOne() else { return true }
             if !node.memory.isOverLimit { return false }
             // A peer's counter is freed only after its next heartbeat. Evicting until then would empty the cache.
             if freedBytes <= 0 { delayed += 1 }
-            let limit = node.memory.limitBytes
-            if delayed >= 2, node.memory.dataBytes - limit < limit / 32 { return false }
+            if delayed >= 2, !node.memory.isFarOverLimit { return false }
         }
         return false
+    }
+
+    /// Evicts a few keys for data that no client of this node has written: peers' frames, and partitions that it takes.
+    /// Returns whether that has freed memory, so that it is worth repeating at once.
+    public mutating func evictExcess() -> Bool {
+        guard node.memory.isFarOverLimit, node.memory.evictionPolicy != .noEviction, takesWrites else { return false }
+        if freesExpired(canEvict: true) { return true }
+        var freedBytes = 0
+        for _ in 0..<8 where node.memory.isFarOverLimit {
+            guard let bytes = evictOne() else { return false }
+            freedBytes += bytes
+        }
+        return freedBytes > 0
     }
 
     /// Returns whether the write may go ahead: there is room now, or more expired keys for the next write to remove.
@@ -45,7 +62,8 @@ extension Executor {
         for index in expiredSearches.indices where !expiredSearches[index].isPaused(at: now) && takesWrites {
             var search = expiredSearches[index]
             defer { expiredSearches[index] = search }
-            if run(&search) { return true }
+            let selection = search.selection
+            if search.run(on: node, { removeExpired(selection, in: $0) }) { return true }
             let hasRoom = !node.memory.isOverLimit
             // Without eviction a pause means rejected writes, so a search that has made room is worth its cost.
             if canEvict || !hasRoom { search.pause(at: now) }
@@ -54,41 +72,19 @@ extension Executor {
         return false
     }
 
-    /// Removes expired keys until there is room. Returns whether the search was worth its cost.
-    private mutating func run(_ search: inout ExpiredSearch) -> Bool {
-        var partitionsSeen = 0
-        var buckets = 0
-        var removed = 0
-        while node.memory.isOverLimit, partitionsSeen < Slots.partitionCount, buckets < ExpiredSearch.bucketsMax {
-            partitionsSeen += 1
-            let index = search.nextPartition()
-            if reserved.contains(index) { continue }
-            locking.acquire(index)
-            defer { locking.release(index) }
-            guard partitions[index].pointee.phase.takesClients else { continue }
-            buckets += partitions[index].pointee.removal.search(
-                &partitions[index].pointee, for: search.selection, bucketsMax: ExpiredSearch.bucketsPerPartition,
-                &context.pointee)
-            removed += removeSelected(index)
-        }
-        return removed * ExpiredSearch.stepsPerKeyMax >= partitionsSeen + buckets
+    private mutating func removeExpired(_ selection: ExpiredSelection, in index: Int) -> (buckets: Int, keys: Int) {
+        if reserved.contains(index) { return (0, 0) }
+        locking.acquire(index)
+        defer { locking.release(index) }
+        guard partitions[index].pointee.phase.takesClients else { return (0, 0) }
+        let buckets = partitions[index].pointee.removal.search(
+            &partitions[index].pointee, for: selection, bucketsMax: ExpiredSearch.bucketsPerPartition, &context.pointee)
+        return (buckets, removeSelected(index))
     }
 
     /// Returns the bytes freed, or nil if there is nothing to evict.
-    private mutating func evictOne(_ policy: EvictionPolicy) -> Int? {
-        var sampler = EvictionSampler(policy)
-        let start = context.pointee.random.below(Slots.partitionCount)
-        for step in 0..<Slots.partitionCount {
-            let index = (start + step * 97) & (Slots.partitionCount - 1)
-            if reserved.contains(index) { continue }
-            locking.acquire(index)
-            if partitions[index].pointee.phase.takesClients {
-                sampler.sample(&partitions[index].pointee, keysMax: node.memory.evictionSamples, &context.pointee)
-            }
-            locking.release(index)
-            if sampler.sampledCount >= node.memory.evictionSamples { break }
-        }
-        guard let best = sampler.best else { return nil }
+    private mutating func evictOne() -> Int? {
+        guard let best = evictions.choose(on: node, locking: locking, skipping: reserved, context) else { return nil }
         locking.acquire(best.partition)
         defer { locking.release(best.partition) }
         guard partitions[best.partition].pointee.phase.takesClients else { return 0 }

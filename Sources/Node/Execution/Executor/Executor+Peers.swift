@@ -48,12 +48,14 @@ extension Executor {
             hasAllDependencies: header.hasAllDependencies, records: records,
             &context.pointee)
         if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes) }
+        if node.memory.limitBytes > 0 { node.memory.report(partitions[header.partition]) }
         tellListeners()
         if partitions[header.partition].pointee.hasWaiters {
             node.listeners[header.partition].wakeStalledReaders(node.clientEvents)
         }
         // Write these before any peer learns that the deadline arrived here and can reclaim the collection.
         writeAmendments(header.partition)
+        compactionRehearsal.run(in: partitions[header.partition])
         locking.release(header.partition)
         return outcome
     }

@@ -29,12 +29,14 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         public var rehearsesRollback = false
         var draftsSeen = 0
     #endif
+    public var compactionRehearsal = CompactionRehearsal()
     /// The partitions locked for the current command.
     var held = PartitionSet()
     var interruption: Interruption?
     var growth = DraftGrowth()
     /// Try young keys first: an unreachable member may have extended the others.
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
+    var evictions = EvictionChooser()
     let scratch: ScratchClient
     /// Blocked clients that the current draft has served.
     public var served: [(waiter: Waiter, reply: [UInt8])] = []
@@ -88,6 +90,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         }
         invoke(&call)
         commitOne(partition)
+        compactionRehearsal.run(in: partitions[partition])
         locking.release(partition)
         return call.effect
     }
@@ -169,7 +172,10 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         if context.pointee.drafts { context.pointee.endDraft() }
         if !served.isEmpty, keyspaces.scope == nil { postServed() }
         tellListeners(hasServed: serves)
-        written.forEach { locking.release($0) }
+        written.forEach {
+            compactionRehearsal.run(in: partitions[$0])
+            locking.release($0)
+        }
     }
 
     @inline(__always)

@@ -4,6 +4,7 @@
 /// write to a full cache would pay for a scan.
 import A2Base
 import A2Keyspace
+import A2NodeState
 
 struct ExpiredSearch {
     let selection: ExpiredSelection
@@ -19,9 +20,19 @@ struct ExpiredSearch {
 
     init(_ selection: ExpiredSelection) { self.selection = selection }
 
-    mutating func nextPartition() -> Int {
-        partition = (partition + 1) % Slots.partitionCount
-        return partition
+    /// Lets `remove` work on the next partitions until there is room. Returns whether the search was worth its cost.
+    mutating func run(on node: Node, _ remove: (_ partition: Int) -> (buckets: Int, keys: Int)) -> Bool {
+        var partitionsSeen = 0
+        var buckets = 0
+        var removed = 0
+        while node.memory.isOverLimit, partitionsSeen < Slots.partitionCount, buckets < Self.bucketsMax {
+            partitionsSeen += 1
+            partition = (partition + 1) % Slots.partitionCount
+            let work = remove(partition)
+            buckets += work.buckets
+            removed += work.keys
+        }
+        return removed * Self.stepsPerKeyMax >= partitionsSeen + buckets
     }
 
     func isPaused(at nowMilliseconds: Int64) -> Bool {

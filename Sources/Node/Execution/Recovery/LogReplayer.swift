@@ -64,6 +64,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         context.pointee.audience.keepsExpired = node.listeners.audience.keepsExpired
         context.pointee.nowMilliseconds = nowMilliseconds
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: nowMilliseconds / 1000)
+        node.memory.refresh(&context.pointee.access)
         if countsOthers { forEachOwn { partitions[$0].pointee.startCounting() } }
     }
 

@@ -38,6 +38,8 @@ public enum LinkMessage: Equatable {
     /// Once on each link.
     case entrance(Entrance)
     case quotas([QuotaMessage])
+    /// Keys that the sender's clients have read, as `ReadReports` encodes them.
+    case reads(ByteView)
     /// In a spread cluster it precedes a state: the sender's phase of that partition. If that is absent, none follows.
     case statePhase(request: UInt64, HoldingPhase)
 
@@ -74,7 +76,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
     case challenge, consent, welcome, refuse, greeting, proof, introduction, direct
     case frames = 16
-    case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas
+    case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas, reads
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply

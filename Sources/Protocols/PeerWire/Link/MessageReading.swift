@@ -63,6 +63,7 @@ extension LinkMessage {
         case .heartbeat: return reader.heartbeat().map { .heartbeat($0) }
         case .acknowledgement: return .acknowledgement(reader.acknowledgement())
         case .alive: return .alive
+        case .reads: return .reads(reader.rest())
         case .holding:
             let number = reader.varint()
             return Holding(&reader).map { .holding(number: number, $0) }

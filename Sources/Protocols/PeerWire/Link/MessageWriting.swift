@@ -110,6 +110,7 @@ extension ByteBuffer {
         case .heartbeat(let heartbeat): append(heartbeat)
         case .interest(let changes): append(interest: changes)
         case .entrance(let entrance): append(entrance)
+        case .reads(let reports): append(reports)
         case .quotas(let messages):
             append(varint: messages.count)
             for message in messages { message.encode(to: &self) }
@@ -390,6 +391,7 @@ extension LinkMessage {
         case .publish: .publish
         case .entrance: .entrance
         case .quotas: .quotas
+        case .reads: .reads
         case .probeReply: .probeReply
         case .quorumQuestion: .quorumQuestion
         case .quorumAnswer: .quorumAnswer

@@ -153,7 +153,7 @@ final class EventLoop {
             if !dueHandshakes.isEmpty { shakeHands() }
             if !logins.isEmpty { closeExcessLogins() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
-            if upkeep.isBehind { upkeep.runSlice(&executor) }
+            if upkeep.isBehind { upkeep.runSlice(&executor, mayEvict: takesWrites) }
             ringForListeners()
             if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, strong.isIdle,
                 spread.isIdle

@@ -1,4 +1,4 @@
-/// The background work on one loop's share of the partitions (expiry, compaction, rehashing), in short slices.
+/// The background work on one loop's share of the partitions (expiry, eviction, compaction, rehashing), in slices.
 import A2Base
 import A2Commands
 import A2Execution
@@ -14,6 +14,7 @@ struct Upkeep {
     private let loopCount: Int
     private var nextPartition = Slots.partitionCount
     private var spentMicroseconds: Int64 = 0
+    private var isEvicting = false
 
     private static var tickMilliseconds: Int64 { 100 }
     /// Upkeep may take this much of a tick, and this much at a stretch.
@@ -25,24 +26,30 @@ struct Upkeep {
         self.loopCount = loopCount
     }
 
+    private var hasWork: Bool { isEvicting || nextPartition < Slots.partitionCount }
+
     mutating func beginTick(at nowMilliseconds: Int64) {
         nextTickMilliseconds = nowMilliseconds + Self.tickMilliseconds
         spentMicroseconds = 0
         isBehind = true
+        isEvicting = true
         // Resume a round that ran out of time, or the last partitions would never be swept.
         if nextPartition >= Slots.partitionCount { nextPartition = loopIndex }
     }
 
-    mutating func runSlice(_ executor: inout Executor<PartitionLocks>) {
+    mutating func runSlice(_ executor: inout Executor<PartitionLocks>, mayEvict: Bool) {
         let startNanoseconds = SystemClock.monotonicNanoseconds
         let startTicks = SystemClock.ticks
         var elapsed: Int64 = 0
-        while elapsed < Self.sliceMicroseconds, nextPartition < Slots.partitionCount {
-            if !executor.maintain(nextPartition, bucketsMax: 128) { nextPartition += loopCount }
+        while elapsed < Self.sliceMicroseconds, hasWork {
+            isEvicting = isEvicting && mayEvict && executor.evictExcess()
+            if nextPartition < Slots.partitionCount, !executor.maintain(nextPartition, bucketsMax: 128) {
+                nextPartition += loopCount
+            }
             elapsed = (SystemClock.monotonicNanoseconds - startNanoseconds) / 1000
         }
         spentMicroseconds += elapsed
-        isBehind = nextPartition < Slots.partitionCount && spentMicroseconds < Self.tickBudgetMicroseconds
+        isBehind = hasWork && spentMicroseconds < Self.tickBudgetMicroseconds
         // LATENCY's expire-cycle: how long this slice kept clients waiting.
         executor.node.statistics.noteEvent(
             .expireCycle, ticks: SystemClock.ticks &- startTicks,

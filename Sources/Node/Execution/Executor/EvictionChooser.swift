@@ -1,0 +1,39 @@
+/// Chooses the key to evict from samples of random partitions, as Redis samples its table.
+import A2Base
+import A2Keyspace
+import A2NodeState
+
+public struct EvictionChooser {
+    /// A candidate below this is much warmer than the last one, and causes further samples.
+    private var coldnessMin = 0
+
+    public init() {}
+
+    /// Nil if there is nothing to evict.
+    public mutating func choose(
+        on node: Node, locking: some PartitionLocking, skipping reserved: PartitionSet = PartitionSet(),
+        _ context: UnsafeMutablePointer<ExecutionContext>
+    ) -> EvictionCandidate? {
+        let policy = node.memory.evictionPolicy
+        let samples = node.memory.evictionSamples
+        var sampler = EvictionSampler(policy)
+        let start = context.pointee.random.below(Slots.partitionCount)
+        for step in 0..<Slots.partitionCount {
+            let index = (start + step * 97) & (Slots.partitionCount - 1)
+            if reserved.contains(index) { continue }
+            locking.acquire(index)
+            let partition = node.partitions[index]
+            if partition.pointee.phase.takesClients {
+                sampler.sample(&partition.pointee, keysMax: samples, &context.pointee)
+            }
+            locking.release(index)
+            // A sample may have only hot keys, above all in a partition that has few others left.
+            let rounds = sampler.best?.coldness ?? 0 < coldnessMin ? 4 : 1
+            if sampler.sampledCount >= rounds * samples { break }
+        }
+        guard let best = sampler.best else { return nil }
+        // The counter of LFU is logarithmic.
+        coldnessMin = policy.countsFrequency ? best.coldness : policy.readsAccess ? best.coldness * 2 / 3 : 0
+        return best
+    }
+}
