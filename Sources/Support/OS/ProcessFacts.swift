@@ -14,18 +14,25 @@ public enum ProcessFacts {
 
     public static var physicalMemoryBytes: Int { Int(a2_physical_memory_bytes()) }
 
-    /// Physical memory, or the lowest `memory.max` of the process' control group and its ancestors.
+    /// Physical memory, or the lowest limit of the process' control group and its ancestors.
     public static var usableMemoryBytes: Int {
         func lines(_ path: String) -> [Substring] {
             String(decoding: (try? Files.read(path)) ?? [], as: UTF8.self).split(separator: "\n")
         }
-        let group = lines("/proc/self/cgroup").first { $0.hasPrefix("0::") }?.split(separator: "/").dropFirst() ?? []
-        let limits = (0...group.count).compactMap { depth in
-            lines((["/sys/fs/cgroup"] + group.prefix(depth) + ["memory.max"]).joined(separator: "/")).first.flatMap {
-                Int($0)
+        let groups = lines("/proc/self/cgroup").map {
+            $0.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+        }
+        func limits(controller: Substring, file: Substring) -> [Int] {
+            let group = groups.first { $0.count == 3 && $0[1] == controller }?[2].split(separator: "/") ?? []
+            return (0...group.count).compactMap { depth in
+                let path = ["/sys/fs/cgroup", controller] + group.prefix(depth) + [file]
+                return lines(path.joined(separator: "/")).first.flatMap { Int($0) }
             }
         }
-        return limits.reduce(physicalMemoryBytes, min)
+        // Versions 2 and 1 of control groups.
+        let all =
+            limits(controller: "", file: "memory.max") + limits(controller: "memory", file: "memory.limit_in_bytes")
+        return all.reduce(physicalMemoryBytes, min)
     }
 
     public static var cpuTimes: CPUTimes {

@@ -115,7 +115,7 @@ import Testing
         "CONFIG SET refuses in Redis' words",
         arguments: [
             ("maxmemory", "abc", "argument must be a memory value"),
-            ("maxmemory", "10%", "argument must be a memory value"),
+            ("maxmemory", "101%", "percentage argument must be less or equal to 100"),
             ("hz", "abc", "argument couldn't be parsed into an integer"),
             ("maxclients", "0", "argument must be between 1 and 4294967295 inclusive"),
             ("timeout", "-1", "argument must be between 0 and 2147483647 inclusive"),

@@ -218,6 +218,7 @@ extension Launch {
     /// The settings with the password in requirepass, however it was given, so that CONFIG SET requirepass changes it.
     func effectiveSettings() throws(SettingsError) -> Settings {
         var result = settings
+        result.usableMemoryBytes = ProcessFacts.usableMemoryBytes
         result.set(.requirepass, .text(try password() ?? ""), from: settings.source(of: .requirepass))
         return result
     }

@@ -23,6 +23,8 @@ public struct Settings: Sendable {
     private var values: [OptionValue]
     private var sources: [OptionSource]
     public internal(set) var redis = RedisSettings()
+    /// The memory of the control group or the machine, of which `maxmemory` may be a percentage.
+    public var usableMemoryBytes = 0
 
     /// Every option at its default.
     public init() {
@@ -41,6 +43,9 @@ public struct Settings: Sendable {
 
     /// Asking for an option by the wrong type is a bug.
     public func integer(_ option: Option) -> Int {
+        if option == .maxmemory, case .text(let share) = self[option] {
+            return usableMemoryBytes / 100 * (Int(share.dropLast()) ?? 0)
+        }
         guard case .integer(let number) = self[option] else { preconditionFailure("\(option.name) is no integer") }
         return number
     }
@@ -140,7 +145,8 @@ extension Settings {
         var found: [(name: String, value: String)] = []
         for row in OptionTable.rows where !row.isCommandLineOnly {
             for name in [row.name, row.alias].compactMap({ $0 }) where matches(name) {
-                found.append((name, self[row.option].text))
+                // Clients of Redis expect a number of bytes.
+                found.append((name, row.option == .maxmemory ? "\(integer(.maxmemory))" : self[row.option].text))
             }
         }
         return found + compatibility.filter { matches($0.name) }

@@ -125,6 +125,7 @@ public struct OptionRow: Sendable {
         case .integer(let range):
             guard let number = integer(text) else { throw ValueError("argument couldn't be parsed into an integer") }
             return .integer(try within(range, number))
+        case .bytes where option == .maxmemory && text.hasSuffix("%"): return .text(try parseShareOfMemory(text))
         case .bytes(let range):
             guard let number = memoryBytes(text) else { throw ValueError("argument must be a memory value") }
             return .integer(try within(range, number))

@@ -337,8 +337,9 @@ public enum OptionTable {
     private static let memoryRows = [
         OptionRow(
             .maxmemory, section: "memory", kind: .bytes(0...Int.max), defaultText: "0", changeable: true,
-            summary: "Memory limit for data and client buffers. Above it the node evicts keys or rejects writes. 0 "
-                + "sets no limit."),
+            summary: "Memory limit for data and client buffers, as a size or as a percentage of the memory of the "
+                + "control group or the machine, such as 70%. Above it the node evicts keys or rejects writes. 0 sets "
+                + "no limit."),
         OptionRow(
             .maxmemoryPolicy, section: "memory",
             kind: .choice([

@@ -154,6 +154,8 @@ struct NodeSetup {
     mutating func write(_ secrets: ClusterSecrets, addresses: [String]) throws {
         fill(.advertise, .text(Endpoint(host: addresses[0], port: UInt16(settings.integer(.peerPort))).description))
         fill(.peer, .list([settings.text(.advertise)]))
+        // The rest is for the backlog, the buffers, unused parts of spans, and the system.
+        fill(.maxmemory, .text("70%"))
         _ = RawFile.remove(FoundingMark.path(besideConfiguration: configurationPath))
         let files: [(Option, String)] = [
             (.passwordFile, "password"), (.peerSecretFile, "peer-secret"), (.tlsCertFile, "node.crt"),

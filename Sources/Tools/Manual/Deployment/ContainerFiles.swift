@@ -71,6 +71,8 @@ public enum ContainerFiles {
                   A2_PEER_SECRET_FILE: /run/secrets/peers
                   A2_PASSWORD_FILE: /run/secrets/password
                   A2_HTTP_COMMANDS: "no"
+                  # The nodes share one machine.
+                  A2_MAXMEMORY: "\(max(70 / regions.count, 1))%"
                   A2_PORT: "0"
                   A2_TLS_PORT: "6379"
                   A2_CLUSTER_ANNOUNCE_HOSTNAME: localhost

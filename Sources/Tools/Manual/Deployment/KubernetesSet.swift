@@ -131,7 +131,7 @@ public struct KubernetesSet {
                     - {name: A2_TLS_CERT_FILE, value: /secrets/a2.crt}
                     - {name: A2_TLS_KEY_FILE, value: /secrets/a2.key}
                     - {name: A2_THREADS, value: "2"}
-                    - {name: A2_MAXMEMORY, value: 1gb}
+                    - {name: A2_MAXMEMORY, value: "70%"}
                   resources: {requests: {cpu: "1", memory: 2Gi}, limits: {memory: 2Gi}}
                   ports: [{name: clients, containerPort: 6379}, {name: http, containerPort: 9121}, {name: peers, containerPort: 16379}]
                   startupProbe: {httpGet: {path: /health, port: http}, periodSeconds: 5, failureThreshold: 720}

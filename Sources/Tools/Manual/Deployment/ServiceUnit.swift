@@ -19,7 +19,9 @@ public enum ServiceUnit {
                 throw UsageError("a unit needs an absolute path: \(flag.spelling)=/...")
             }
             let isNegated = flag.spelling == "--no-\(row.name)"
-            command.append(isNegated ? flag.spelling : "\(flag.spelling)=\(flag.value)")
+            // The sign of a percentage must not begin a specifier.
+            let value = flag.value.hasSuffix("%") && !flag.value.hasSuffix("%%") ? flag.value + "%" : flag.value
+            command.append(isNegated ? flag.spelling : "\(flag.spelling)=\(value)")
         }
         return head + "ExecStart=" + command.map(quoted).joined(separator: " ") + "\n" + rest
     }
