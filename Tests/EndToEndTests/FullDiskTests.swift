@@ -33,7 +33,8 @@ import Testing
         let other = try server.connect()
         #expect(try other.call("PING").string == "PONG")
         #expect(try other.call("GET", "before").string == "1")
-        #expect(try other.call("DEL", "before").isError)
+        #expect(try other.call("APPEND", "before", "2").isError)
+        #expect(try other.call("DEL", "large:0") == .integer(1))
         #expect(try other.call("GET", "before").string == "1")
         #expect(server.process.output.contains("the disk is full"))
         #expect(try other.call("A2.READY").string?.hasPrefix("MISCONF ") == true)
@@ -49,7 +50,7 @@ import Testing
         server.end(SIGKILL)
         let restarted = try ServerProcess.durable(in: directory, arguments)
         let again = try restarted.connect()
-        #expect(try again.call("DBSIZE") == .integer(Int64(taken + 2)))
+        #expect(try again.call("DBSIZE") == .integer(Int64(taken + 1)))
         #expect(try again.call("GET", "after").string == "1")
         restarted.end(SIGTERM)
     }

@@ -101,6 +101,16 @@ public final class Node: Sendable {
 
     public var diskGate: WriteGate? { self[gate: .disk] }
 
+    /// The error for a command that only removes keys. A full disk admits it while the log has reserved space, because a
+    /// snapshot of less data frees the disk. Writes do not wait for a full disk, so their other reasons to wait apply here.
+    public func removalGate(nowMilliseconds: Int64) -> WriteGate? {
+        guard let log = backlog.log, log.hasReservedSpace(upTo: backlog.end),
+            log.pendingBytes(end: backlog.end) <= backlog.capacity / 2,
+            !log.awaitsLease(atMilliseconds: nowMilliseconds)
+        else { return shutGate }
+        return writeGate ?? self[gate: .following]
+    }
+
     /// Call whenever the stored source may have changed, with its partition locked.
     public func adoptSource(_ stored: StoredSource) {
         let order = stored.order

@@ -92,8 +92,11 @@ import Testing
             try store.close()
         }
         let store = try start()
-        for (count, reach, oldest) in [(2, 999, 0), (2, 2500, 2), (3, .max, 3), (2, .max, 4), (1, .max, 5)] {
-            for _ in 0..<5 { try store.maintain(SnapshotRetention(count: count, reachUnixMilliseconds: Int64(reach))) }
+        for (count, reach, oldest) in [(2, 999, 0), (2, 2500, 2), (3, .max, 3), (2, 0, 4), (1, .max, 5)] {
+            var retention = SnapshotRetention(count: count, reachUnixMilliseconds: Int64(reach))
+            // In this round the size of the history decides, not its age.
+            if reach == 0 { retention.ratio = 1 }
+            for _ in 0..<5 { try store.maintain(retention) }
             let earlier = try StrongFolder.earlierCheckpoints(of: keyspace, in: "/", on: disk)
             var chunks: [[UInt8]] = []
             var payloads: [[UInt8]] = []

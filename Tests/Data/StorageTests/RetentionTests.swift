@@ -24,4 +24,16 @@ import Testing
         #expect(manifest.logNeededFrom == logFrom)
         #expect(manifest.logStart(ofNewest: 2) == 4000)
     }
+
+    @Test("History is bounded by the largest snapshot, which a flush does not shrink, and by the floor")
+    func bySize() {
+        var retention = SnapshotRetention(count: 2, reachUnixMilliseconds: 7)
+        #expect(retention.reachUnixMilliseconds(snapshotBytes: [1], logBytes: 9999) == 7)
+        retention.ratio = 4
+        retention.floorBytes = 100
+        #expect(retention.reachUnixMilliseconds(snapshotBytes: [1, 1], logBytes: 98) == 7)
+        #expect(retention.reachUnixMilliseconds(snapshotBytes: [1, 1], logBytes: 99) == .max)
+        #expect(retention.reachUnixMilliseconds(snapshotBytes: [1000, 1, 1], logBytes: 2998) == 7)
+        #expect(retention.reachUnixMilliseconds(snapshotBytes: [1000, 1, 1], logBytes: 2999) == .max)
+    }
 }

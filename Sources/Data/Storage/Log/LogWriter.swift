@@ -15,7 +15,7 @@ public enum NextSegment: Equatable, Sendable {
 }
 
 public struct LogWriter<D: Disk>: ~Copyable {
-    public static var segmentBytesDefault: Int { 64 << 20 }
+    public static var segmentBytesDefault: Int { 32 << 20 }
     /// Batches up to this size are assembled and written at once; larger ones piece by piece.
     private static var oneWriteBytesMax: Int { 4 << 20 }
     /// How far ahead zeros are written. More slows the batch that writes them; less makes such batches more frequent.

@@ -1,15 +1,26 @@
 /// The older snapshots of a strong keyspace, which are kept with their log so that an undo can start from them.
 import A2Base
 
-/// The options snapshot-keep and snapshot-keep-hours at one moment.
+/// The options snapshot-keep, snapshot-keep-hours, snapshot-keep-ratio and snapshot-keep-bytes at one moment.
 public struct SnapshotRetention: Sendable {
     public var count: Int
     /// An undo has to reach back to this time.
     public var reachUnixMilliseconds: Int64
+    /// 0 sets no limit.
+    public var ratio = 0
+    public var floorBytes = 0
 
     public init(count: Int, reachUnixMilliseconds: Int64) {
         self.count = count
         self.reachUnixMilliseconds = reachUnixMilliseconds
+    }
+
+    /// The time to which a history of this size has to reach. The measure is the largest snapshot and not the present data,
+    /// because an accidental FLUSHALL must not delete the history that can undo it.
+    public func reachUnixMilliseconds(snapshotBytes: [UInt64], logBytes: UInt64) -> Int64 {
+        let sizes = snapshotBytes.map { Double($0) }
+        let bytesMax = max(Double(ratio) * (sizes.max() ?? 0), Double(floorBytes))
+        return ratio > 0 && sizes.reduce(Double(logBytes), +) > bytesMax ? .max : reachUnixMilliseconds
     }
 }
 
@@ -37,6 +48,8 @@ struct SnapshotHistory<D: Disk> {
     private let disk: D
     private let paths: StrongPaths
     private(set) var kept: [EarlierCheckpoint]
+    /// The readable checkpoints of `kept`; nil after a change.
+    private var contents: [StrongCheckpoint]?
 
     init(_ paths: StrongPaths, on disk: D) throws(StorageError) {
         self.paths = paths
@@ -57,6 +70,7 @@ struct SnapshotHistory<D: Disk> {
         do throws(StorageError) {
             try checkpoint.write(paths, as: earlier, on: disk)
             kept.append(earlier)
+            contents = nil
         } catch {
             guard error.isFull else { throw error }
             try? disk.remove(paths.earlier(earlier) + FileNames.besideSuffix)
@@ -64,14 +78,20 @@ struct SnapshotHistory<D: Disk> {
     }
 
     /// Whether the oldest is no longer needed. The rule is that of `Manifest.withoutOldest`.
-    func exceeds(_ retention: SnapshotRetention) -> Bool {
+    mutating func exceeds(_ retention: SnapshotRetention, current: StrongCheckpoint, logEnd: UInt64) -> Bool {
         guard let oldest = kept.first, oldest.snapshotNumber == 0 || kept.count >= retention.count else { return false }
-        return oldest.replacedUnixMilliseconds <= retention.reachUnixMilliseconds
+        let earlier = contents ?? kept.compactMap { try? StrongCheckpoint(paths.earlier($0), on: disk) }
+        contents = earlier
+        let reach = retention.reachUnixMilliseconds(
+            snapshotBytes: (earlier + [current]).map { UInt64(clamping: $0.snapshot?.fileBytes ?? 0) },
+            logBytes: logEnd - min((earlier.first ?? current).logStart, logEnd))
+        return oldest.replacedUnixMilliseconds <= reach
     }
 
     mutating func removeOldest() throws(StorageError) {
         do { try disk.remove(paths.earlier(kept[0])) } catch { if error.errno != StorageError.noEntry { throw error } }
         try disk.syncDirectory(paths.folder)
         kept.removeFirst()
+        contents = nil
     }
 }

@@ -272,7 +272,9 @@ final class StrongWriter<D: Disk> {
     /// Removes one snapshot at a time, because the log waits meanwhile. Returns whether it has.
     @discardableResult
     private func shortenHistory() throws(StorageError) -> Bool {
-        guard let retention, history.exceeds(retention) else { return false }
+        guard let retention, history.exceeds(retention, current: checkpoint, logEnd: writer?.endPosition ?? 0) else {
+            return false
+        }
         try history.removeOldest()
         try removeUnneededFiles()
         return true

@@ -8,7 +8,8 @@ import Synchronization
 
 let keyCommands: [Command] = [
     Command(
-        name: "DEL", arity: -2, flags: [.write], keys: [KeySpec(1, -1, "RM DELETE")], arguments: "key [key ...]",
+        name: "DEL", arity: -2, flags: [.write, .freesDisk], keys: [KeySpec(1, -1, "RM DELETE")],
+        arguments: "key [key ...]",
         summary:
             "Removes keys of any type and replies with how many existed. The memory of a large collection is freed in the background.",
         since: "1.0.0", group: "generic",
@@ -24,7 +25,7 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "UNLINK", arity: -2, flags: [.write, .fast], keys: [KeySpec(1, -1, "RM DELETE")],
+        name: "UNLINK", arity: -2, flags: [.write, .freesDisk, .fast], keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary: "Works exactly like DEL, which already frees large collections in the background.", since: "4.0.0",
         group: "generic",

@@ -26,7 +26,7 @@ let walkCommands: [Command] = [
         summary: "Reports how many keys the selected database holds.", since: "1.0.0", group: "server",
         categories: "@keyspace", tips: "request_policy:all_shards response_policy:agg_sum", handler: databaseSize),
     Command(
-        name: "FLUSHDB", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
+        name: "FLUSHDB", arity: -1, flags: [.write, .walks, .freesDisk], arguments: "[ASYNC | SYNC]",
         summary:
             "Empties the selected database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
@@ -35,7 +35,7 @@ let walkCommands: [Command] = [
         categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushDatabase),
     Command(
-        name: "FLUSHALL", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
+        name: "FLUSHALL", arity: -1, flags: [.write, .walks, .freesDisk], arguments: "[ASYNC | SYNC]",
         summary: "Empties every database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
         complexity: "O(N) for N keys in total.",

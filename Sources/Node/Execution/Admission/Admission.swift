@@ -163,10 +163,14 @@ struct Admission {
         }
     }
 
+    private var writeGate: WriteGate? {
+        flags.contains(.freesDisk) && !isQueued ? node.removalGate(nowMilliseconds: nowMilliseconds) : node.shutGate
+    }
+
     private func checkNode(_ isOutOfMemory: () -> Bool) throws(CommandError) {
         let combined = flags.union(executed?.flags ?? [])
         if !node.admitsPlainly(combined) {
-            let gate = combined.contains(.write) ? node.shutGate : nil
+            let gate = combined.contains(.write) ? writeGate : nil
             // A reason that needs an operator is reported before one that passes by itself.
             if let gate, gate != .recovering { throw .built(gate.text) }
             if node.isLoading, !flags.contains(.loading) { throw .loading }

@@ -15,6 +15,8 @@ public struct PersistenceReport: Sendable {
     public var slowestSyncMicroseconds: Int64 = 0
     public var syncDurations = DurationHistogram()
     public var diskIsFull = false
+    /// See `SnapshotSchedule.Decision.isDiskPressed`.
+    public var diskIsPressed = false
     /// Writes have recently waited seconds for the disk.
     public var diskIsSlow = false
     /// The space of the file system that holds the log; nil until it was measured.

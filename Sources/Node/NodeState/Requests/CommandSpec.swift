@@ -70,6 +70,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let informative = CommandFlags(rawValue: 1 << 47)
     /// Has `blocking`, but blocks only with the option BLOCK.
     public static let blocksByOption = CommandFlags(rawValue: 1 << 48)
+    /// Removes whole keys and does nothing else, so it may use the last segment of the log on a full disk.
+    public static let freesDisk = CommandFlags(rawValue: 1 << 49)
     /// Subcommands have these flags if their command has them.
     static let inherited: CommandFlags = [.managesClients, .managesFunctions]
 

@@ -36,14 +36,22 @@ struct DiskWatch {
     private let path: String
     private var alarm = DiskAlarm()
     private var dueMilliseconds: Int64 = 0
+    private var dueLogPosition: UInt64 = 0
 
     private static let intervalMilliseconds: Int64 = 1000
 
     init(path: String) { self.path = path }
 
-    mutating func measureIfDue(_ node: Node, _ logger: Logger, nowMilliseconds now: Int64) {
-        guard now >= dueMilliseconds else { return }
+    /// Measures once a second, and several times for each segment of the log. Returns whether it was due.
+    mutating func measureIfDue(_ node: Node, _ logger: Logger, logEnd: UInt64, nowMilliseconds now: Int64) -> Bool {
+        guard now >= dueMilliseconds || logEnd >= dueLogPosition else { return false }
         dueMilliseconds = now + Self.intervalMilliseconds
+        dueLogPosition = logEnd + UInt64(min(node.settings.integer(.logSegmentBytes) / 8, 1 << 20))
+        measure(node, logger)
+        return true
+    }
+
+    private mutating func measure(_ node: Node, _ logger: Logger) {
         // Some network file systems report a size of 0.
         guard let (free, total) = MachineFacts.diskSpace(path), total > 0 else { return }
         let needed = node.persistence.withLock { $0.snapshotBytes } + 2 * node.settings.integer(.logSegmentBytes)

@@ -81,7 +81,7 @@ extension LogPump {
         let reason = error.errno.map { SystemError(operation: "", errno: $0).reason } ?? "No space left on device"
         shared.node[gate: .disk] = WriteGate("MISCONF Errors writing to the write-ahead log: \(reason)")
         shared.logger.error(
-            "the disk is full: writes are refused and replication to this node is paused; free space in the data directory's file system, and both resume",
+            "the disk is full: writes other than DEL and FLUSHALL are refused and replication to this node is paused; delete keys or free space in the data directory's file system, and both resume",
             ["reason": .text("\(error)")])
         publish(now)
     }

@@ -112,6 +112,8 @@ final class LogPump: @unchecked Sendable {
             case .dropBefore(let position):
                 if try writer.removeSegments(endingBefore: position) > 0 {
                     control.buffer.forgetPlaces(before: writer.firstPosition)
+                    nextRoomMilliseconds = now
+                    nextReportMilliseconds = now
                 }
             case .servePeersFrom(let position): control.buffer.forgetPlaces(before: writer.segmentStart(of: position))
             case .sync: wantsSync = true

@@ -17,7 +17,7 @@ final class LogThread {
     let poller: Poller
     private var disk: DiskWatch
     private var nextLeaseMilliseconds: Int64 = 0
-    private var lastSavingMilliseconds: Int64 = 0
+    private var schedule = SnapshotSchedule()
     /// A partition was locked when the lease was renewed, so its clock must be checked soon.
     private var hasMissedPartition = false
     private var isEnding = false
@@ -28,8 +28,6 @@ final class LogThread {
     private static let paceMilliseconds = 5
     private static let leaseCheckMilliseconds: Int64 = 250
     private static let leaseRetryMilliseconds: Int64 = 10
-    /// The delay after a failed snapshot.
-    private static let retryMilliseconds: Int64 = 60_000
     /// A clean shutdown waits this long for room on a full disk.
     private static let roomMillisecondsMax: Int64 = 1000
 
@@ -91,8 +89,7 @@ final class LogThread {
         if control.buffer.leaseMilliseconds != formerLease {
             control.keeper.noteRenewal(tookMilliseconds: SystemClock.monotonicMilliseconds - now)
         }
-        askForSnapshot(now)
-        disk.measureIfDue(shared.node, shared.logger, nowMilliseconds: now)
+        if !isEnding { watchDisk(now) }
         return rest
     }
 
@@ -106,20 +103,20 @@ final class LogThread {
         nextLeaseMilliseconds = now + (hasMissedPartition ? Self.leaseRetryMilliseconds : Self.leaseCheckMilliseconds)
     }
 
-    /// Requests a snapshot once the log has grown by both the configured amount and the size of the last snapshot.
-    private func askForSnapshot(_ now: Int64) {
-        let report = shared.node.persistence.withLock {
-            (
-                isSaving: $0.isSaving, start: $0.snapshotStart, bytes: $0.snapshotBytes, hasFailed: $0.lastSaveFailed
-            )
+    /// Requests snapshots, and the deletion of history when the disk is about to fill.
+    private func watchDisk(_ now: Int64) {
+        let node = shared.node
+        let logEnd = control.endPosition.load(ordering: .acquiring)
+        guard disk.measureIfDue(node, shared.logger, logEnd: logEnd, nowMilliseconds: now) else { return }
+        let decision = schedule.decide(
+            node.persistence.withLock { $0 }, logEnd: logEnd, dataBytes: node.memory.dataBytes, settings: node.settings,
+            nowMilliseconds: now)
+        node.persistence.withLock { $0.diskIsPressed = decision.isDiskPressed }
+        if decision.isSnapshotDue {
+            control.snapshots.ask()
+        } else if decision.isDiskPressed {
+            control.snapshots.wakeUp.signal()
         }
-        if report.isSaving { lastSavingMilliseconds = now }
-        guard !report.isSaving, !isEnding else { return }
-        let after = max(shared.node.settings.integer(.snapshotAfterBytes), report.bytes)
-        let end = control.endPosition.load(ordering: .acquiring)
-        guard end > report.start, end - report.start > UInt64(after) else { return }
-        if report.hasFailed, now - lastSavingMilliseconds < Self.retryMilliseconds { return }
-        control.snapshots.ask()
     }
 
     private func sleep(_ rest: LogPump.Rest) {

@@ -19,6 +19,8 @@ final class SnapshotThread {
     let store: Store
     private let poller: Poller
     private var nextYieldNanoseconds: Int64 = 0
+    /// The log position from which the running snapshot no longer yields, because the log grows until it ends.
+    private var hurryPosition = UInt64.max
 
     init(_ shared: ProcessState, _ log: LogControl, _ store: Store) throws(SystemError) {
         self.shared = shared
@@ -47,14 +49,16 @@ final class SnapshotThread {
     /// stalls while it deletes segments, and the free space shows only afterwards.
     private func dropOldest() {
         let (retention, isCutShort) = SnapshotRetention.current(shared.node, diskUsedPercent: store.diskUsedPercent)
-        guard
-            let shorter = store.kept.withoutOldest(keeping: retention.count, reaching: retention.reachUnixMilliseconds)
-        else { return }
+        let kept = store.kept
+        let logEnd = log.endPosition.load(ordering: .acquiring)
+        let reach = retention.reachUnixMilliseconds(
+            snapshotBytes: kept.snapshots.map(\.bytes), logBytes: logEnd - min(kept.logNeededFrom, logEnd))
+        guard let shorter = kept.withoutOldest(keeping: retention.count, reaching: reach) else { return }
         do throws(StorageError) {
             try store.shorten(to: shorter)
             if isCutShort {
                 shared.logger.notice(
-                    "disk usage exceeds snapshot-keep-disk-percent: the oldest snapshot was deleted early, which shortens the undo history; free disk space to keep more"
+                    "the disk is nearly full or above snapshot-keep-disk-percent: the oldest snapshot was deleted early, which shortens the undo history; free disk space to keep more"
                 )
             }
         } catch {
@@ -70,7 +74,9 @@ final class SnapshotThread {
 
     /// On busy cores a yield costs milliseconds. With one for each slice, a snapshot of nothing took more than ten seconds.
     private func yieldIfDue() {
-        guard SystemClock.monotonicNanoseconds >= nextYieldNanoseconds else { return }
+        guard SystemClock.monotonicNanoseconds >= nextYieldNanoseconds,
+            log.endPosition.load(ordering: .relaxed) < hurryPosition
+        else { return }
         Thread.yield()
         nextYieldNanoseconds = SystemClock.monotonicNanoseconds + 250_000
     }
@@ -130,6 +136,7 @@ final class SnapshotThread {
         defer { holdings.endSnapshot() }
         origin.holding = holding
         let settings = shared.node.settings
+        hurryPosition = start + UInt64(max(settings.integer(.snapshotAfterBytes), shared.node.memory.dataBytes) / 8)
         let clusterKey = Array(settings.text(.cluster).utf8).withView { Fingerprint.key(named: $0) }
         var digest = StateDigest(beforeMilliseconds: .min, key: clusterKey)
         let number = store.nextSnapshotNumber
@@ -180,12 +187,13 @@ extension SnapshotRetention {
     static func current(_ node: Node, diskUsedPercent: Int) -> (retention: SnapshotRetention, isCutShort: Bool) {
         let settings = node.settings
         let hours = Int64(settings.integer(.snapshotKeepHours))
-        let isCrowded =
-            diskUsedPercent >= settings.integer(.snapshotKeepDiskPercent) || node.persistence.withLock { $0.diskIsFull }
+        let isPressed = node.persistence.withLock { $0.diskIsPressed || $0.diskIsFull }
+        let isCrowded = isPressed || diskUsedPercent >= settings.integer(.snapshotKeepDiskPercent)
         let reach = hours == 0 || isCrowded ? .max : SystemClock.wallMilliseconds - hours * 3_600_000
-        return (
-            SnapshotRetention(count: settings.integer(.snapshotKeep), reachUnixMilliseconds: reach),
-            isCrowded && hours > 0
-        )
+        var retention = SnapshotRetention(
+            count: isPressed ? 1 : settings.integer(.snapshotKeep), reachUnixMilliseconds: reach)
+        retention.ratio = settings.integer(.snapshotKeepRatio)
+        retention.floorBytes = settings.integer(.snapshotKeepBytes)
+        return (retention, isCrowded && hours > 0)
     }
 }

@@ -20,7 +20,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
     case maxmemoryClients
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
-    case logSegmentBytes, repairFromPeers
+    case snapshotKeepRatio, snapshotKeepBytes, logSegmentBytes, repairFromPeers
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
@@ -54,7 +54,8 @@ public enum Option: Int, CaseIterable, Sendable {
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
         "maxmemory-clients",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "snapshot-keep-hours",
-        "snapshot-keep-disk-percent", "log-segment-bytes", "repair-from-peers",
+        "snapshot-keep-disk-percent", "snapshot-keep-ratio", "snapshot-keep-bytes", "log-segment-bytes",
+        "repair-from-peers",
         "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
@@ -378,13 +379,14 @@ public enum OptionTable {
             summary: "When to sync the write-ahead log: before each reply, every second, or only every few seconds "
                 + "with no write waiting for it."),
         OptionRow(
-            .snapshotAfterBytes, section: "persistence", kind: .bytes(1 << 20...Int.max), defaultText: "256mb",
+            .snapshotAfterBytes, section: "persistence", kind: .bytes(1 << 20...Int.max), defaultText: "64mb",
             changeable: true,
             summary:
                 "Take a snapshot when the log has grown by this much, and by at least the size of the last snapshot."),
         OptionRow(
             .snapshotKeep, section: "persistence", kind: .integer(1...1000), defaultText: "2", changeable: true,
-            summary: "Minimum number of snapshots to keep. The log is kept back to the oldest one."),
+            summary: "Minimum number of snapshots to keep, unless the disk is about to fill. The log is kept back to "
+                + "the oldest one."),
         OptionRow(
             .snapshotKeepHours, section: "persistence", kind: .integer(0...87_600), defaultText: "24", changeable: true,
             summary: "Hours for which older snapshots and their log are kept for point-in-time recovery."),
@@ -393,7 +395,15 @@ public enum OptionTable {
             changeable: true,
             summary: "Disk usage above which snapshots beyond snapshot-keep are deleted early, oldest first."),
         OptionRow(
-            .logSegmentBytes, section: "persistence", kind: .bytes(1 << 20...1 << 30), defaultText: "64mb",
+            .snapshotKeepRatio, section: "persistence", kind: .integer(0...10_000), defaultText: "4", changeable: true,
+            summary: "Snapshots beyond snapshot-keep are deleted early while all snapshots and their log take more "
+                + "than this many times the largest snapshot, and more than snapshot-keep-bytes. 0 sets no limit."),
+        OptionRow(
+            .snapshotKeepBytes, section: "persistence", kind: .bytes(0...Int.max), defaultText: "256mb",
+            changeable: true,
+            summary: "Disk space that snapshots and their log may take regardless of snapshot-keep-ratio."),
+        OptionRow(
+            .logSegmentBytes, section: "persistence", kind: .bytes(1 << 20...1 << 30), defaultText: "32mb",
             summary: "Size of a segment file of the write-ahead log. The next segment is always preallocated."),
         OptionRow(
             .repairFromPeers, section: "persistence", kind: .flag, defaultText: "no", commandLineOnly: true,

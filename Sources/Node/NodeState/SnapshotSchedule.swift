@@ -1,0 +1,68 @@
+/// Decides when a snapshot is due: after the log has grown, and before the log fills the disk.
+import A2Options
+
+public struct SnapshotSchedule {
+    public struct Decision: Equatable {
+        /// The next snapshot and segments barely fit, so everything before the newest snapshot has to be deleted.
+        public var isDiskPressed = false
+        public var isSnapshotDue = false
+    }
+
+    /// The most memory that the data has taken since the last good snapshot began, and since the last attempt did.
+    private var peakSinceSnapshotBytes = 0
+    private var peakSinceAttemptBytes = 0
+    private var attempt = (startUnixMilliseconds: Int64(0), seenMilliseconds: Int64(0))
+    private var saves: UInt64 = 0
+
+    /// The delay after a failed snapshot, unless most data is deleted meanwhile.
+    private static let retryMilliseconds: Int64 = 60_000
+
+    public init() {}
+
+    /// `logEnd` is more recent than the report's.
+    public mutating func decide(
+        _ report: PersistenceReport, logEnd: UInt64, dataBytes: Int, settings: Settings, nowMilliseconds: Int64
+    ) -> Decision {
+        follow(report, dataBytes: dataBytes, nowMilliseconds: nowMilliseconds)
+        let segmentBytes = settings.integer(.logSegmentBytes)
+        let grownBytes = Int(clamping: logEnd - min(report.snapshotStart, logEnd))
+        let expectedBytes = expectedBytes(lastBytes: report.snapshotBytes, grownBytes: grownBytes, dataBytes: dataBytes)
+        let freeBytes = report.diskSpace?.freeBytes ?? .max
+        var decision = Decision()
+        // The log grows while a snapshot is written. A running one already has a part of its space.
+        let neededBytes = 3 * segmentBytes + (report.isSaving ? 0 : expectedBytes + expectedBytes / 4)
+        decision.isDiskPressed = report.diskIsFull || freeBytes < neededBytes
+        let awaitsRetry =
+            report.lastSaveFailed && nowMilliseconds - attempt.seenMilliseconds < Self.retryMilliseconds
+            && dataBytes >= peakSinceAttemptBytes / 2
+        guard !report.isSaving, !awaitsRetry else { return decision }
+        decision.isSnapshotDue = grownBytes > max(settings.integer(.snapshotAfterBytes), report.snapshotBytes)
+        // Deleting older snapshots is cheaper, and comes first.
+        guard decision.isDiskPressed, report.snapshotCount <= 1, grownBytes > 0 else { return decision }
+        // A snapshot frees the closed segments. One that cannot fit would only take the log's last space.
+        let closedBytes = report.segmentCount > 1 ? max(grownBytes, segmentBytes) : 0
+        let gainedBytes = closedBytes + report.snapshotBytes - expectedBytes
+        if gainedBytes >= max(segmentBytes / 2, expectedBytes / 8), expectedBytes / 2 <= freeBytes {
+            decision.isSnapshotDue = true
+        }
+        return decision
+    }
+
+    private mutating func follow(_ report: PersistenceReport, dataBytes: Int, nowMilliseconds: Int64) {
+        if report.saveStartMilliseconds != attempt.startUnixMilliseconds {
+            attempt = (report.saveStartMilliseconds, nowMilliseconds)
+            peakSinceAttemptBytes = 0
+        }
+        if report.isSaving { attempt.seenMilliseconds = nowMilliseconds }
+        peakSinceAttemptBytes = max(peakSinceAttemptBytes, dataBytes)
+        if exchange(&saves, with: report.saves) != report.saves { peakSinceSnapshotBytes = 0 }
+        peakSinceSnapshotBytes = max(peakSinceSnapshotBytes, peakSinceAttemptBytes)
+    }
+
+    /// The size of the next snapshot: what it would have been at the data's peak, scaled by what is left of that.
+    private func expectedBytes(lastBytes: Int, grownBytes: Int, dataBytes: Int) -> Int {
+        let atPeak = min(lastBytes + grownBytes, max(lastBytes, peakSinceSnapshotBytes))
+        guard peakSinceSnapshotBytes > 0 else { return atPeak }
+        return Int(Double(atPeak) * Double(max(dataBytes, 0)) / Double(peakSinceSnapshotBytes))
+    }
+}
