@@ -116,7 +116,7 @@ private func load(_ call: inout Invocation) throws(CommandError) {
     let text = call.arguments[2]
     let script = try Script(text, ScriptHash(of: text))
     _ = try call.lua.compile(script, generation: 0)
-    if call.node.systemGate != nil || call.node.memory.isOverLimit {
+    if call.node.systemGate != nil || call.node.memory.isExhausted || call.node.memory.isFarOverLimit {
         // A node that refuses writes still runs read-only scripts.
         call.node.scripts.remember(script)
     } else if call.loadedScript(script.hash) == nil {

@@ -143,7 +143,7 @@ extension Executor {
     ) throws(CommandError) {
         let isHosted = call.session.strong.isHosted
         let isShort =
-            (isHosted ? call.session.strong.isShortOfMemory : node.memory.isOverLimit)
+            (isHosted ? call.session.strong.isShortOfMemory : node.memory.isExhausted)
             && !code.rules.contains(.allowOutOfMemory)
         if code.rules.contains(.isDeclared), !code.rules.contains(.noWrites) {
             if !isHosted, !node.admitsPlainly(.write), let gate = node.shutGate { throw .built(gate.text) }
