@@ -10,6 +10,7 @@ import A2NodeState
 import A2PeerWire
 import A2RESP
 import A2Replication
+import Glibc
 
 /// Takes no locks: the simulator has one thread.
 public struct PlainLending: PartitionLocking {
@@ -131,6 +132,7 @@ public final class SimNode {
             node: node, locking: PlainLending(), statistics: statistics, random: SeededRandom(seed: seed))
         #if DEBUG
             executor.rehearsesRollback = true
+            executor.compactionRehearsal.isOn = getenv("A2_SIM_MOVE_BLOCKS") != nil
         #endif
         session = .allocate(capacity: 1)
         session.initialize(to: Session(id: 1, isAuthenticated: true))

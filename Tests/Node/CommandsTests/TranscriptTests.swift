@@ -1,4 +1,5 @@
 /// Replays the files of Tests/Transcripts, whose README.md describes the format. They are read at run time.
+import A2Execution
 import A2TestSupport
 import Foundation
 import Testing
@@ -34,8 +35,9 @@ enum Transcript {
     }
 
     /// One message for each line whose reply differs or is missing. Each begins with the line's number.
-    static func failures(of text: String) -> [String] {
+    static func failures(of text: String, movesBlocks: Bool = false) -> [String] {
         let node = NodeHarness()
+        node.executor.compactionRehearsal.isOn = movesBlocks
         return text.split(separator: "\n", omittingEmptySubsequences: false).enumerated().compactMap { index, line in
             if line.isEmpty || line.hasPrefix("#") { return nil }
             let parts = line.split(separator: " => ", maxSplits: 1, omittingEmptySubsequences: false)
@@ -49,11 +51,15 @@ enum Transcript {
 }
 
 @Suite struct TranscriptTests {
-    @Test("Replies are as recorded", arguments: Transcript.names)
-    func replay(name: String) throws {
+    @Test(
+        "Replies are as recorded, also if all blocks move after every command", arguments: Transcript.names,
+        [false, true])
+    func replay(name: String, movesBlocks: Bool) throws {
         let text = try String(contentsOfFile: "\(Transcript.folder)/\(name)", encoding: .utf8)
         #expect(text.contains(" => "))
-        for failure in Transcript.failures(of: text) { Issue.record("Tests/Transcripts/\(name):\(failure)") }
+        for failure in Transcript.failures(of: text, movesBlocks: movesBlocks) {
+            Issue.record("Tests/Transcripts/\(name):\(failure)")
+        }
     }
 
     @Test("Every data type has a transcript")
