@@ -17,6 +17,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let antiEntropy: AntiEntropy<Locking>
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
+    private let reads: ReadRelay<Locking>
     private let quorums: QuorumExchange<Locking>
     private let freshness: FreshnessCheck<Locking>
     private let planFollower: PlanFollower
@@ -36,6 +37,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         antiEntropy = AntiEntropy(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
+        reads = ReadRelay(replicator)
         reporter = ClusterReporter(replicator)
         quorums = QuorumExchange(replicator)
         freshness = FreshnessCheck(replicator)
@@ -50,6 +52,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(antiEntropy)
         network.register(quotas)
         network.register(pubSub)
+        network.register(reads)
         network.register(quorums)
         network.register(reporter)
     }

@@ -24,7 +24,9 @@ extension Partition {
     }
 
     mutating func countBuckets(_ bytes: Int, of table: UnsafeMutablePointer<Table>) {
-        if collection(of: table) == nil { tableBytes += bytes } else { ownedBytes += bytes }
+        guard collection(of: table) == nil else { return ownedBytes += bytes }
+        tableBytes += bytes
+        mayResizeTables = true
     }
 
     mutating func countDeadline(
@@ -33,12 +35,26 @@ extension Partition {
         if hadDeadline { table.pointee.volatileCount -= 1 }
         guard let deadline else { return }
         table.pointee.volatileCount += 1
-        earliestDeadlineMilliseconds = min(earliestDeadlineMilliseconds, deadline)
+        noteDeadline(deadline, hash: hash, in: collection(of: table))
         if let collection = collection(of: table), collection.pointee.order == nil,
             collection.pointee.type.rules.hasExpiringFields
         {
             collection.orderFieldDeadlines(first: hash, &self)
         }
+    }
+
+    @inline(__always)
+    mutating func noteDeadline(_ deadline: Int64, hash: UInt64, in collection: UnsafeMutablePointer<Collection>?) {
+        deadlines.note(deadline, hash: collection.map { $0.pointee.storage.hash(of: $0.pointee.owner.key) } ?? hash)
+    }
+
+    /// No key here expires earlier, unless a sweep is under way.
+    public var earliestDeadlineMilliseconds: Int64 { mutating get { deadlines.earliestMilliseconds } }
+
+    /// Call while no sweep is under way. A partition without deadlines needs no index.
+    mutating func resizeDeadlineIndex() {
+        let count = deadlines.earliestMilliseconds == .max ? 0 : keyCount
+        deadlines.resize(keyCount: count)
     }
 
     /// Frees an entry whose owned memory has passed to another.
@@ -94,14 +110,17 @@ extension Partition {
         sample.step(UnsafeMutableBufferPointer(start: tables, count: databaseCount), nowMilliseconds)
     }
 
-    /// Continues resizing tables. Returns whether work remains.
+    /// Shrinks sparse tables, and continues resizing. Returns whether work remains.
     public mutating func moveTables(bucketsMax: Int) -> Bool {
-        var isMoving = false
-        for database in 0..<databaseCount where tables[database].isMoving {
+        guard mayResizeTables else { return false }
+        mayResizeTables = false
+        for database in 0..<databaseCount {
             changeableTable(database).pointee.move(bucketsMax: bucketsMax, &arena, pages)
-            isMoving = isMoving || tables[database].isMoving
-            recountTableBytes()
+            changeableTable(database).pointee.shrinkIfSparse(&arena, pages)
+            if tables[database].isMoving { mayResizeTables = true }
         }
-        return isMoving
+        recountTableBytes()
+        if !sweep.isUnderWay { resizeDeadlineIndex() }
+        return mayResizeTables
     }
 }

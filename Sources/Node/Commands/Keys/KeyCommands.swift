@@ -8,7 +8,8 @@ import Synchronization
 
 let keyCommands: [Command] = [
     Command(
-        name: "DEL", arity: -2, flags: [.write], spread: .split(.sum, step: 1), keys: [KeySpec(1, -1, "RM DELETE")],
+        name: "DEL", arity: -2, flags: [.write, .freesDisk], spread: .split(.sum, step: 1),
+        keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary:
             "Removes keys of any type and replies with how many existed. The memory of a large collection is freed in the background.",
@@ -26,7 +27,7 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "UNLINK", arity: -2, flags: [.write, .fast], spread: .split(.sum, step: 1),
+        name: "UNLINK", arity: -2, flags: [.write, .freesDisk, .fast], spread: .split(.sum, step: 1),
         keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary: "Works exactly like DEL, which already frees large collections in the background.", since: "4.0.0",
@@ -283,15 +284,6 @@ private func objectReferenceCount(_ call: inout Invocation) throws(CommandError)
         call.node.memory.limitBytes == 0 || !call.node.memory.evictionPolicy.readsAccess
     let isShared = number.map { sharedIntegers.contains($0) } ?? false
     call.reply.integer(isShared && sharesIntegers ? Int64(Int32.max) : 1)
-}
-
-extension EvictionPolicy {
-    fileprivate var readsAccess: Bool {
-        switch self {
-        case .allKeysLRU, .volatileLRU, .allKeysLFU, .volatileLFU: true
-        case .noEviction, .allKeysRandom, .volatileRandom, .volatileTTL: false
-        }
-    }
 }
 
 @Sendable

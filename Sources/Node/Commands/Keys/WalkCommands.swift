@@ -28,7 +28,8 @@ let walkCommands: [Command] = [
         summary: "Reports how many keys the selected database holds.", since: "1.0.0", group: "server",
         categories: "@keyspace", tips: "request_policy:all_shards response_policy:agg_sum", handler: databaseSize),
     Command(
-        name: "FLUSHDB", arity: -1, flags: [.write, .walks], reach: .flushDatabase, spread: .everyHome(.allSucceed),
+        name: "FLUSHDB", arity: -1, flags: [.write, .freesDisk, .walks], reach: .flushDatabase,
+        spread: .everyHome(.allSucceed),
         arguments: "[ASYNC | SYNC]",
         summary:
             "Empties the selected database on every node, one partition at a time. ASYNC and SYNC behave the same.",
@@ -38,7 +39,8 @@ let walkCommands: [Command] = [
         categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushDatabase),
     Command(
-        name: "FLUSHALL", arity: -1, flags: [.write, .walks], reach: .flushAll, spread: .everyHome(.allSucceed),
+        name: "FLUSHALL", arity: -1, flags: [.write, .freesDisk, .walks], reach: .flushAll,
+        spread: .everyHome(.allSucceed),
         arguments: "[ASYNC | SYNC]",
         summary: "Empties every database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",

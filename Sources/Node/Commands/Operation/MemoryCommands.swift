@@ -27,7 +27,7 @@ let memoryCommands: [Command] = [
             Command(
                 name: "MALLOC-STATS", arity: 2, flags: [.walks],
                 summary:
-                    "Reports the bytes reserved by a2's allocator, used by data, and reserved for the replication backlog.",
+                    "Reports the bytes reserved by a2's allocator, used by data, and used by the replication backlog.",
                 since: "4.0.0",
                 group: "server", complexity: "O(1): it adds up the counters of 256 partitions.", tips: about,
                 handler: memoryAllocator),
@@ -45,7 +45,7 @@ let memoryCommands: [Command] = [
             Command(
                 name: "USAGE", arity: -3, flags: [.readOnly, .relayable], keys: [.one("RO", at: 2)],
                 arguments: "key [SAMPLES count]",
-                summary: "Reports about how many bytes a key and its value occupy. SAMPLES is accepted and ignored.",
+                summary: "Reports how many bytes a key and its value occupy. SAMPLES 0 measures all elements.",
                 since: "4.0.0",
                 group: "server", handler: memoryUsage),
         ])
@@ -54,14 +54,17 @@ let memoryCommands: [Command] = [
 @Sendable
 private func memoryUsage(_ call: inout Invocation) throws(CommandError) {
     var index = 3
+    var samplesMax = 1
     while index < call.arguments.count {
         guard call.arguments.isWord(index, "samples"), index + 1 < call.arguments.count else { throw .syntax }
-        guard try call.arguments.integer(index + 1) >= 0 else { throw .syntax }
+        let count = try call.arguments.integer(index + 1)
+        guard count >= 0 else { throw .syntax }
+        samplesMax = count == 0 ? .max : Int(count)
         index += 2
     }
     guard let description = call.key(2).describe() else { return call.reply.null() }
     // Add the key's share of its table: one slot plus spare capacity.
-    call.reply.integer(description.footprintBytes + 10)
+    call.reply.integer(description.entry.footprintBytes(samplesMax: samplesMax) + 10)
 }
 
 @Sendable
@@ -76,9 +79,9 @@ private func replyMemoryStatistics(_ call: inout Invocation, _ survey: KeyspaceS
     let keys = survey.keyCount
     let numbers: [(StaticString, Int)] = [
         ("peak.allocated", memory.peak), ("total.allocated", memory.used),
-        ("startup.allocated", 0), ("replication.backlog", call.node.backlog.capacity), ("clients.slaves", 0),
+        ("startup.allocated", 0), ("replication.backlog", call.node.backlog.residentBytes), ("clients.slaves", 0),
         ("clients.normal", readings.clientBytes), ("cluster.links", 0), ("aof.buffer", 0), ("lua.caches", 0),
-        ("functions.caches", 0), ("overhead.total", call.node.backlog.capacity + readings.clientBytes),
+        ("functions.caches", 0), ("overhead.total", call.node.backlog.residentBytes + readings.clientBytes),
         ("keys.count", keys), ("keys.bytes-per-key", keys == 0 ? 0 : data / keys),
         ("dataset.bytes", data),
     ]
@@ -111,7 +114,7 @@ private func memoryDoctor(_ call: inout Invocation) throws(CommandError) {
             text += " * Peak memory: \(String(humanBytes: memory.peak)), more than 150% of what is in use now.\n"
         }
         let resident = Double(readings.residentBytes)
-        if resident > Double(memory.used + call.node.backlog.capacity) * 1.4 {
+        if resident > Double(memory.used + call.node.backlog.residentBytes) * 1.4 {
             text +=
                 " * Resident memory is \(String(humanBytes: readings.residentBytes)) for"
                 + " \(String(humanBytes: memory.used)) of data. MEMORY PURGE may give some back.\n"
@@ -132,7 +135,7 @@ private func memoryAllocator(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(
         SurveyWalk(call.node) { call, survey in
             let used = call.node.memory.dataBytes
-            "spans:\(survey.spanBytes) used:\(used) backlog:\(call.node.backlog.capacity)\n".withBytes {
+            "spans:\(survey.spanBytes) used:\(used) backlog:\(call.node.backlog.residentBytes)\n".withBytes {
                 call.reply.verbatim("txt", $0)
             }
         })
@@ -151,13 +154,13 @@ private func memoryHelp(_ call: inout Invocation) throws(CommandError) {
         "    Checks for a high peak, excess resident memory and a nearly reached maxmemory.",
         "MALLOC-STATS",
         "    Reports the bytes reserved by a2's allocator (spans), used by data (used),",
-        "    and reserved for the replication backlog (backlog).",
+        "    and used by the replication backlog (backlog).",
         "PURGE",
         "    Gives unused heap pages back to the operating system.",
         "STATS",
         "    Breaks this node's memory down into data, client buffers and replication backlog.",
         "USAGE key [SAMPLES count]",
-        "    Reports about how many bytes a key and its value occupy. The size of a collection",
-        "    is extrapolated from about 64 elements, whatever SAMPLES says.",
+        "    Reports how many bytes a key and its value occupy. Elements that are not packed are",
+        "    extrapolated from a sample of at least 64; SAMPLES 0 measures all.",
     ])
 }

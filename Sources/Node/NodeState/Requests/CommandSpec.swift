@@ -72,6 +72,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let blocksByOption = CommandFlags(rawValue: 1 << 48)
     /// Allowed in A2.RELAY. Such a command does not write, block, or depend on its connection.
     public static let relayable = CommandFlags(rawValue: 1 << 49)
+    /// Removes whole keys and does nothing else, so it may use the last segment of the log on a full disk.
+    public static let freesDisk = CommandFlags(rawValue: 1 << 50)
     /// Subcommands have these flags if their command has them.
     static let inherited: CommandFlags = [.managesClients, .managesFunctions]
 
