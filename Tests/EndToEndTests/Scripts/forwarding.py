@@ -356,6 +356,20 @@ def stopped_home():
     assert (reply := first.call(f"INCR {key}")) == 2, reply
 
 
+def stopped_home_with_lag():
+    """The next home lacks the last write for longer than one handover waits."""
+    cluster = SpreadCluster(3, "--copies 2")
+    first, home, other = cluster.nodes
+    places = homes(first)
+    keys = [key for key in map("k{}".format, range(60)) if places[first.call("CLUSTER KEYSLOT " + key) // 64 * 64] == home.port]
+    assert other.call("A2.LINK 2 DELAY 2500") == b"OK"
+    other.logs("A2.LINK delays")
+    assert pipeline(first.call, *(f"SET {key} new" for key in keys)) == [b"OK"] * len(keys)
+    home.process.terminate()
+    while home.process.poll() is None:
+        assert first.call("MGET", *keys) == [b"new"] * len(keys)
+
+
 def restarts():
     """Writes that wait for a home's disk or quorum when it is stopped get their replies, and run once."""
     cluster = SpreadCluster(3, "--copies 3 --fsync always")

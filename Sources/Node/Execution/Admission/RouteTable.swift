@@ -268,9 +268,10 @@ public final class RouteTable {
         let handover = handovers[index]
         let kept = keepable(in: handover)
         let given = handover.partitions.subtracting(kept)
-        if !handover.isTrial, now < handover.startMilliseconds + Self.repeatMillisecondsMax,
-            view[handover.from]?.isResponsive == true, !faults.contains(.acceptsLaggingHome)
-        {
+        let isPatient =
+            now < handover.startMilliseconds + Self.repeatMillisecondsMax && view[handover.from]?.isResponsive == true
+        // A home that is stopping sends its last writes before it exits, and the end of its link bounds this wait.
+        if isPatient || stopping.contains(handover.from), !faults.contains(.acceptsLaggingHome) {
             lastHandover += 1
             handovers.append(
                 Handover(
