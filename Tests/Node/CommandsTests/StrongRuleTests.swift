@@ -1,7 +1,7 @@
+/// The rules of the origin and the runner. Each has a scenario that passes, and fails when the rule is left out.
 import A2Base
 import A2Consensus
 import A2NodeState
-/// The rules of the origin and the runner. Each has a scenario that passes, and fails when the rule is left out.
 import A2Remote
 import A2Strong
 import Testing
