@@ -3,6 +3,7 @@ import A2Base
 import A2CRDT
 import A2Commands
 import A2NodeState
+import A2PeerWire
 import A2RESP
 import A2Replication
 import Testing

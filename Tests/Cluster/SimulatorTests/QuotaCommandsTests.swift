@@ -1,5 +1,6 @@
 /// The replies of the quota commands on a standalone node.
 import A2RESP
+import A2Simulator
 import Testing
 
 @Suite struct QuotaCommandsTests {

@@ -2,6 +2,7 @@
 import A2Backlog
 import A2Base
 import A2Commands
+import A2Execution
 import A2Membership
 import A2NodeState
 import A2RESP
