@@ -244,7 +244,7 @@ final class StrongHarness {
                 client.deadlineMilliseconds = untilMilliseconds
             case .progressed(let output):
                 client.output += Self.shown(output)
-                remoteSession.resume(address.client, now: steadyMilliseconds)
+                _ = remoteSession.resume(address.client, now: steadyMilliseconds)
             case .completed(let batch, let output):
                 batch.update(&client.scratch.session.pointee)
                 let gathered = client.scratch.session.pointee.strong.gathered.take() ?? []

@@ -26,7 +26,6 @@ public final class HomeDestination: RemoteDestination {
 
     /// How often a refused batch is sent again, and a handover looks at the requests under way.
     private static let retryMilliseconds: Int64 = 5
-    private static let relayedReplyBytesMax = 16 << 20
 
     public init(node: Node) { self.node = node }
 
@@ -132,6 +131,8 @@ public final class HomeDestination: RemoteDestination {
                     batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now
                 }
             }
+            // A relay that fails as a whole keeps only its first piece.
+            guard index < batch.pieces.count else { break }
             if batch.pieces[index].state == .pending { isPending = true }
             if isPending, client.parts.isEmpty, batch.hasLargeReplies { break }
             index += 1
@@ -335,7 +336,7 @@ public final class HomeDestination: RemoteDestination {
         case (.lost, .relay):
             batch.failWhole(with: .built("ERR the link with node \(link.node) closed before it answered"))
         case (_, .relay)
-        where reply.ending == .overflowed || batch.replyBytes + reply.replies.count > Self.relayedReplyBytesMax:
+        where reply.ending == .overflowed || batch.replyBytes + reply.replies.count > HostedSession.relayedReplyBytesMax:
             batch.failWhole(with: .fixed("ERR the reply is too large to relay: connect to that node"))
         case (.lost, _): lose(part, of: batch, client, now: now)
         case (.overflowed, _): batch.noteOverflow(of: part.pieces)

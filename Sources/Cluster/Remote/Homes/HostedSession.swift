@@ -36,6 +36,8 @@ public final class HostedSession {
     /// See `ForwardedReply.restitution`.
     public var restitution: [[UInt8]] = []
 
+    public static let relayedReplyBytesMax = 16 << 20
+
     public init(_ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>, on node: Node) {
         self.session = session
         self.reply = reply
@@ -43,6 +45,7 @@ public final class HostedSession {
     }
 
     public var reportsCalls: Bool { request?.context.reportsCalls == true }
+    public var isRelayed: Bool { request?.isRelayed == true }
     public var hasRequest: Bool { request != nil }
     public var hasStartedItems: Bool { isItemRunning || !replyEnds.isEmpty }
     public var memoryBytes: Int { request?.body.count ?? 0 }

@@ -148,11 +148,14 @@ public final class RemoteBatch {
         appendCopies(of: batch.restitution, for: [batch.pieces[0].target], mayWrite: true)
     }
 
+    /// The client has lost the rights with which the batch was admitted, or was killed.
+    var isRevoked = false
+
     /// The batch that still has to run once the client has disconnected.
     var remainderWithoutClient: RemoteBatch? {
         if !restitution.isEmpty { return RemoteBatch(undoing: self) }
         if case .gathering = purpose { return nil }
-        return pieces.contains { $0.state == .pending && $0.mayWrite } ? self : nil
+        return !isRevoked && pieces.contains { $0.state == .pending && $0.mayWrite } ? self : nil
     }
 
     public var firstPending: Int? { pieces.firstIndex { $0.state == .pending } }

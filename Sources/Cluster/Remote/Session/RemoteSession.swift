@@ -174,15 +174,23 @@ public final class RemoteSession {
         if case .inRound(let destination) = client.stage { destination.cancelWait(of: client, now: now) }
     }
 
-    /// The client has read the replies of `progressed`.
-    public func resume(_ id: UInt64, now: Int64) {
-        if let client = clients[id], case .backpressured = client.stage { advance(client, now: now) }
+    /// The client has read the replies of `progressed`. Returns false if the rest of its batch must not run.
+    public func resume(_ id: UInt64, now: Int64) -> Bool {
+        guard let client = clients[id], case .backpressured = client.stage else { return true }
+        guard client.batch?.isRevoked != true else { return false }
+        advance(client, now: now)
+        return true
     }
 
-    /// The client has disconnected. The writes of its batch still run, unless they may block.
+    /// Call when the client may have lost rights. It could otherwise keep them for as long as it reads no reply.
+    public func revoke(_ id: UInt64) { clients[id]?.batch?.isRevoked = true }
+
+    /// The client has disconnected. The writes of its batch still run, unless they may block, or have been waiting
+    /// for the client to read.
     public func forget(_ id: UInt64, now: Int64) {
         guard !clients.isEmpty, let client = clients[id] else { return }
         client.address = nil
+        if case .backpressured = client.stage { revoke(id) }
         guard case .inRound = client.stage else { return advance(client, now: now) }
         unblock(id, .timeout, now: now)
     }

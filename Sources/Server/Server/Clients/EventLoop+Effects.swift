@@ -124,6 +124,8 @@ extension EventLoop {
         var loop = LoopConditions()
         reservations.describe(in: &loop, overdueSinceMilliseconds: steadyMilliseconds - Int64(limits.busyMilliseconds))
         loop.pause = shared.pause(steadyMilliseconds)
+        // The tools watch a node through A2.RELAY, also while its clients are paused.
+        if loop.pause != .off, connection.pointee.hosted?.session.isRelayed == true { loop.pause = .off }
         loop.waitsForDisk = waitsForDisk
         if isRepeated {
             loop.isScriptOverdue = false

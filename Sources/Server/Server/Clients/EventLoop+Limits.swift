@@ -5,6 +5,7 @@ import A2Keyspace
 import A2NodeState
 import A2Options
 import A2RESP
+import A2Remote
 
 extension EventLoop {
     /// With more pending output than this, a client's next requests wait.
@@ -76,6 +77,11 @@ extension EventLoop {
     /// Enforces the hard output limit and the memory limit while a reply is being built.
     func limitReplies(of connection: UnsafeMutablePointer<Connection>) {
         connection.reply.pointee.admits = { [unowned self] demand in
+            if connection.pointee.hosted?.session.isRelayed == true,
+                demand.outputBytes > HostedSession.relayedReplyBytesMax
+            {
+                return false
+            }
             let hardBytes = connection.pointee.outputLimit(limits.output).hardBytes
             if hardBytes > 0, demand.outputBytes > hardBytes {
                 warnings.noteClosed(

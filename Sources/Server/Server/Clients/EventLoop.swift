@@ -226,8 +226,11 @@ final class EventLoop {
     private func continueLeftovers() {
         let (drained, unread, unsent) = scheduler.takeLeftovers()
         for connection in drained.compactMap({ connections[$0] }) {
-            remote.resume(connection.session.pointee.id, now: steadyMilliseconds)
-            scheduler.makeReady(connection)
+            if remote.resume(connection.session.pointee.id, now: steadyMilliseconds) {
+                scheduler.makeReady(connection)
+            } else {
+                scheduler.closeLater(connection)
+            }
         }
         for connection in unread.compactMap({ connections[$0] }) where connection.pointee.mayHaveInput {
             receive(connection)

@@ -73,6 +73,11 @@ extension EventLoop {
         if tracking.mode == .broadcast, let access = connection.session.pointee.access {
             keys?.removeAll { !$0.withView(access.mayRead(key:)) }
             if keys?.isEmpty == true { return }
+        } else if let access = connection.session.pointee.access,
+            keys?.contains(where: { !$0.withView(access.mayRead(key:)) }) == true
+        {
+            // The names may come from a broadcast that the client has just ended.
+            keys = nil
         }
         guard let redirect = tracking.redirect else { return sendInvalidation(keys, to: client, isRedirected: false) }
         if let target = node.listeners.tracking.addresses.withLock({ $0[redirect] }) {

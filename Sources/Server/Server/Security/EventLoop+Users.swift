@@ -40,6 +40,7 @@ extension EventLoop {
         if user === former { return }
         session.pointee.user = user
         guard let access = user.access else { return }
+        remote.revoke(session.pointee.id)
         for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
             for name in connection.pointee.subscriptions[kind]
             where !name.withView({ access.mayHear($0, isPattern: kind == .pattern) }) {
@@ -67,6 +68,7 @@ extension EventLoop {
 
     /// The client gets the replies to the commands that have run, and nothing more.
     func disconnect(_ connection: UnsafeMutablePointer<Connection>) {
+        remote.revoke(connection.session.pointee.id)
         abandonWait(connection)
         scheduler.closeAfterReply(connection)
     }
