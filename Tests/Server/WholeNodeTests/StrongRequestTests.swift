@@ -153,7 +153,8 @@ extension SimulatedCluster {
                 cluster.pass(milliseconds: 1500)
                 cluster[3].machine.stalledPath = nil
             }
-            cluster.ask(cluster[1], "A2.KEYSPACE CREATE s PREFIX s:")
+            _ = cluster.begin("A2.KEYSPACE CREATE s PREFIX s:", on: cluster.client(1))
+            cluster.ask(cluster[1], "A2.SET s:k first")
             cluster.isolate(cluster[3]) {
                 cluster[3].process?.losePower()
                 cluster.start(cluster[3])

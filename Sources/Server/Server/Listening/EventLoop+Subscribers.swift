@@ -111,7 +111,8 @@ extension EventLoop {
 
     func deliver(_ publication: Publication) {
         if let slots = subscribers.channels[publication.channel] { deliver(publication, to: slots, by: nil) }
-        for (pattern, slots) in subscribers.patterns where pattern.matches(publication.channel) {
+        let matching = subscribers.patterns.lazy.filter { $0.key.matches(publication.channel) }
+        for (pattern, slots) in matching.sorted(by: { $0.key < $1.key }) {
             deliver(publication, to: slots, by: pattern)
         }
     }
@@ -127,7 +128,7 @@ extension EventLoop {
             publication.payload.count < Self.sharedPayloadBytesMin
             ? nil : publication.payload.withView { CountedBlock.copying($0) }
         if block == nil { message.bulk(bytes: publication.payload) }
-        for slot in slots {
+        func send(to slot: Int) {
             push(to: slot) { reply in
                 reply.buffer.append(UInt8(ascii: reply.protocolVersion == 3 ? ">" : "*"))
                 reply.buffer.append(message.buffer.view.dropFirst(1))
@@ -136,6 +137,8 @@ extension EventLoop {
                 reply.bulk(shared: block.bytes, count: block.count, token: UInt(bitPattern: block.address))
             }
         }
+        // Sorting thousands of subscribers pays only where a run has to be replayed.
+        if SimulationHooks.current == nil { slots.forEach(send) } else { slots.sorted().forEach(send) }
         block?.release()
     }
 }

@@ -16,7 +16,7 @@ extension PeerThread where Machine: ~Copyable {
     // MARK: Receiving
 
     func receiveAll() {
-        for socket in Array(sockets.values) {
+        for socket in orderedSockets {
             switch socket.state {
             case .dialling: continue
             case .open: receive(socket)
@@ -67,7 +67,7 @@ extension PeerThread where Machine: ~Copyable {
     // MARK: Sending
 
     func flushAll() {
-        for socket in Array(sockets.values) where socket.isLink {
+        for socket in orderedSockets where socket.isLink {
             flush(socket)
             if case .closing(_, let reason) = socket.state,
                 machine.output(link: socket.link)?.pointee.isEmpty ?? true
@@ -137,7 +137,7 @@ extension PeerThread where Machine: ~Copyable {
     func expire() {
         let time = now.monotonicMilliseconds
         if let until = deafUntilMilliseconds, until <= time { listenAgain() }
-        for socket in Array(sockets.values) {
+        for socket in orderedSockets {
             switch socket.state {
             case .dialling(let dial): if dial.untilMilliseconds <= time { giveUpDialling(socket, dial) }
             case .open: continue

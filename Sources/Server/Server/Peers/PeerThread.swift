@@ -50,7 +50,11 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     let serving: LogServing?
     let poller: Poller
     var machine: Machine
-    var sockets: [Int: PeerSocket] = [:]
+    var sockets: [Int: PeerSocket] = [:] {
+        didSet { orderedSockets = sockets.values.sorted { $0.link < $1.link } }
+    }
+    /// The oldest first, so that a simulated run does not depend on hash values.
+    private(set) var orderedSockets: [PeerSocket] = []
     var unauthenticated = UnauthenticatedLinks()
     /// Created for the first link that needs it.
     var tlsContext: TLSContext?
@@ -143,7 +147,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     private func sleep(until wantedMilliseconds: Int64, backlogSeen: UInt64) {
         var wake = wantedMilliseconds
-        for socket in sockets.values {
+        for socket in orderedSockets {
             if let deadline = socket.deadlineMilliseconds { wake = min(wake, deadline) }
         }
         if let deafUntilMilliseconds { wake = min(wake, deafUntilMilliseconds) }
@@ -260,7 +264,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     /// During shutdown, closes the links that have no more output.
     private func closeWhatIsDone() {
         guard case .closing = phase, !needsTurn else { return }
-        for socket in Array(sockets.values) where machine.output(link: socket.link)?.pointee.isEmpty ?? true {
+        for socket in orderedSockets where machine.output(link: socket.link)?.pointee.isEmpty ?? true {
             close(socket.link, reason: "this node is stopping")
         }
         flushAll()

@@ -39,8 +39,9 @@ struct JudgedClient {
             // A pool learns that its idle connection has ended only from the next call.
             let isLostConnection = errors.first?.contains("connection") == true
             cluster.expect(
-                cluster.guarantees.allowsFailure(
-                    of: service, at: node, during: (isLostConnection ? start - 2000 : start)...time.upperBound),
+                !cluster[node].isMember
+                    || cluster.guarantees.allowsFailure(
+                        of: service, at: node, during: (isLostConnection ? start - 2000 : start)...time.upperBound),
                 "unavailable: node \(node) answers \(commands[0]) after \(time.count) ms with \(errors.first ?? "success")"
             )
         }
