@@ -137,11 +137,11 @@ struct ClusterHealth {
                     node: name, text: "\(name) has answered neither peers nor clients\(survey.silence(of: member)).",
                     next: "start it. If its machine or disk is lost: a2 cluster replace \(name)"))
         case .isolated:
-            let reason = member.peers.compactMap(\.reason).first.map { " (\($0))" } ?? ""
+            let reason = member.peers.compactMap(\.reason).first.map { " A link has failed: \($0)." } ?? ""
             found.append(
                 Problem(
                     node: name,
-                    text: "\(name) is running but reaches no peer\(reason). It has \(survey.exposure(of: member)).",
+                    text: "\(name) is running but reaches no peer. It has \(survey.exposure(of: member)).\(reason)",
                     next: "repair the network, and do not remove the node. See: a2 help partition"))
         case .joining: found.append(Problem(node: name, text: "\(name) is joining: not every member counts it yet."))
         case .up, .loading, .readOnly: break
