@@ -11,6 +11,8 @@ public struct SnapshotSchedule {
     /// The most memory that the data has taken since the last good snapshot began, and since the last attempt did.
     private var peakSinceSnapshotBytes = 0
     private var peakSinceAttemptBytes = 0
+    /// The memory of the data when the last good snapshot ended, or when it was loaded.
+    private var dataAtSnapshotBytes: Int?
     private var attempt = (startUnixMilliseconds: Int64(0), seenMilliseconds: Int64(0))
     private var saves: UInt64 = 0
 
@@ -55,13 +57,20 @@ public struct SnapshotSchedule {
         }
         if report.isSaving { attempt.seenMilliseconds = nowMilliseconds }
         peakSinceAttemptBytes = max(peakSinceAttemptBytes, dataBytes)
-        if exchange(&saves, with: report.saves) != report.saves { peakSinceSnapshotBytes = 0 }
+        if exchange(&saves, with: report.saves) != report.saves || dataAtSnapshotBytes == nil {
+            peakSinceSnapshotBytes = 0
+            dataAtSnapshotBytes = dataBytes
+        }
         peakSinceSnapshotBytes = max(peakSinceSnapshotBytes, peakSinceAttemptBytes)
     }
 
     /// The size of the next snapshot: what it would have been at the data's peak, scaled by what is left of that.
     private func expectedBytes(lastBytes: Int, grownBytes: Int, dataBytes: Int) -> Int {
-        let atPeak = min(lastBytes + grownBytes, max(lastBytes, peakSinceSnapshotBytes))
+        var atPeak = min(lastBytes + grownBytes, max(lastBytes, peakSinceSnapshotBytes))
+        // Overwrites grow the log, but not the data.
+        if let thenBytes = dataAtSnapshotBytes, lastBytes > 0, thenBytes > peakSinceSnapshotBytes / 2 {
+            atPeak = min(atPeak, Int(Double(lastBytes) * Double(peakSinceSnapshotBytes) / Double(thenBytes)))
+        }
         guard peakSinceSnapshotBytes > 0 else { return atPeak }
         return Int(Double(atPeak) * Double(max(dataBytes, 0)) / Double(peakSinceSnapshotBytes))
     }

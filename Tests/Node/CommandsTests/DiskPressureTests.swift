@@ -31,6 +31,11 @@ import Testing
         #expect(disk.decide(snapshot: 400, log: 300, data: 400, free: 550) == [true, false])
     }
 
+    @Test("Overwrites of small keys bring a snapshot forward while it still fits") func overwrites() {
+        var disk = Disk()
+        #expect(disk.decide(snapshot: 1000, log: 500, data: 2000, free: 1300) == [true, true])
+    }
+
     @Test("After a failure, the next snapshot waits unless most data is deleted") func retry() {
         var disk = Disk()
         disk.report.lastSaveFailed = true
@@ -52,6 +57,8 @@ import Testing
         log.leaseMilliseconds = harness.nowMilliseconds
         #expect(harness("DEL", "a") == "-MISCONF disk")
         log.leaseMilliseconds = .max
+        log.noteReserved(bytes: 6 << 20, after: 0, besideBytes: 0)
+        #expect(harness("DEL", "a") == "-MISCONF disk" && harness("FLUSHALL") == "+OK")
         log.noteReserved(bytes: 0, after: 0, besideBytes: 0)
         #expect(harness("DEL", "a") == "-MISCONF disk")
     }

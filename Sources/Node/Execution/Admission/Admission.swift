@@ -164,7 +164,8 @@ struct Admission {
     }
 
     private var writeGate: WriteGate? {
-        flags.contains(.freesDisk) && !isQueued ? node.removalGate(nowMilliseconds: nowMilliseconds) : node.shutGate
+        flags.contains(.freesDisk) && !isQueued
+            ? node.removalGate(isFlush: flags.contains(.walks), nowMilliseconds: nowMilliseconds) : node.shutGate
     }
 
     private func checkNode(_ isOutOfMemory: () -> Bool) throws(CommandError) {
