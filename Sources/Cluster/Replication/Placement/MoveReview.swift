@@ -100,9 +100,24 @@ struct MoveReview<Locking: PartitionLocking> {
         guard limitBytes > 0, network.node.memory.dataBytes >= limitBytes - limitBytes / 5 else { return false }
         // Only the primary may remove keys.
         if network.node[gate: .following] != nil { return true }
+        if network.node.memory.evictionPolicy.considersVolatileOnly, !areMostKeysVolatile { return true }
         var chooser = EvictionChooser()
         return chooser.choose(on: network.node, locking: replicator.executor.locking, replicator.executor.context)
             == nil
+    }
+
+    /// Otherwise a new partition would evict the few keys that have a TTL, and still not fit. Judged by a sample.
+    private var areMostKeysVolatile: Bool {
+        let leads = own.held.array.suffix(8).map { index in
+            replicator.executor.slice(of: index) {
+                let partition = network.node.partitions[index]
+                let volatile = (0..<network.node.databaseCount).reduce(0) {
+                    $0 + partition.pointee.volatileCount(database: $1)
+                }
+                return 2 * volatile - partition.pointee.keyCount
+            }
+        }
+        return leads.reduce(0, +) > 0
     }
 
     private mutating func advanceTaken(_ partition: Int, mayConfirm: Bool) {

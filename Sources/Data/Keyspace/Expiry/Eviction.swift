@@ -7,7 +7,7 @@ public enum EvictionPolicy: Int, Sendable, CaseIterable {
     case allKeysLRU, allKeysLFU, allKeysRandom
     case volatileLRU, volatileLFU, volatileRandom, volatileTTL
 
-    var considersVolatileOnly: Bool { rawValue >= Self.volatileLRU.rawValue }
+    public var considersVolatileOnly: Bool { rawValue >= Self.volatileLRU.rawValue }
 
     public var countsFrequency: Bool { self == .allKeysLFU || self == .volatileLFU }
     public var readsAccess: Bool { countsFrequency || self == .allKeysLRU || self == .volatileLRU }

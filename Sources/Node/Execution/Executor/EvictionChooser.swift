@@ -6,8 +6,21 @@ import A2NodeState
 public struct EvictionChooser {
     /// A candidate below this is much warmer than the last one, and causes further samples.
     private var coldnessMin = 0
+    /// The length of the last pause of the background eviction, and what is left of it. A round is due at each tick.
+    private var pauseRounds = 0
+    private var pauseRoundsLeft = 0
+
+    private static let pauseRoundsMax = 100
 
     public init() {}
+
+    mutating func beginBackgroundRound() -> Bool { exchange(&pauseRoundsLeft, with: max(pauseRoundsLeft - 1, 0)) == 0 }
+
+    /// While a member is away, some deletions free nothing. Repeating them at full speed would empty the cache.
+    mutating func endBackgroundRound(hasFreedMemory: Bool) {
+        pauseRounds = hasFreedMemory ? 0 : min(2 * pauseRounds + 1, Self.pauseRoundsMax)
+        pauseRoundsLeft = pauseRounds
+    }
 
     /// Nil if there is nothing to evict.
     public mutating func choose(

@@ -48,11 +48,13 @@ extension Executor {
     public mutating func evictExcess() -> Bool {
         guard node.memory.isFarOverLimit, node.memory.evictionPolicy != .noEviction, takesWrites else { return false }
         if freesExpired(canEvict: true) { return true }
+        guard evictions.beginBackgroundRound() else { return false }
         var freedBytes = 0
         for _ in 0..<8 where node.memory.isFarOverLimit {
             guard let bytes = evictOne() else { return false }
             freedBytes += bytes
         }
+        evictions.endBackgroundRound(hasFreedMemory: freedBytes > 0)
         return freedBytes > 0
     }
 
