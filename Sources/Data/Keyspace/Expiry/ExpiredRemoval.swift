@@ -38,13 +38,14 @@ public final class ExpiredRemoval {
     /// Selects from one bucket. Returns the next bucket's position, or nil after the last.
     func selectExpired(
         in partition: inout Partition, selection: ExpiredSelection, database: Int, from position: UInt64,
+        through last: UInt64 = .max,
         context: inout ExecutionContext
     ) -> UInt64? {
         let now = context.nowMilliseconds
         let hasExpiringHashes = partition.collections.expiringHashes > 0
         var keys: [(entry: Entry, end: Int64)] = []
         var hashes: [UnsafeMutablePointer<Collection>] = []
-        let next = partition.tables[database].visit(position) { slot in
+        let next = partition.tables[database].visit(position, through: last) { slot in
             let entry = slot.entry
             if slot.hasDeadline, let end = entry.lastEnd(at: now),
                 partition.causal.mayRemove(entry, end: end, selection, now),

@@ -77,7 +77,8 @@ final class ExpirySweep {
             sweepBucket(of: range, &partition, now, &context)
             if selects {
                 _ = partition.removal.selectExpired(
-                    in: &partition, selection: .overdue, database: sweptDatabase, from: start, context: &context)
+                    in: &partition, selection: .overdue, database: sweptDatabase, from: start,
+                    through: range.upperBound, context: &context)
             }
             reclaimed += partition.removal.selected.count - selected
             left -= 1
@@ -111,7 +112,7 @@ final class ExpirySweep {
         let isHeard = isExpiryHeard(&partition, &context)
         let hasExpiringHashes = partition.collections.expiringHashes > 0
         var hashes: [UnsafeMutablePointer<Collection>] = []
-        let next = partition.tables[database].visit(self.position) { position in
+        let next = partition.tables[database].visit(self.position, through: range.upperBound) { position in
             if hasExpiringHashes, !position.entry.isClosed, position.entry.valueType.rules.hasExpiringFields,
                 !position.entry.hasDeadline || position.entry.deadlineMilliseconds > now
             {
@@ -155,7 +156,6 @@ final class ExpirySweep {
         partition.settleTouched(.zero)
         self.visited += visited
         reclaimed += count + newlyGone
-        // The last bucket may reach into the next range, which only makes this bound lower than it has to be.
         partition.deadlines.note(earliest, hash: position)
         if let next, next <= range.upperBound {
             position = next

@@ -381,6 +381,13 @@ struct Table: ~Copyable {
         }
     }
 
+    /// The same without the entries whose hashes are above `last`.
+    func visit(_ position: UInt64, through last: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? {
+        guard bucket(for: position) != nil else { return nil }
+        if (end(of: position) ?? 0) &- 1 <= last { return visit(position, body) }
+        return visit(position) { if hash(of: $0) <= last { body($0) } }
+    }
+
     /// Visits all entries of the bucket that holds `position`, for random sampling.
     func visitBucket(with position: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? {
         guard let bucket = bucket(for: position) else { return nil }
