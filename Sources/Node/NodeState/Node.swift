@@ -104,6 +104,7 @@ public final class Node: Sendable {
     /// The error for a command that only removes keys. A full disk admits it while the log has reserved space, because a
     /// snapshot of less data frees the disk. Writes do not wait for a full disk, so their other reasons to wait apply here.
     public func removalGate(isFlush: Bool, nowMilliseconds: Int64) -> WriteGate? {
+        guard diskGate != nil else { return shutGate }
         // A frame that does not fit would block the snapshot too. The last part of the space is for a flush.
         let marginBytes = settings.integer(.logSegmentBytes) / (isFlush ? 8 : 4)
         guard let log = backlog.log, log.hasReservedSpace(upTo: backlog.end + UInt64(marginBytes)),
