@@ -99,6 +99,12 @@ public enum RawFile {
         return UnsafePointer(base.assumingMemoryBound(to: UInt8.self))
     }
 
+    /// The mapping stays valid: its pages are mapped again when they are read.
+    public static func releasePages(_ base: UnsafePointer<UInt8>, length: Int) {
+        // A simulated mapping is the only copy of its bytes.
+        if simulated == nil { _ = a2_advise_unneeded(UnsafeMutableRawPointer(mutating: base), length) }
+    }
+
     public static func unmap(_ base: UnsafePointer<UInt8>, length: Int) {
         simulated?.noteMapping(at: UnsafeMutableRawPointer(mutating: base), bytes: nil)
         _ = a2_unmap(UnsafeMutableRawPointer(mutating: base), length)

@@ -5,6 +5,7 @@
 /// failed sync the kernel marks the pages clean, so a retry would falsely report success.
 import A2Base
 import A2OS
+import Synchronization
 
 /// An open file. The code that opened it must close it, once.
 public struct DiskFile: Equatable, Sendable {
@@ -143,6 +144,9 @@ extension Disk {
 public final class FileContents: @unchecked Sendable {
     public let view: ByteView
     private let isMapped: Bool
+    private let residentBytes = Atomic<Int>(0)
+
+    private static let residentBytesMax = 8 << 20
 
     /// Takes ownership of a mapping.
     init(mapped base: UnsafePointer<UInt8>, count: Int) {
@@ -155,6 +159,16 @@ public final class FileContents: @unchecked Sendable {
         copy.update(from: bytes.start, count: bytes.count)
         view = ByteView(start: copy, count: bytes.count)
         isMapped = false
+    }
+
+    /// Readers call this as they advance. Otherwise a node that loads its files would hold all of them beside its data.
+    func noteRead(byteCount: Int) {
+        if residentBytes.add(byteCount, ordering: .relaxed).newValue > Self.residentBytesMax { releasePages() }
+    }
+
+    func releasePages() {
+        residentBytes.store(0, ordering: .relaxed)
+        if isMapped { RawFile.releasePages(view.start, length: view.count) }
     }
 
     deinit {

@@ -33,6 +33,7 @@ public struct LogSegment: Sendable {
     /// scanned in parallel.
     public func scan(faults: StorageFaults = []) -> LogSegmentScan {
         let bytes = contents.view
+        defer { contents.releasePages() }
         var found = LogSegmentScan(end: header.position, endOffset: LogSegmentHeader.byteCount)
         while true {
             switch readBatch(at: found.endOffset, position: found.end, faults) {
@@ -43,6 +44,7 @@ public struct LogSegment: Sendable {
                 found.lastUnixMilliseconds = header.unixMilliseconds
                 found.endOffset += LogBatchHeader.byteCount + header.length
                 found.end = header.end
+                contents.noteRead(byteCount: header.length)
             case .zeros: return found
             case .problem(let reason):
                 found.problem = reason
@@ -162,7 +164,10 @@ public struct LogBatches: Sequence, IteratorProtocol {
 
     @inline(__always)
     public mutating func next() -> LogBatch? {
-        guard end - offset > LogBatchHeader.byteCount else { return nil }
+        guard end - offset > LogBatchHeader.byteCount else {
+            segment.contents.releasePages()
+            return nil
+        }
         let bytes = segment.contents.view.slice(offset, end - offset)
         guard let header = LogBatchHeader.decode(bytes, segmentCRC: segment.crc),
             header.length <= bytes.count - LogBatchHeader.byteCount
@@ -171,6 +176,7 @@ public struct LogBatches: Sequence, IteratorProtocol {
             header: header, segment: segment.number, fileOffset: offset,
             content: bytes.slice(LogBatchHeader.byteCount, header.length))
         offset += LogBatchHeader.byteCount + header.length
+        segment.contents.noteRead(byteCount: header.length)
         return batch
     }
 }

@@ -56,12 +56,13 @@ public struct SnapshotReader: Sendable {
         self.contents = contents
         self.path = path
         self.header = header
-        var walk = BlockWalk(bytes: bytes, path: path, offset: headerBytes)
+        var walk = BlockWalk(contents: contents, path: path, offset: headerBytes)
         try walk.run(upTo: footerOffset)
         blocks = walk.blocks
         var parts: [Int: Part] = [:]
         for index in blocks.indices {
             try Self.take(index, block: blocks[index], into: &parts, bytes: bytes, path: path)
+            contents.noteRead(byteCount: blocks[index].length)
         }
         if let number = parts.filter({ !$0.value.isEnded }).keys.min() {
             throw StorageError(.damaged, path, "the end of partition \(number) is missing", advice: Advice.snapshot)
@@ -150,6 +151,7 @@ public struct SnapshotReader: Sendable {
 
     private func checkedContent(_ block: SnapshotBlock) throws(StorageError) -> ByteView {
         let content = contents.view.slice(block.offset + SnapshotBlock.headBytes, block.length)
+        contents.noteRead(byteCount: block.length)
         let crc = checksum(content)
         guard crc == block.contentCRC else {
             throw StorageError(
@@ -163,15 +165,19 @@ public struct SnapshotReader: Sendable {
 
 /// Iterates over the blocks by their heads.
 private struct BlockWalk {
-    let bytes: ByteView
+    let contents: FileContents
     let path: String
     var offset: Int
     var blocks: [SnapshotBlock] = []
+
+    var bytes: ByteView { contents.view }
 
     mutating func run(upTo end: Int) throws(StorageError) {
         while offset < end {
             let block = try block(at: offset, index: blocks.count, isFooter: false)
             blocks.append(block)
+            // The kernel maps the pages around a head too.
+            contents.noteRead(byteCount: block.length)
             offset += SnapshotBlock.headBytes + block.length
         }
         guard offset == end else {
