@@ -97,7 +97,11 @@ extension Replicator {
     func keepBacklogForPeers() {
         guard node.backlog.log == nil else {
             let cursors = Array(network.upstreams).map(\.sending.cursor)
-            return node.backlog.keepForPeers(from: cursors.min() ?? node.backlog.end)
+            // Under a memory limit, a peer that is far behind reads the log too.
+            let limitBytes = node.memory.limitBytes
+            let keptBytesMax = limitBytes > 0 ? UInt64(max(limitBytes / 32, 8 << 20)) : .max
+            let end = node.backlog.end
+            return node.backlog.keepForPeers(from: max(cursors.min() ?? end, end - min(keptBytesMax, end)))
         }
         let (acknowledged, isPeerAway) = peersProgress
         node.backlog.keepForPeers(from: isPeerAway ? 0 : acknowledged)
