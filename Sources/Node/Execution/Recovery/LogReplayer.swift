@@ -157,7 +157,12 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
 
     private mutating func settle() {
         framesSinceSettling = 0
-        forEachOwn { partitions[$0].pointee.settleWhatIsStable(&context.pointee) }
+        forEachOwn { index in
+            partitions[index].pointee.settleWhatIsStable(&context.pointee)
+            // No loop runs yet, and the log of a cache may replace all its data.
+            _ = partitions[index].pointee.freeAbandoned(bucketsMax: Self.framesBetweenSettling)
+            _ = partitions[index].pointee.compact(stepsMax: Self.framesBetweenSettling)
+        }
     }
 
     private mutating func replayState(
