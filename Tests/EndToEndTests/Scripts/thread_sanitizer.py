@@ -6,6 +6,7 @@ import concurrent.futures, contextlib, glob, os, shlex, subprocess, sys
 from nodes import BINARY, Client, Node, a2, run, until
 
 CALLS = os.path.abspath(os.path.join(__file__, "../calls.py"))
+FORWARDING = os.path.abspath(os.path.join(__file__, "../forwarding.py"))
 # Far longer than any client needs, so that a node which hangs fails the run.
 CLIENT_SECONDS_MAX = 300
 
@@ -107,12 +108,19 @@ def in_clusters():
     subprocess.run([sys.executable, "-B", CALLS, BINARY, "three_voters"], check=True)
 
 
+def spread():
+    """Links that pass from the peer thread to the loops, and the clients that these host."""
+    for name in ("commands", "stopped_home"):
+        subprocess.run([sys.executable, "-B", FORWARDING, BINARY, name], check=True)
+
+
 def races():
     os.environ["TSAN_OPTIONS"] = f"log_path={os.getcwd()}/race exitcode=66 halt_on_error=0 report_thread_leaks=0"
     try:
         in_memory()
         on_disk()
         in_clusters()
+        spread()
     finally:
         reports = [open(path).read() for path in glob.glob("race.*")]
         print(*reports, sep="\n")
