@@ -129,9 +129,10 @@ import Testing
         #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
         _ = try directory.write("", to: "full")
         let writer = try peer.connect()
-        let value = [UInt8](repeating: 120, count: 100_000)
-        for key in 0..<50 { #expect(try writer.call(bytes: [bytes("SET"), bytes("key:\(key)"), value]) == .ok) }
-        #expect(try poll(forSeconds: 40) { try client.call("EXISTS", "key:49") == .integer(1) })
+        // Replication pauses before smaller values have used the reserved space.
+        let value = [UInt8](repeating: 120, count: 5_000_000)
+        #expect(try writer.call(bytes: [bytes("SET"), bytes("large"), value]) == .ok)
+        #expect(try poll(forSeconds: 40) { try client.call("EXISTS", "large") == .integer(1) })
         #expect(poll(forSeconds: 40) { server.process.output.contains("the disk is full") })
 
         let start = ContinuousClock.now
@@ -142,7 +143,7 @@ import Testing
 
         let restarted = try ServerProcess.durable(in: directory, arguments)
         let again = try restarted.connect()
-        #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(51) })
+        #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(2) })
         restarted.end(SIGKILL)
         peer.end(SIGKILL)
     }
@@ -202,10 +203,10 @@ import Testing
         try writer.flush()
         for _ in 0..<144 { #expect(try writer.receive() == .ok) }
         #expect(poll(forSeconds: 40) { server.process.output.contains("the disk is full") })
-        #expect(try poll(forSeconds: 40) { try client.call("GET", "last").string == "11" })
         #expect(server.process.isRunning)
 
         try FileManager.default.removeItem(atPath: full)
+        #expect(try poll(forSeconds: 40) { try client.call("GET", "last").string == "11" })
         #expect(poll(forSeconds: 40) { server.process.output.contains("disk space is available again") })
         #expect(try poll(forSeconds: 40) { try client.call("SET", "after", "1") == .ok })
         _ = try client.call("WAITAOF", "1", "0", "10000")

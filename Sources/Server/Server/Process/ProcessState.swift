@@ -1,4 +1,5 @@
 /// The state that all loops share besides the node itself: their mailboxes, the limits, and the pause.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution
@@ -119,7 +120,14 @@ final class ProcessState: Sendable {
     }
 
     /// The log is so far behind that nothing more is read from peers.
-    var isLogBehind: Bool { log.map { $0.isBehind(node.backlog) } ?? false }
+    var isLogBehind: Bool {
+        guard let log else { return false }
+        if log.isBehind(node.backlog) { return true }
+        guard node.diskGate != nil else { return false }
+        // On a full disk, the rest of the last segment is for the removals that free it.
+        let keptBytes = node.settings.integer(.logSegmentBytes) / 2
+        return !log.buffer.hasReservedSpace(upTo: node.backlog.end + UInt64(keptBytes))
+    }
 
     var limits: ConnectionLimits { limitsBox.withLock { $0 } }
 

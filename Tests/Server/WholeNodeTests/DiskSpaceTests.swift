@@ -1,0 +1,22 @@
+/// A node frees its full disk without help from outside.
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+@Suite(.longRunning, .needsDebugBuild) struct DiskSpaceTests {
+    @Test("The writes of a peer leave room for DEL and FLUSHALL") func filledByPeer() {
+        simulate(Layout(regions: [2], fsync: "everysec")) { cluster in
+            cluster.expectedErrors += ["No space left", "the disk is full"]
+            cluster[1].machine.disk.capacityBytes = cluster[1].machine.disk.usedBytes + 300_000
+            for number in 0..<110 {
+                cluster.ask(cluster[2], "SET key\(number) \(String(repeating: "x", count: 20_000))")
+                cluster.pass(milliseconds: 20)
+            }
+            let replies = cluster.client(1).run(["SET k v", "DEL key0", "FLUSHALL"].map(\.words))
+            cluster.expect(replies.map(\.isError) == [true, false, false], "the replies are \(replies.map(\.leaves))")
+            cluster.wait { cluster.ask(cluster[1], "EXISTS key109") == .integer(1) ? nil : "replication stays paused" }
+        }
+    }
+}
