@@ -45,8 +45,7 @@ public enum ServerMain {
         chosen.backlog = settings.integer(.tcpBacklog)
         chosen.nodeNumber = UInt8(max(settings.integer(.nodeID), 1))
         chosen.threads = loopCount
-        // Round up to a power of two, because ring offsets are masked from ever-growing positions.
-        chosen.backlogBytes = 1 << (Int.bitWidth - (settings.integer(.backlogBytes) - 1).leadingZeroBitCount)
+        chosen.backlogBytes = settings.backlogCapacityBytes
         chosen.options = settings
         chosen.configurationPath = launch.configurationPath
         if !settings.flag(.ephemeral) { chosen.store = try Store.open(settings, logger) }
@@ -131,6 +130,16 @@ extension ConnectionLimits {
 }
 
 extension Settings {
+    /// A power of two, because ring offsets are masked from ever-growing positions.
+    var backlogCapacityBytes: Int {
+        var bytes = integer(.backlogBytes)
+        // A node that catches up turns the ring so fast that all of it is resident, in addition to maxmemory.
+        if source(of: .backlogBytes) == .standard, integer(.maxmemory) > 0 {
+            bytes = min(bytes, max(integer(.maxmemory) / 32, 16 << 20))
+        }
+        return 1 << (Int.bitWidth - (bytes - 1).leadingZeroBitCount)
+    }
+
     /// Nil if the option is empty or not an address.
     func address(_ option: Option) -> (host: String, port: UInt16)? {
         let address = text(option)

@@ -360,7 +360,8 @@ public enum OptionTable {
         OptionRow(
             .backlogBytes, section: "memory", kind: .bytes(1 << 20...1 << 29), defaultText: "64mb",
             summary: "Maximum size of the replication backlog, which also buffers writes for the write-ahead log. "
-                + "Rounded up to a power of two. Only recent and unacknowledged writes take memory."),
+                + "Rounded up to a power of two. Only recent and unacknowledged writes take memory. "
+                + "Unless it is set, a node that starts with a maxmemory of 1gb or less takes 32mb or 16mb."),
         OptionRow(
             .maxmemoryClients, section: "memory", kind: .text, defaultText: "0", changeable: true,
             summary:
