@@ -89,14 +89,18 @@ public struct ReplicationTiming: Equatable, Sendable {
 }
 
 public struct ReplicationBounds: Equatable, Sendable {
-    /// Frames waiting for a gap to be filled, in all partitions together.
-    public var heldFrameBytesMax = 64 * 1024 * 1024
     /// Unsent bytes of one link. A slower peer falls out of the backlog and must catch up.
     public var linkOutputBytesMax = 16 * 1024 * 1024
     /// How much of a partition's state is written at a time.
     public var stateMessageBytesMax = 256 * 1024
 
     public init() {}
+
+    /// Frames waiting for a gap to be filled, in all partitions together. They do not count towards maxmemory.
+    public func heldFrameBytesMax(memoryLimitBytes: Int) -> Int {
+        let unlimited = 128 << 20
+        return memoryLimitBytes == 0 ? unlimited : min(max(memoryLimitBytes / 32, 2 << 20), unlimited)
+    }
 }
 
 public struct DetectorTiming: Equatable, Sendable {

@@ -7,7 +7,8 @@
 /// up.
 ///
 /// The buffer is bounded. A frame that does not fit is dropped, and its partition is fetched from its origin as a
-/// state.
+/// state. Half of the room is for partitions whose state is on its way: a frame dropped there requires yet another state,
+/// so under steady writes a full buffer would keep them from ever catching up.
 import A2Base
 import A2CRDT
 import A2PeerWire
@@ -15,7 +16,9 @@ import A2PeerWire
 struct HeldFrames {
     private struct Frame {
         let stamp: Stamp
-        let bytes: [UInt8]
+        var bytes: [UInt8]
+
+        var memoryBytes: Int { bytes.count + HeldFrames.overheadBytes }
     }
 
     private struct Queue {
@@ -33,6 +36,7 @@ struct HeldFrames {
 
         mutating func removeFirst() -> Frame {
             let frame = frames[first]
+            frames[first].bytes = []
             first += 1
             if first > 64, first > frames.count / 2 {
                 frames.removeFirst(first)
@@ -48,9 +52,9 @@ struct HeldFrames {
     /// The held frames of transactions, by origin and in the order of arrival. The first of each is still held.
     private var grouped: [(origin: Replica, frames: ArraySlice<(partition: Int, stamp: Stamp)>)] = []
     private(set) var byteCount = 0
-    private let bytesMax: Int
 
-    init(bytesMax: Int) { self.bytesMax = bytesMax }
+    /// An array's header and its place in a queue, which take more than a small frame does.
+    static let overheadBytes = 64
 
     var isEmpty: Bool { byteCount == 0 }
 
@@ -73,7 +77,7 @@ struct HeldFrames {
     }
 
     /// Returns false if there is no room.
-    mutating func insert(_ bytes: ByteView, _ header: FrameHeader) -> Bool {
+    mutating func insert(_ bytes: ByteView, _ header: FrameHeader, bytesMax: Int, awaitsState: Bool) -> Bool {
         let stamp = header.stamp
         let origin = header.origin
         let partition = header.partition
@@ -81,11 +85,12 @@ struct HeldFrames {
         let place = known.map { partitions[partition][$0].place(of: stamp) } ?? 0
         // After a reconnect the peer resends frames that are already held.
         guard let place else { return true }
-        guard byteCount + bytes.count <= bytesMax else { return false }
+        let memoryBytes = bytes.count + Self.overheadBytes
+        guard byteCount + memoryBytes <= (awaitsState ? bytesMax : bytesMax / 2) else { return false }
         if known == nil { partitions[partition].append(Queue(origin: origin)) }
         let index = known ?? partitions[partition].count - 1
         partitions[partition][index].frames.insert(Frame(stamp: stamp, bytes: bytes.array), at: place)
-        byteCount += bytes.count
+        byteCount += memoryBytes
         change(origin, by: 1)
         guard header.isGrouped else { return true }
         if !hasGrouped(origin: origin) { grouped.append((origin, [])) }
@@ -158,7 +163,7 @@ struct HeldFrames {
                 while isDone(partitions[partition][index].frames[partitions[partition][index].first].bytes) {
                     moves = true
                     let frame = partitions[partition][index].removeFirst()
-                    byteCount -= frame.bytes.count
+                    byteCount -= frame.memoryBytes
                     change(frame.stamp.replica, by: -1)
                     if partitions[partition][index].first == partitions[partition][index].frames.count { break }
                 }
@@ -181,7 +186,7 @@ struct HeldFrames {
         for partition in partitions.indices {
             guard let index = partitions[partition].firstIndex(where: { $0.origin == origin }) else { continue }
             let queue = partitions[partition].remove(at: index)
-            for frame in queue.frames[queue.first...] { byteCount -= frame.bytes.count }
+            for frame in queue.frames[queue.first...] { byteCount -= frame.memoryBytes }
         }
         counts.removeAll { $0.replica == origin }
         grouped.removeAll { $0.origin == origin }

@@ -9,7 +9,7 @@ struct RepairPlan {
         let partition: Int
         /// The link whose peer has it.
         let link: Int
-        /// The peer's version vector, if known. Empty if its stream has a gap whose extent only its state can show.
+        /// The peer's writes, as far as known. Empty if its stream has a gap whose extent only its state can show.
         var wanted: VersionVector
         /// The peer's own writes are missing, so its heartbeats cannot be accepted yet.
         var isOfOrigin: Bool
@@ -32,7 +32,7 @@ struct RepairPlan {
 
     /// `renews`: an outstanding request may predate this gap, so request again.
     mutating func insert(_ need: Need, renews: Bool = true) {
-        let position = place(of: need)
+        let position = place(partition: need.partition, link: need.link)
         guard position < needs.count, needs[position].partition == need.partition, needs[position].link == need.link
         else { return needs.insert(need, at: position) }
         // If the extent of either need is unknown, so is that of their union.
@@ -44,12 +44,12 @@ struct RepairPlan {
     }
 
     /// The need's index, or its insertion point.
-    private func place(of need: Need) -> Int {
+    private func place(partition: Int, link: Int) -> Int {
         var low = 0
         var high = needs.count
         while low < high {
             let middle = (low + high) / 2
-            if (needs[middle].partition, needs[middle].link) < (need.partition, need.link) {
+            if (needs[middle].partition, needs[middle].link) < (partition, link) {
                 low = middle + 1
             } else {
                 high = middle
@@ -67,7 +67,10 @@ struct RepairPlan {
         needs.contains { $0.partition == partition && $0.link == link ?? $0.link }
     }
 
-    func isRequested(partition: Int) -> Bool { needs.contains { $0.partition == partition && $0.request != nil } }
+    func isRequested(partition: Int) -> Bool {
+        let own = needs[place(partition: partition, link: .min)...].prefix { $0.partition == partition }
+        return own.contains { $0.request != nil }
+    }
 
     func count(link: Int) -> Int { needs.count { $0.link == link } }
 
@@ -109,7 +112,7 @@ struct RepairPlan {
     private func isAskedFrom(_ index: Int) -> Bool {
         let partition = needs[index].partition
         guard index == 0 || needs[index - 1].partition != partition else { return false }
-        return needs[index...].prefix { $0.partition == partition }.contains { $0.request != nil }
+        return isRequested(partition: partition)
     }
 
     /// How many more requests each open link may have.

@@ -130,7 +130,7 @@ extension Replicator {
         recovery = WriteRecovery(RecoveredState())
         announcing = Announcing()
         loading = Loading()
-        held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
+        held = HeldFrames()
         network.notify(.startedOver)
         if !executor.isStandalone || !executor.isUnused, !faults.contains(.keepsPartialData) {
             startCountingPartitions()

@@ -127,7 +127,7 @@ extension Replicator {
             if !held.isBehindBarrier(partition: header.partition, origin: header.origin),
                 !network.holdings.filling.subtracting(network.holdings.based).contains(header.partition)
             {
-                need(header.partition, link, renews: false, now)
+                need(header.partition, upTo: header.stamp, link, renews: false, now)
             }
         case .waitsForCut:
             hold(header, bytes: bytes, link: link, now: now)
@@ -156,10 +156,12 @@ extension Replicator {
     }
 
     private func hold(_ header: FrameHeader, bytes: ByteView, link: PeerLink, now: Moment) {
-        if !held.insert(bytes, header) {
+        let bytesMax = settings.bounds.heldFrameBytesMax(memoryLimitBytes: node.memory.limitBytes)
+        let awaitsState = repair.isRequested(partition: header.partition)
+        if !held.insert(bytes, header, bytesMax: bytesMax, awaitsState: awaitsState) {
             probe("a frame cannot be held")
             // The frame is dropped; any state requested from now on includes it.
-            need(header.partition, link, renews: true, now)
+            need(header.partition, upTo: header.stamp, link, renews: true, now)
         }
     }
 

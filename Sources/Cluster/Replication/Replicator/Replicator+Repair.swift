@@ -76,13 +76,15 @@ extension Replicator {
         return need.wanted.stamps.allSatisfy { $0 <= here[$0.replica] || catchingUp.contains($0.replica) }
     }
 
-    /// Records a gap for a partition in a link's stream.
+    /// Records a gap for a partition in a link's stream. If its end is known, the state of any peer can fill it.
     func need(
-        _ partition: Int, _ link: PeerLink, renews: Bool, _ now: Moment, inMilliseconds delay: Int64 = 0
+        _ partition: Int, upTo end: Stamp? = nil, _ link: PeerLink, renews: Bool, _ now: Moment,
+        inMilliseconds delay: Int64 = 0
     ) {
         repair.insert(
             RepairPlan.Need(
-                partition: partition, link: link.number, wanted: VersionVector(), isOfOrigin: true,
+                partition: partition, link: link.number, wanted: VersionVector(end.map { [$0] } ?? []),
+                isOfOrigin: true,
                 dueMilliseconds: now.monotonicMilliseconds + delay), renews: renews)
     }
 

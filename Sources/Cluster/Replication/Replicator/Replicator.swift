@@ -46,7 +46,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         self.network = network
         executor.context.pointee.streamReceipts = StreamReceipts()
         self.executor = executor
-        held = HeldFrames(bytesMax: network.settings.bounds.heldFrameBytesMax)
+        held = HeldFrames()
         recovery = WriteRecovery(recovered)
         acknowledger = Acknowledger(network)
         network.describeData = { [unowned self] in describeData(&$0) }
