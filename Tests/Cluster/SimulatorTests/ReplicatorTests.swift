@@ -222,3 +222,286 @@ final class Desk {
         }
     }
 }
+
+@Suite struct ReplicatorTests {
+    @Test("A node that is refused because its node id is taken does not write under it, however long it waits")
+    func takenName() throws {
+        let desk = try Desk()
+        for _ in 0..<20 {
+            if !desk.dials.isEmpty { try desk.refuseDial(.duplicateNode, isProved: true) }
+            desk.pass(700)
+        }
+        #expect(desk.node.core.node.writeGate != nil)
+        // The peer that refused is gone: the name is free.
+        desk.pass(6000)
+        desk.network.dialFailed(target: try desk.takeDial(), reason: "gone", desk.moment)
+        desk.pass(6000)
+        #expect(desk.node.core.node.writeGate == nil)
+    }
+
+    @Test(
+        "A message of an unauthenticated peer is a reason to dial again, and nothing more",
+        arguments: [RefusalCode.oneself, .duplicateNode, .expelled, .otherHistory])
+    func refusedByStranger(_ code: RefusalCode) throws {
+        let desk = try Desk()
+        for _ in 0..<20 {
+            if !desk.dials.isEmpty { try desk.refuseDial(code, isProved: false) }
+            desk.pass(700)
+        }
+        #expect(desk.node.core.node.writeGate == nil)
+        desk.pass(6000)
+        _ = try desk.linkTo()
+        desk.turn()
+        #expect(desk.lines.contains { $0.hasPrefix("linked to") }, "\(desk.lines)")
+    }
+
+    @Test("A node that dials itself knows it by its own hello: it waits for no answer there, and looks again later")
+    func oneself() throws {
+        let desk = try Desk()
+        for _ in 0..<2 {
+            let dialled = try desk.dialled()
+            let accepted = desk.accept()
+            for hello in try desk.heard(dialled, { $0 }) { desk.say(hello, accepted) }
+            for refusal in try desk.heard(accepted, { $0 }) { desk.say(refusal, dialled) }
+            for _ in 0..<3 { desk.turn() }
+            #expect(desk.node.core.node.writeGate == nil)
+            desk.pass(6000)
+        }
+        #expect(!desk.dials.isEmpty)
+    }
+
+    @Test(
+        "A node whose clock has leapt raises no fence to that time, and is where it was when the clock is right again")
+    func leap() throws {
+        let desk = try Desk()
+        let (_, to) = try desk.becomeWritable()
+        #expect(desk.node.core.node.writeGate == nil)
+        desk.pass(600)
+        let before = try desk.fences(to).max() ?? 0
+        #expect(before > 0)
+        let hour: Int64 = 3_600_000
+        desk.now += hour
+        for _ in 0..<3 { desk.pass(600) }
+        #expect(desk.node.core.node.writeGate != nil)
+        let limit = before + (60_000 << Stamp.counterBits)
+        #expect(try desk.fences(to).allSatisfy { $0 < limit })
+        #expect(desk.node.core.partition(0).pointee.momentMilliseconds < desk.now - hour / 2)
+        desk.now -= hour
+        for _ in 0..<3 { desk.pass(600) }
+        #expect(desk.node.core.node.writeGate == nil)
+        #expect(try desk.fences(to).max() ?? 0 > before)
+    }
+
+    @Test("Refusals of unauthenticated peers are logged at intervals, not one by one")
+    func strangers() throws {
+        let desk = try Desk()
+        for _ in 0..<500 {
+            let link = desk.accept()
+            desk.say(.versionsRequest, link)
+            desk.turn()
+        }
+        #expect(desk.lines.count { $0.contains("refused") } == 1)
+        desk.pass(11_000)
+        desk.say(.versionsRequest, desk.accept())
+        desk.turn()
+        #expect(desk.lines.last { $0.contains("refused") }?.contains("499 similar") == true)
+    }
+
+    @Test("A peer that links with this node is dialled at once, whatever the backoff")
+    func dialsBack() throws {
+        let desk = try Desk()
+        for _ in 0..<12 {
+            if let target = desk.dials.popLast() {
+                desk.network.dialFailed(target: target, reason: "away", desk.moment)
+            }
+            desk.pass(5001)
+        }
+        if let target = desk.dials.popLast() {
+            desk.network.dialFailed(target: target, reason: "away", desk.moment)
+        }
+        desk.turn()
+        #expect(desk.dials.isEmpty)
+        _ = try desk.linkFrom()
+        desk.turn()
+        #expect(desk.dials.count == 1)
+    }
+
+    @Test("A link that breaks as soon as it is up is dialled less and less often")
+    func backsOff() throws {
+        let desk = try Desk()
+        var dials = 0
+        let end = desk.monotonic + 60_000
+        while desk.monotonic < end {
+            if !desk.dials.isEmpty {
+                dials += 1
+                let link = try desk.linkTo()
+                desk.say(.jumped(position: 1), link)
+            }
+            desk.pass(20)
+        }
+        #expect(2...60 ~= dials, "\(dials) dials")
+    }
+
+    @Test("A message that no correct peer sends ends the link", arguments: 0..<3)
+    func refusesLies(_ number: Int) throws {
+        let desk = try Desk()
+        let (from, to) = try desk.becomeWritable()
+        switch number {
+        case 0: desk.say(.state(request: 99, partition: 0, isLast: false, body: ByteView("x")), from)
+        case 1:
+            // A frame of another origin.
+            let stamp = Stamp(tick: 1 << 30, replica: Replica(node: 3, generation: 0))
+            var header = ByteBuffer()
+            FrameCodec.encodeHeader(
+                partition: 0, stamp: stamp, prev: .zero, cut: .zero, dependencies: [], hasAllDependencies: true,
+                isGrouped: false, records: ByteView(""), into: &header)
+            desk.say(.frames(position: 100, frames: header.view), from)
+        default:
+            for request in 0..<100 {
+                var body = ByteBuffer()
+                desk.node.core.partition(0).pointee.stateRequest().encode(to: &body)
+                desk.say(.stateRequest(request: UInt64(request), partition: 0, body: body.view), to)
+            }
+        }
+        desk.turn()
+        #expect(desk.lines.contains { $0.contains("closing the link") }, "\(desk.lines)")
+    }
+
+    @Test("Held frames of a process that has lost its memory are dropped when the next one of its name comes")
+    func heldOfFormer() throws {
+        let desk = try Desk()
+        let (from, to) = try desk.becomeWritable()
+        var frame = ByteBuffer()
+        FrameCodec.encodeHeader(
+            partition: 0, stamp: Stamp(tick: 9 << 40, replica: desk.peer.replica),
+            prev: Stamp(tick: 8 << 40, replica: desk.peer.replica), cut: .zero, dependencies: [],
+            hasAllDependencies: true, isGrouped: false, records: ByteView(""), into: &frame)
+        desk.say(.frames(position: 100, frames: frame.view), from)
+        desk.pass(200)
+        #expect(desk.node.report.framesHeldBytes > 0)
+        for link in [from, to] { desk.network.closed(link: link, reason: "it crashed", desk.moment) }
+        desk.pass(3000)
+        var next = desk.peer
+        next.incarnation += 1
+        let link = try desk.linkFrom(next)
+        desk.reportNothing(link)
+        desk.pass(200)
+        #expect(desk.node.report.framesHeldBytes == 0)
+    }
+
+    @Test("Held frames of a life that ended in a crash are dropped when its next one begins its stream anew")
+    func heldOfCrashed() throws {
+        let desk = try Desk()
+        let (from, _) = try desk.becomeWritable()
+        var frame = ByteBuffer()
+        FrameCodec.encodeHeader(
+            partition: 0, stamp: Self.stamp(9 << 40), prev: Self.stamp(8 << 40), cut: .zero, dependencies: [],
+            hasAllDependencies: true, isGrouped: false, records: ByteView(""), into: &frame)
+        desk.say(.frames(position: 100, frames: frame.view), from)
+        desk.pass(200)
+        #expect(desk.node.report.framesHeldBytes > 0)
+        desk.network.closed(link: from, reason: "it crashed", desk.moment)
+        desk.pass(3000)
+        // The same directory, and so the same incarnation; what it had not synced is lost.
+        let link = try desk.linkFrom()
+        desk.say(.jumped(position: 50), link)
+        desk.reportNothing(link)
+        desk.pass(200)
+        #expect(desk.node.report.framesHeldBytes == 0)
+    }
+
+    @Test("A new node does not link with a cluster whose clock is an hour ahead, and keeps its own")
+    func clusterAhead() throws {
+        let desk = try Desk()
+        let lead: Int64 = 3_600_000
+        let ahead = Stamp(
+            tick: UInt64(desk.now + lead - Stamp.epochMilliseconds) << Stamp.counterBits, replica: desk.peer.replica)
+        _ = try desk.linkFrom(horizon: ahead)
+        _ = try desk.linkTo(horizon: ahead)
+        desk.turn()
+        #expect(desk.lines.contains { $0.contains("3600 seconds ahead of this node's") }, "\(desk.lines)")
+        #expect(desk.node.core.partition(0).pointee.momentMilliseconds <= desk.now)
+        desk.pass(3000)
+        let near = Stamp(
+            tick: UInt64(desk.now + 30_000 - Stamp.epochMilliseconds) << Stamp.counterBits, replica: desk.peer.replica)
+        _ = try desk.linkFrom(horizon: near)
+        desk.turn()
+        #expect(desk.lines.contains { $0.hasPrefix("linked from") })
+    }
+
+    @Test("A joiner writes later than every fence of the member that has let it in")
+    func writesAboveFences() throws {
+        let desk = try Desk(recovered: RecoveredState(cluster: KeptCluster(isLoading: true)))
+        let fence = AppliedFence(desk.peer.replica, tick: desk.now(minus: -30_000).tick)
+        desk.say(.versions(VersionsReport(applied: [fence], partitions: [])), try desk.linkFrom())
+        #expect(desk.node.core.partition(0).pointee.momentMilliseconds >= desk.now + 30_000)
+    }
+
+    @Test("A node whose name a peer knows from a former run takes no writes and is not ready")
+    func usedName() throws {
+        let desk = try Desk()
+        desk.pass(6000)
+        try #require(desk.node.takesWrites)
+        try desk.refuseDial(.nameUsed, isProved: true)
+        for command in [["A2.READY"], ["SET", "k", "v"]] {
+            #expect(desk.node.core.run(command.map { Array($0.utf8) }) == .error(Array("READONLY no".utf8)))
+        }
+    }
+
+    @Test("A cut beyond all fences of ours is of before we were counted, and we write later than it")
+    func countedLate() throws {
+        let desk = try Desk()
+        let from = try desk.linkFrom()
+        desk.reportNothing(from)
+        var heartbeat = Heartbeat(unixMilliseconds: desk.now)
+        heartbeat.counted = [desk.peer.replica]
+        heartbeat.cut =
+            Stamp(
+                tick: UInt64(desk.now + 5000 - Stamp.epochMilliseconds) << Stamp.counterBits, replica: desk.peer.replica
+            ).asCut
+        heartbeat.fenceTick = heartbeat.cut.tick + 1000 << Stamp.counterBits
+        desk.say(.heartbeat(heartbeat), from)
+        desk.turn()
+        #expect(desk.node.core.partition(200).pointee.momentMilliseconds >= desk.now + 6000)
+    }
+
+    @Test("A node that its only peer calls expelled rejects writes; a non-member's claim is ignored")
+    func shutOut() throws {
+        let refusal = Refusal(.expelled, "node 1 was expelled from the cluster")
+        func isShut(_ desk: Desk) -> Bool { desk.node.core.node.writeGate?.text.contains("was expelled") == true }
+        let running = try Desk()
+        let (from, _) = try running.becomeWritable()
+        running.say(.refuse(refusal), from)
+        running.turn()
+        #expect(isShut(running))
+
+        let stranger = try Desk()
+        stranger.network.dialled(target: try stranger.takeDial(), link: 70, stranger.moment)
+        stranger.say(.refuse(refusal), 70)
+        stranger.turn()
+        #expect(!isShut(stranger))
+
+        let dialling = try Desk()
+        dialling.network.dialled(target: try dialling.takeDial(), link: 70, dialling.moment)
+        dialling.say(dialling.challenge(), 70)
+        dialling.say(.refuse(refusal), 70)
+        dialling.turn()
+        #expect(isShut(dialling))
+        dialling.pass(20_000)
+        #expect(isShut(dialling) && dialling.node.replica.generation == 0)
+    }
+
+    @Test("A node reports to its clients that a peer refuses its writes for a conflict of names")
+    func forkedName() throws {
+        let desk = try Desk()
+        let (_, to) = try desk.becomeWritable()
+        #expect(desk.node.core.node.writeGate == nil)
+        desk.say(.refuse(Refusal(.otherHistory, "two nodes write as replica 1")), to)
+        desk.turn()
+        #expect(desk.node.core.node.writeGate?.text.hasPrefix("READONLY two nodes write as replica 1") == true)
+    }
+
+    private static func stamp(_ tick: UInt64, _ node: UInt8 = 2) -> Stamp {
+        Stamp(tick: tick, replica: Replica(node: node, generation: 0))
+    }
+}
