@@ -1,6 +1,6 @@
 /// A job queue with a producer and a blocked worker at each node.
 ///
-/// No job is lost, and only a failure lets two workers take the same one. In a strong keyspace not even that does.
+/// No job is lost, and only a failure lets two workers of a region take the same one. In a strong keyspace no two workers do.
 import A2RESP
 import A2RESPClient
 import A2Simulator
@@ -13,7 +13,8 @@ final class QueueWorkload: ClientWorkload {
     /// By job.
     private var pushMilliseconds: [Int64] = []
     private var acknowledged: [Int] = []
-    private var delivered: Set<Int> = []
+    /// By region, because each region has its own home of a spread key.
+    private var delivered: [Int: Set<Int>] = [:]
 
     init(_ service: Service, on cluster: SimulatedCluster) {
         self.service = service
@@ -25,7 +26,7 @@ final class QueueWorkload: ClientWorkload {
     func clients(at node: SimulatedNode) -> [() -> Void] {
         let producer = JudgedClient(service, at: node, on: cluster)
         let worker = JudgedClient(service, at: node, on: cluster)
-        return [{ self.push(producer) }, { self.take(worker) }]
+        return [{ self.push(producer) }, { self.take(worker, region: self.service == .strong ? 0 : node.region) }]
     }
 
     private func push(_ producer: JudgedClient) {
@@ -35,9 +36,11 @@ final class QueueWorkload: ClientWorkload {
         if producer.call("LPUSH \(waiting) \(job)") != nil { acknowledged.append(job) }
     }
 
-    private func take(_ worker: JudgedClient) {
+    private func take(_ worker: JudgedClient, region: Int) {
         let reply = worker.call("BLMOVE \(waiting) \(taken) RIGHT LEFT \(cluster.pick(["0.05", "2"]))")
-        guard let job = reply?.integer.map({ Int($0) }), !delivered.insert(job).inserted else { return }
+        guard let job = reply?.integer.map({ Int($0) }), !delivered[region, default: []].insert(job).inserted else {
+            return
+        }
         // Without a home, workers that do not block all the time may take a job at the same moment.
         let time = pushMilliseconds[job]...cluster.nowMilliseconds
         cluster.expect(
