@@ -99,7 +99,7 @@ extension EndToEnd {
             maker.unixMilliseconds = now
             maker.latestTick = UInt64(now - Stamp.epochMilliseconds) << Stamp.counterBits
             let identity = PeerIdentity(
-                cluster: "a2", replica: Replica(node: 9, generation: 0),
+                cluster: "a2", replica: Replica(node: 9),
                 incarnation: maker.random.below(10) == 0 ? 10 : 9,
                 name: "mad", region: "", address: try PeerAddress("127.0.0.1:\(listener.port)"))
             let cluster = try mesh.clusterID()

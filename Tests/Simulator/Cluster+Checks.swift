@@ -193,7 +193,7 @@ extension Cluster {
     func noteName(_ index: Int, _ node: ClusterNode) {
         guard node.replica != node.formerReplica else { return }
         note("node \(slots[index].number) is \(node.replica) from now on")
-        if node.replica.node == node.formerReplica.node { counts.generations += 1 }
+        if node.replica.isPooled { counts.newReplicas += 1 }
         readOwnFrames(index, node, author: node.formerReplica)
         node.formerReplica = node.replica
     }
@@ -444,7 +444,7 @@ extension Cluster {
         // A crash without a word shows when the link has been silent for long enough.
         let isSilentUntil = now - node.settings.timing.linkSilenceMilliseconds
         let isLost = slots.contains { slot in
-            guard slot.disk == nil, let peer = present.first(where: { $0.replica.node == slot.number }) else {
+            guard slot.disk == nil, let peer = present.first(where: { $0.node == slot.number }) else {
                 return false
             }
             return slot.node == nil ? peer.membership == "member" : slot.crashedAt ?? .min >= isSilentUntil

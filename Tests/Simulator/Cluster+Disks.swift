@@ -31,7 +31,7 @@ extension Cluster {
     private static let leaseMilliseconds: Int64 = 3000
 
     func makeDisk(_ index: Int) -> ClusterDisk {
-        let replica = Replica(node: max(slots[index].number, 1), generation: 0)
+        let replica = Replica(node: max(slots[index].number, 1))
         return ClusterDisk(replica: replica, sync: pick([.always, .everySecond, .everySecond, .slow]))
     }
 
@@ -47,7 +47,6 @@ extension Cluster {
             disk.firstLife = slots[index].lives
         }
         settings.incarnation = disk.incarnation
-        settings.generation = disk.replica.generation
         let wall = moment(index).unixMilliseconds
         let sinceEpoch = UInt64(max(wall, disk.leaseMilliseconds) - Stamp.epochMilliseconds)
         let lease = plan.faultsOfDisk.contains(.ignoresLease) ? 0 : disk.leaseMilliseconds
@@ -57,6 +56,7 @@ extension Cluster {
             start: plan.faultsOfDisk.contains(.reusesPositions) ? 0 : sinceEpoch << 22, keepsLog: true,
             hasQuotas: plan.hasQuotas, packing: nil)
         core.node.backlog.log?.isSynchronous.store(disk.sync == .always, ordering: .relaxed)
+        core.node.id = disk.replica.isPooled ? slots[index].number : disk.replica.impliedNode
         core.setClock(wall)
         var past = RecoveredState()
         do {

@@ -262,11 +262,11 @@ extension Cluster {
     private func expelTheGone() {
         guard let first = members.first, let node = slots[first].node else { return }
         for peer in node.report.peers where peer.health == "dead" {
-            guard let index = slots.firstIndex(where: { $0.number == peer.replica.node }), slots[index].node == nil,
+            guard let index = slots.firstIndex(where: { $0.number == peer.node }), slots[index].node == nil,
                 !slots[index].isToRestart
             else { continue }
             note("node \(slots[first].number) expels \(peer.replica) once more")
-            node.stack.request(.expel(node: peer.replica.node, isForced: true), moment(first))
+            node.stack.request(.expel(node: peer.node, isForced: true), moment(first))
             obey(first)
             planTurn(first, in: 0)
         }
@@ -368,7 +368,6 @@ extension Cluster {
             if round % 10 == 0 { expelTheGone() }
             if round % 10 == 3 { giveUpLostCopies() }
             if round % 10 == 5 { restartTheRefused() }
-            if round % 10 == 7 { retireTheNameless() }
             if round % 20 == 18 { helpTheWaiting() }
             guard let reason = reasonForUnrest() else { return checkRest() }
             unrest = reason

@@ -91,17 +91,6 @@ extension Cluster {
         for index in slots.indices where spreading.keptPlans[index] == nil { force(nil, on: index) }
     }
 
-    /// The operator stops a node that has used up its generations. It is expelled once it counts as dead.
-    func retireTheNameless() {
-        for index in members
-        where slots[index].node?.core.node.writeGate?.text.contains("has lost its data and") == true {
-            crash(index, returns: false)
-            wipe(index)
-            counts.departures += 1
-            slots[index].isGone = true
-        }
-    }
-
     /// Call just before a crash, so that it keeps none of the unsynced entries.
     func loseUnsynced(_ index: Int) {
         drain(index)
@@ -185,7 +174,7 @@ extension Cluster {
                 // A node that has not joined yet has a provisional id, which may be a member's.
                 guard let peer = slots[other].node, peer.cluster.id == node.cluster.id,
                     !peer.dropped.contains(partition),
-                    marks.has(.applied, node: peer.replica.node, upTo: end, in: partition),
+                    marks.has(.applied, node: peer.id, upTo: end, in: partition),
                     !peer.versions(partition).covers(stamp)
                 else { continue }
                 fail("node \(peer.replica) has acknowledged \(stamp) of partition \(partition) without having it")
@@ -202,7 +191,7 @@ extension Cluster {
         let planned = PartitionSet(
             (0..<Slots.partitionCount).filter {
                 $0 == Holding.sharedPartition
-                    || (forced?[$0] ?? real?.holders(of: $0) ?? []).contains(node.replica.node)
+                    || (forced?[$0] ?? real?.holders(of: $0) ?? []).contains(node.id)
             })
         guard view.own.held == planned, view.own.confirmed == planned else {
             return "holds \(view.own), and its plan has \(planned.count)"

@@ -24,9 +24,6 @@ public final class Cluster {
     /// When a node's upkeep last wrote a frame.
     private(set) var amendedAt = Int64.min
 
-    /// Names that are free again are taken up in every other run, where that may be.
-    private let prefersFreedNames: Bool
-
     public struct Counts: Sendable {
         public var milliseconds: Int64 = 0
         public var turns = 0
@@ -36,7 +33,7 @@ public final class Cluster {
         public var crashes = 0
         public var joins = 0
         public var departures = 0
-        public var generations = 0
+        public var newReplicas = 0
         /// Names that became free again, and that were taken up.
         public var namesFreed = 0
         public var namesTaken = 0
@@ -47,8 +44,6 @@ public final class Cluster {
         public var framesApplied = 0
         public var duplicates = 0
         public var heldAhead = 0
-        /// A node took a name of which only an absent peer knew, and the operator started it empty again.
-        public var namesReused = 0
         public var restarts = 0
         public var recoveries = 0
         public var batchesLost = 0
@@ -69,7 +64,7 @@ public final class Cluster {
             left.crashes += right.crashes
             left.joins += right.joins
             left.departures += right.departures
-            left.generations += right.generations
+            left.newReplicas += right.newReplicas
             left.namesFreed += right.namesFreed
             left.namesTaken += right.namesTaken
             left.jumps += right.jumps
@@ -79,7 +74,6 @@ public final class Cluster {
             left.framesApplied += right.framesApplied
             left.duplicates += right.duplicates
             left.heldAhead += right.heldAhead
-            left.namesReused += right.namesReused
             left.restarts += right.restarts
             left.recoveries += right.recoveries
             left.batchesLost += right.batchesLost
@@ -165,7 +159,6 @@ public final class Cluster {
     public init(seed: UInt64, plan: ClusterPlan) {
         self.plan = plan
         random = SeededRandom(seed: seed)
-        prefersFreedNames = seed % 2 == 0
         workload = Workload(random: SeededRandom(seed: random.next()))
         if plan.patchesMostly { workload.types = .patches }
         cuts = Array(repeating: Array(repeating: false, count: plan.placeCount), count: plan.placeCount)
@@ -294,7 +287,7 @@ public final class Cluster {
         }
         // The node finds its former peers by itself.
         if let disk = slots[index].disk, !disk.cluster.isLoading, chance(30) {
-            let known = (KeptReplication(disk.members)?.members ?? []).map(\.replica.node)
+            let known = (KeptReplication(disk.members)?.members ?? []).map(\.node)
             if seeds.allSatisfy({ known.contains(slots[$0].number) }), !seeds.isEmpty { seeds = [] }
         }
         start(index, seeds: seeds)
@@ -314,6 +307,7 @@ public final class Cluster {
         slots[index].release = max(slots[index].release, slots[index].disk?.formatLevel ?? .base)
         settings.readableLevel = slots[index].release
         settings.timing = plan.timing
+        settings.timing.tunnelMilliseconds = 0
         settings.placement = placement(index)
         settings.bounds.linkOutputBytesMax = plan.outputBytesMax
         settings.bounds.stateMessageBytesMax = plan.stateMessageBytesMax
@@ -327,7 +321,7 @@ public final class Cluster {
         #if DEBUG
             if !plan.mergeFaults.isEmpty { node.core.leaveOut(plan.mergeFaults) }
             node.stack.leaveOut(ofQuotas: plan.faultsOfQuotas)
-            node.stack.leaveOut(plan.faultsOfReplication.union(prefersFreedNames ? .prefersFreedNames : []))
+            node.stack.leaveOut(plan.faultsOfReplication)
             if let forced = spreading.keptPlans[index] { node.stack.force(plan: forced) }
         #endif
         node.formerHolding = Holding(of: node.core.node.partitions)
@@ -412,14 +406,16 @@ public final class Cluster {
                 case .noteResumePoints(let points, let onceSynced):
                     if !onceSynced { slots[index].disk?.resumePoints = points }
                 case .keepCluster(let cluster): keep(cluster, index, node)
-                case .keepReplica(let replica, let incarnation, let isUnsure):
-                    if !plan.faultsOfDisk.contains(.forgetsGeneration) { slots[index].disk?.replica = replica }
-                    slots[index].disk?.knownIncarnation = incarnation
+                case .keepReplica(let own, let isUnsure):
+                    if !plan.faultsOfDisk.contains(.forgetsReplicaID) { slots[index].disk?.replica = own.replica }
+                    slots[index].disk?.knownIncarnation = own.incarnation
                     slots[index].disk?.isUnsure = isUnsure
                     node.isUnsure = isUnsure
-                    slots[index].number = replica.node
+                    if own.incarnation != node.settings.incarnation, own.replica.isPooled { counts.namesTaken += 1 }
+                    slots[index].number = own.node
                 case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
-                case .direct: break
+                case .direct, .noteMemberAway: break
+                case .enterTunnel, .serveTunnel: fail("only whole nodes have tunnels")
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false
                 case .log(let severity, let text):
@@ -427,7 +423,6 @@ public final class Cluster {
                     note("\(slots[index].number) \(severity): \(text)")
                     if text.hasPrefix("every reachable member has") { checkDeparture(index, node) }
                     if text.contains("replica id can be reused") { counts.namesFreed += 1 }
-                    if text.contains("a reused generation") { counts.namesTaken += 1 }
                     if text.hasPrefix("this node continues to leave") { expectDeparture(index, node) }
                     noteRefusal(index, node, text)
                     obeyOperator(index, node, text)
@@ -452,37 +447,15 @@ public final class Cluster {
             default: false
             }
         let isOfOperator = plan.durablePercent > 0 && text.hasPrefix("this node has left")
-        // All come back in the end, and then it writes.
-        if text.contains("has no unused generation") { return true }
         return isOfPlan || isOfOperator || text.hasPrefix("this node was expelled")
             || text.hasPrefix("this node was replaced") || text.contains("accepted writes under a replica id")
     }
 
-    /// A node has just begun to take writes, so no peer of its cluster may know more of its past. One case is allowed: the
-    /// node has lost its disk, says that it is unsure, and only an absent peer knows that its name was used. That peer
-    /// would refuse it later. The operator here starts it again before it has written, and the run continues.
+    /// A node has just begun to take writes, so no peer of its cluster may know more of its past.
     private func checkPast(_ index: Int, _ node: ClusterNode) {
         guard node.life > 1 else { return }
-        let hasLostDisk = slots[index].disk.map { $0.firstLife > 1 || slots[index].lifeSetBack > 0 } ?? true
         for other in slots.indices where other != index && knowsMore(other, of: node) {
-            // The link may be that of a former process of the peer.
-            let isLinked = slots[other].node.map { peer in
-                node.report.peers.contains { $0.replica == peer.replica && $0.incoming == "up" }
-                    && peer.report.peers.contains { $0.replica == node.replica && $0.outgoing == "up" }
-            }
-            guard node.isUnsure, hasLostDisk, !node.isWhole, isLinked != true else {
-                for partition in Self.watchedPartitions {
-                    note(
-                        "\(partition): \(node.versions(partition)), the peer \(slots[other].node?.versions(partition) ?? VersionVector())"
-                    )
-                }
-                return fail(
-                    "node \(slots[index].number) takes writes, and \(slots[other].number) knows more of its past")
-            }
-            note("only \(slots[other].number) knows that \(node.replica) was used")
-            counts.namesReused += 1
-            crash(index, returns: true)
-            return wipe(index)
+            fail("node \(slots[index].number) takes writes, and \(slots[other].number) knows more of its past")
         }
     }
 

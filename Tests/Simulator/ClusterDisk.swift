@@ -18,8 +18,8 @@ public struct DiskFaults: OptionSet, Sendable {
     /// The positions of the backlog begin at the same place in every life.
     public static let reusesPositions = DiskFaults(rawValue: 2)
     public static let forgetsMembers = DiskFaults(rawValue: 8)
-    /// The next generation is not kept before it writes.
-    public static let forgetsGeneration = DiskFaults(rawValue: 16)
+    /// A new replica id is not kept before it writes.
+    public static let forgetsReplicaID = DiskFaults(rawValue: 16)
     /// Stamps are reserved by the wall clock, also where peers have driven a partition's clock past it.
     public static let leasesByWallClock = DiskFaults(rawValue: 32)
     /// The log before a snapshot's walk is dropped before the log has the walk's end.

@@ -119,6 +119,7 @@ final class ClusterNode {
     deinit { for link in links { Self.release(link) } }
 
     var network: PeerNetwork { stack.network }
+    var id: UInt8 { core.node.id }
     var replica: Replica { core.node.replica }
     /// The node has all data of its cluster.
     var isComplete: Bool { cluster.id != nil && !cluster.isLoading }

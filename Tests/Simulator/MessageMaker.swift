@@ -27,7 +27,7 @@ public struct MessageMaker {
     }
 
     mutating func replica() -> Replica {
-        Replica(node: nodes.lowerBound + UInt8(random.below(nodes.count)), generation: UInt8(random.below(4)))
+        Replica(rawValue: UInt16(nodes.lowerBound) + UInt16(random.below(nodes.count) + 256 * random.below(4)))
     }
 
     mutating func tick() -> UInt64 { number() % (latestTick + 1) }
@@ -166,7 +166,10 @@ public struct MessageMaker {
                 case .proof: .proof(proof)
                 case .welcome: .welcome(resume: flag() ? nil : request, holding: flag() ? nil : holding())
                 case .holding: .holding(number: request, holding())
-                case .statePhase: .statePhase(request: request, HoldingPhase.allCases[random.below(5)])
+                case .statePhase: .statePhase(request: request, HoldingPhase.allCases[random.below(5)], floor: stamp())
+                case .floors: .floors(floors())
+                case .spares: .spares(spareMessage())
+                case .firstMembers: .firstMembers(entries)
                 case .alive: .alive
                 case .refuse: .refuse(refusal)
                 case .frames: .frames(position: request, frames: view)
@@ -190,7 +193,9 @@ public struct MessageMaker {
                 case .keyStates: .keyStates(request: request, body: view)
                 case .probe: .probe(sequence: request, about: replica())
                 case .probeReply: .probeReply(sequence: request, report: report())
-                case .quorumQuestion: .quorumQuestion(round: request, partitions: versions().map(\.partition))
+                case .quorumQuestion:
+                    .quorumQuestion(
+                        round: request, partitions: PartitionSet(versions().map(\.partition)), awaitsDisk: flag())
                 case .quorumAnswer:
                     .quorumAnswer(
                         QuorumAnswer(
@@ -199,6 +204,22 @@ public struct MessageMaker {
                 }
             return try use(message)
         }
+    }
+
+    private mutating func floors() -> Floors {
+        var floors = Floors()
+        floors.complete = stamp()
+        for _ in 0..<random.below(4) { floors.raise(random.below(256), to: stamp()) }
+        return floors
+    }
+
+    private mutating func spareMessage() -> SpareMessage {
+        let ids = list { Replica.pool[$0.random.below(Replica.pool.count)] }
+        let choices: [SpareMessage] = [
+            .question(number: number(), wanted: ids), .answer(number: number(), giftMark: number(), owned: ids),
+            .request, .gift(ids),
+        ]
+        return choices[random.below(choices.count)]
     }
 
     private mutating func keyNames() -> ByteBuffer {

@@ -77,8 +77,8 @@ public struct Simulation {
         self.plan = plan
         random = SeededRandom(seed: seed)
         workload = Workload(random: SeededRandom(seed: random.next()), types: plan.types)
-        let members = (1...plan.members).map { Replica(node: UInt8($0), generation: 0) }
-        let shadow = Replica(node: 99, generation: 0)
+        let members = (1...plan.members).map { Replica(node: UInt8($0)) }
+        let shadow = Replica(node: 99)
         for member in members {
             nodes.append(SimNode(replica: member, counted: members, seed: random.next(), packing: nil))
         }

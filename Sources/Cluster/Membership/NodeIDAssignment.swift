@@ -16,7 +16,7 @@ public struct NodeIDAssignment: Sendable {
     public func holders(_ table: MemberTable) -> [NodeIDHolder] {
         let rows = table.present + table.currents.filter(\.status.isGone).reversed()
         let claims = rows.map {
-            NodeIDHolder($0.replica.node, name: $0.name, $0.status.isGone ? .former : .member($0.address))
+            NodeIDHolder($0.node, name: $0.name, $0.status.isGone ? .former : .member($0.address))
         }
         var seen: Set<UInt8> = []
         return (claims + promises).filter { seen.insert($0.nodeID).inserted }.sorted { $0.nodeID < $1.nodeID }

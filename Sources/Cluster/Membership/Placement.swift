@@ -51,14 +51,14 @@ public struct Placement: Equatable, Sendable {
         self.init(members: Self.members(of: table, region: region), replaced: replaced)
     }
 
-    /// The plan's input. While a node changes its generation it has two rows, of which the later statement counts.
+    /// The plan's input. While a node changes its replica id it has two rows, of which the later statement counts.
     public static func members(of table: MemberTable, region: String) -> [Member] {
         let rows = table.present.filter { $0.region == region }.sorted {
-            ($0.replica.node, $1.placementVersion, $1.replica) < ($1.replica.node, $0.placementVersion, $0.replica)
+            ($0.node, $1.placementVersion, $1.replica) < ($1.node, $0.placementVersion, $0.replica)
         }
         var members: [Member] = []
-        for row in rows where members.last?.node != row.replica.node {
-            members.append(Member(node: row.replica.node, options: row.placement))
+        for row in rows where members.last?.node != row.node {
+            members.append(Member(node: row.node, options: row.placement))
         }
         return members
     }

@@ -6,7 +6,6 @@ public struct ReplicationSettings: Sendable {
     public var nodeNumber: UInt8
     /// False without --node-id: the number is a placeholder until the cluster assigns one.
     public var isNodeNumberGiven = true
-    public var generation: UInt8
     public var name: String
     public var region: String
     public var cluster: String
@@ -32,11 +31,10 @@ public struct ReplicationSettings: Sendable {
     public var bounds = ReplicationBounds()
 
     public init(
-        nodeNumber: UInt8, generation: UInt8 = 0, name: String, region: String, cluster: String, incarnation: UInt128,
+        nodeNumber: UInt8, name: String, region: String, cluster: String, incarnation: UInt128,
         advertise: PeerAddress, seeds: [PeerAddress] = [], linkKey: [UInt8] = []
     ) {
         self.nodeNumber = nodeNumber
-        self.generation = generation
         self.name = name
         self.region = region
         self.cluster = cluster
@@ -46,7 +44,7 @@ public struct ReplicationSettings: Sendable {
         self.linkKey = linkKey
     }
 
-    public var replica: Replica { Replica(node: nodeNumber, generation: generation) }
+    public var replica: Replica { Replica(node: nodeNumber) }
 
     public var identity: PeerIdentity {
         PeerIdentity(
@@ -68,7 +66,7 @@ public struct ReplicationTiming: Equatable, Sendable {
     /// How long a peer's version vector may be ahead before this node requests the missing frames.
     public var gapMilliseconds: Int64 = 1000
     public var antiEntropyMilliseconds: Int64 = 30_000
-    /// How long a node asks peers for its own lost writes before it continues as its next generation.
+    /// How long a node asks peers for its own lost writes before it continues under another replica id.
     public var recoveryMilliseconds: Int64 = 5000
     /// How long a node admits requests under strict rates without hearing from a majority.
     public var quotaIsolationMilliseconds: Int64 = 600_000

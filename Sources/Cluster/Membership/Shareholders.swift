@@ -1,6 +1,6 @@
 /// Derives from the member table which nodes hold a share of every rate quota.
 ///
-/// A share belongs to a node id, whichever generation writes. A node counts from its first row until all its rows are retired.
+/// A share belongs to a node id, whichever replica writes. A node counts from its first row until all its rows are retired.
 import A2Base
 import A2CRDT
 import A2PeerWire
@@ -28,7 +28,7 @@ public struct Shareholder: Sendable {
         let present = rows.last { !$0.status.isGone && $0.incarnation == incarnation ?? $0.incarnation }
         let own = rows.filter { Incarnation.isOfOneDirectory($0.incarnation, present?.incarnation ?? $0.incarnation) }
         let open = rows.filter { $0.shares.retiredMilliseconds == 0 }
-        node = rows[0].replica.node
+        node = rows[0].node
         presence =
             present.map { .present($0.replica) }
             ?? (open.isEmpty ? .retired : .gone(isOff: open.allSatisfy(\.shares.isOff)))
@@ -53,8 +53,8 @@ public struct Shareholder: Sendable {
 extension MemberTable {
     /// Ascending by node id.
     public func shareholders(own: PeerIdentity) -> [Shareholder] {
-        Dictionary(grouping: entries, by: \.replica.node).sorted { $0.key < $1.key }.map {
-            Shareholder($0.value, incarnation: $0.key == own.replica.node ? own.incarnation : nil)
+        Dictionary(grouping: entries, by: \.node).sorted { $0.key < $1.key }.map {
+            Shareholder($0.value, incarnation: $0.key == own.node ? own.incarnation : nil)
         }
     }
 

@@ -109,7 +109,7 @@ public final class CatalogKeeper {
             }
             edits.append(
                 .setCatalogFields([
-                    (KeyspaceCatalog.Field.wish.name(of: id), [node.replica.node] + definition.encoded),
+                    (KeyspaceCatalog.Field.wish.name(of: id), [node.id] + definition.encoded),
                     (KeyspaceCatalog.Field.open.name(of: id), first.encoded),
                     (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), [1]),
                 ]))
@@ -191,7 +191,7 @@ public final class CatalogKeeper {
 
     /// Opens or deletes the keyspace's folder, but only once a crash cannot undo the catalog's decision.
     private func settle(_ entry: KeyspaceCatalog.Entry, _ progress: Progress, mayWrite: Bool, now: Int64) {
-        let own = node.replica.node
+        let own = node.id
         let isDurable = isDurable(progress, at: entry.isDropped ? .dropped : .open)
         let owesEdit =
             entry.isDropped ? !entry.fieldNames.isEmpty : entry.votes[own] != nil && !entry.heardBy.contains(own)
@@ -214,7 +214,7 @@ public final class CatalogKeeper {
     /// A creator that is down may have opened its wish, and decides when it returns. Once it has left the cluster, only
     /// a member can still know of an opening, so the wish is dropped when every member has said that it knows none.
     private func reviewOldWish(_ entry: KeyspaceCatalog.Entry, _ progress: Progress) {
-        let own = node.replica.node
+        let own = node.id
         let members = node.memberNodes
         guard members.contains(entry.creator) else {
             let isAgreed = entry.orphanedBy.isSuperset(of: members)
@@ -240,7 +240,7 @@ public final class CatalogKeeper {
         on entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
         now: Int64
     ) {
-        let own = node.replica.node
+        let own = node.id
         var vote: KeyspaceVote?
         switch entry.votes[own] {
         case nil: vote = examine(entry, progress, &executor, now: now)
@@ -265,7 +265,7 @@ public final class CatalogKeeper {
         // Read again, because this step may have pledged for another wish.
         let rivals = node.cluster.keyspaces.contents.catalog.entries.filter { $0.conflicts(with: entry) }
         if rivals.contains(where: { $0.isOpen || $0.id < entry.id }) { return .outranked }
-        if rivals.contains(where: { $0.votes[node.replica.node] != nil }) { return nil }
+        if rivals.contains(where: { $0.votes[node.id] != nil }) { return nil }
         let search = progress.search ?? PrefixSearch(definition)
         progress.search = search
         for _ in 0..<Slots.partitionCount where executor.stepWalk(search, bucketsMax: 64) {

@@ -54,7 +54,7 @@ struct KeyspaceCreator {
 
     /// Opens or drops a wish of this node, once its votes allow that.
     mutating func decide(_ entry: KeyspaceCatalog.Entry, ageMilliseconds: Int64) -> [Transaction] {
-        guard entry.creator == node.replica.node, let definition = entry.definition else { return [] }
+        guard entry.creator == node.id, let definition = entry.definition else { return [] }
         var needed = Set(node.memberNodes)
         var applicants = [Applicant]()
         var verdict: Verdict?
@@ -138,7 +138,7 @@ struct KeyspaceCreator {
             return attempts[definition.name] = nil
         }
         // Nodes with the same configuration take turns, so that their wishes rarely collide.
-        let rank = Int64(node.memberNodes.count { $0 < node.replica.node })
+        let rank = Int64(node.memberNodes.count { $0 < node.id })
         var attempt = attempts[definition.name] ?? (now + rank * 500, 1000)
         if now >= attempt.nextMilliseconds, !creations.contains(where: { $0.definition.name == definition.name }) {
             begin(definition, ticket: nil, now: now)
@@ -150,7 +150,7 @@ struct KeyspaceCreator {
     }
 
     private var unlinkedMember: UInt8? {
-        node.cluster.withLock { $0.peers.first { $0.isPresent && !$0.isLinked }?.replica.node }
+        node.cluster.withLock { $0.peers.first { $0.isPresent && !$0.isLinked }?.node }
     }
 
     /// Returns the reply once there is one.
@@ -193,7 +193,7 @@ struct KeyspaceCreator {
         wished.hashSeed = random.next()
         creation.wish = id
         edits.append(
-            .setCatalogFields([(KeyspaceCatalog.Field.wish.name(of: id), [node.replica.node] + wished.encoded)]))
+            .setCatalogFields([(KeyspaceCatalog.Field.wish.name(of: id), [node.id] + wished.encoded)]))
         return nil
     }
 

@@ -108,7 +108,7 @@ final class KeyspaceOwner {
         var proposal = Proposal(ballot: ballot, payload: payload, needsRound: needsRound, replies: replies)
         if !scope.publications.isEmpty {
             let bytes = HeldPublications.encoded(exchange(&scope.publications, with: []))
-            proposal.notices = [AddressedMessage(node: runner.node.replica.node, bytes: bytes)]
+            proposal.notices = [AddressedMessage(node: runner.node.id, bytes: bytes)]
         }
         proposal.notices += invalidations
         return proposal

@@ -40,7 +40,7 @@ public final class KeyspaceState {
         self.node = node
         partition.initialize(
             to: Partition(
-                index: 0, replica: Replica(node: 1, generation: 0), hashSeed: definition.hashSeed,
+                index: 0, replica: Replica(node: 1), hashSeed: definition.hashSeed,
                 pages: node?.memory.pages ?? .heap))
     }
 

@@ -41,7 +41,7 @@ public struct LogStateFlags: OptionSet, Sendable {
 
 /// A node-wide event.
 public enum LogEvent: Equatable, Sendable {
-    /// The node continues as another generation.
+    /// The node continues under another replica id.
     case goesOn(as: Replica)
     /// The partition leaves standalone mode: writes that only this node has are no longer stable.
     case startsCounting(partition: Int)

@@ -8,6 +8,7 @@ import A2PeerWire
 import Synchronization
 
 public final class Node: Sendable {
+    private let number: Atomic<UInt8>
     private let replicaNumber: Atomic<UInt16>
     /// The same on every node, because any node may write to any database.
     public let databaseCount: Int
@@ -33,10 +34,12 @@ public final class Node: Sendable {
     private let slowPath = Atomic<UInt8>(0)
 
     public init(
-        replica: Replica, commands: CommandTable, databaseCount: Int, partitions: PartitionArray, backlog: Backlog,
+        id: UInt8? = nil, replica: Replica, commands: CommandTable, databaseCount: Int, partitions: PartitionArray,
+        backlog: Backlog,
         statistics: [LoopStatistics], settings: Settings = Settings(), identity: NodeIdentity = NodeIdentity(),
         process: ProcessInterface = ProcessInterface()
     ) {
+        number = Atomic(id ?? replica.impliedNode)
         replicaNumber = Atomic(replica.rawValue)
         self.databaseCount = databaseCount
         self.partitions = partitions
@@ -46,7 +49,7 @@ public final class Node: Sendable {
         self.process = process
         memory = MemoryBudget(pages: partitions[0].pointee.pages)
         users = UserDirectory(commands)
-        quotas = QuotaCoordinator(node: replica.node)
+        quotas = QuotaCoordinator(node: id ?? replica.impliedNode)
         clientEvents = ClientEvents(loopCount: identity.loopCount)
         listeners = Listeners(partitions, clientEvents)
         configuration = NodeConfiguration(settings, databaseCount: databaseCount)
@@ -70,7 +73,13 @@ public final class Node: Sendable {
 
     /// The node ids of the members, with this node's, in ascending order.
     public var memberNodes: [UInt8] {
-        Set(cluster.withLock { $0.peers.filter(\.isPresent).map(\.replica.node) } + [replica.node]).sorted()
+        Set(cluster.withLock { $0.peers.filter(\.isPresent).map(\.node) } + [id]).sorted()
+    }
+
+    /// The node id changes only when the node founds or joins a cluster.
+    public var id: UInt8 {
+        get { number.load(ordering: .relaxed) }
+        set { number.store(newValue, ordering: .relaxed) }
     }
 
     /// The replica that this node writes as.

@@ -45,7 +45,7 @@ public final class StreamSettings: Sendable {
         -> Int
     {
         stream.orderedCount(of: entries, patienceMilliseconds: patienceMilliseconds.load(ordering: .relaxed)) {
-            cluster.mayStillWrite(node: $0)
+            cluster.mayStillWrite($0)
         }
     }
 }

@@ -1,17 +1,24 @@
-/// The origin of writes: node id (8 bits) and generation (2 bits).
+/// The id under which a node writes: ten bits, whose low byte is not zero.
 ///
-/// A node that may have lost its own writes continues as its next generation, so that it never reuses a stamp.
+///     1 to 255       the usual id of the node with that number
+///     257 to 767     the pool. A node that may have lost writes continues under one of these; see `SpareReplicas`
+///     769 to 1023    a second id for each node, which a restored backup takes
+///
+/// Only the member table says which node writes under an id.
 public struct Replica: Hashable, Comparable, Sendable {
-    /// generation × 256 + node id; node ids run from 1 to 255.
     public let rawValue: UInt16
 
     public static let countMax = 1024
+    public static let pool = (257..<768).compactMap { Replica(exactly: $0) }
 
+    /// The node's usual id.
     @inlinable
-    public init(node: UInt8, generation: UInt8) {
-        precondition(node > 0 && generation < 4, "node \(node), generation \(generation)")
-        rawValue = UInt16(generation) << 8 | UInt16(node)
+    public init(node: UInt8) {
+        precondition(node > 0, "node 0")
+        rawValue = UInt16(node)
     }
+
+    public init(restoredNode node: UInt8) { rawValue = 768 + Replica(node: node).rawValue }
 
     @inlinable
     public init(rawValue: UInt16) {
@@ -19,15 +26,25 @@ public struct Replica: Hashable, Comparable, Sendable {
         self.rawValue = rawValue
     }
 
-    @inlinable public var node: UInt8 { UInt8(truncatingIfNeeded: rawValue) }
-    @inlinable public var generation: UInt8 { UInt8(truncatingIfNeeded: rawValue >> 8) }
+    public init?(exactly number: some BinaryInteger) {
+        guard let rawValue = UInt16(exactly: number), rawValue < Self.countMax, rawValue & 255 != 0 else { return nil }
+        self.rawValue = rawValue
+    }
+
+    public var isPooled: Bool { (256..<768).contains(rawValue) }
+
+    /// The node that is meant where a file or a message names none. At format level 1 it never did.
+    @inlinable public var impliedNode: UInt8 { UInt8(truncatingIfNeeded: rawValue) }
 
     @inlinable
     public static func < (left: Replica, right: Replica) -> Bool { left.rawValue < right.rawValue }
 }
 
 extension Replica: CustomStringConvertible {
-    public var description: String { generation == 0 ? "\(node)" : "\(node).\(generation)" }
+    public var description: String { "\(rawValue)" }
+
+    /// For messages that are made without the member table.
+    public var label: String { isPooled ? "replica \(self)" : "node \(impliedNode)" }
 }
 
 /// A write's HLC timestamp and dot, which also gives the last-writer-wins order. Eight bytes: 42 bits of milliseconds

@@ -10,7 +10,7 @@ private func at(_ seconds: Int64, wall: Int64? = nil) -> Moment {
     Moment(unixMilliseconds: start + (wall ?? seconds) * 1000, monotonicMilliseconds: 5000 + seconds * 1000)
 }
 
-private func peer(_ number: UInt8) -> Replica { Replica(node: number, generation: 0) }
+private func peer(_ number: UInt8) -> Replica { Replica(node: number) }
 
 private func isRefused(_ verdict: ClockVerdict, _ words: String...) -> Bool {
     guard case .refuseWrites(let text) = verdict else { return false }

@@ -5,7 +5,7 @@ import Testing
 @testable import A2Membership
 @testable import A2PeerWire
 
-private func replica(_ node: Int) -> Replica { Replica(node: UInt8(node), generation: 0) }
+private func replica(_ node: Int) -> Replica { Replica(node: UInt8(node)) }
 
 private func at(_ milliseconds: Int64) -> Moment {
     Moment(unixMilliseconds: 0, monotonicMilliseconds: 1_000_000 + milliseconds)
@@ -208,7 +208,7 @@ private struct DetectorCluster {
         #expect(cluster.refutations >= 3)
         #expect(cluster.detectors.count { $0.incarnation == 2 } == cluster.refutations)
         for report in cluster.detectors[0].reports(at(cluster.now)) {
-            #expect(report.incarnation == cluster.detectors[Int(report.replica.node) - 1].incarnation)
+            #expect(report.incarnation == cluster.detectors[Int(report.replica.rawValue) - 1].incarnation)
         }
         // Nothing flaps afterwards.
         let before = cluster.changes.count

@@ -5,10 +5,10 @@ import Testing
 @testable import A2PeerWire
 
 private func identity(
-    _ node: UInt8, cluster: String = "c", incarnation: UInt128? = nil, generation: UInt8 = 0, port: Int? = nil
+    _ node: UInt8, cluster: String = "c", incarnation: UInt128? = nil, replica: UInt16? = nil, port: Int? = nil
 ) throws -> PeerIdentity {
     PeerIdentity(
-        cluster: cluster, replica: Replica(node: node, generation: generation),
+        cluster: cluster, replica: Replica(rawValue: replica ?? UInt16(node)),
         incarnation: incarnation ?? UInt128(node) * 1000, name: "n\(node)", region: "r",
         address: try PeerAddress(host: "host\(node)", port: port ?? 16379))
 }
@@ -270,11 +270,11 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
                 : run(&dialling, &accepting, diallerFacts: facts).refusal?.code
         }
         for dials in [true, false] {
-            // The same one again, also as its next generation: its old connection has died unnoticed.
+            // The same one again, also under a new replica id: its old connection has died unnoticed.
             #expect(ending(one, dials: dials) == nil)
-            #expect(ending(try identity(1, generation: 1), dials: dials) == nil)
+            #expect(ending(try identity(1, replica: 257), dials: dials) == nil)
             #expect(ending(try identity(1, incarnation: 5), dials: dials) == .duplicateNode)
-            #expect(ending(try identity(1, incarnation: 5, generation: 2), dials: dials) == .duplicateNode)
+            #expect(ending(try identity(1, incarnation: 5, replica: 513), dials: dials) == .duplicateNode)
             #expect(ending(try identity(1, port: 9), dials: dials) == .duplicateNode)
             #expect(ending(try identity(7, incarnation: one.incarnation), dials: dials) == .duplicateNode)
             #expect(ending(try identity(7), dials: dials) == nil)
@@ -300,8 +300,8 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         var other = dialler(two)
         var expelled = acceptor(one)
         #expect(run(&other, &expelled, diallerFacts: HandshakeFacts(table: table)).refusal?.code == .expelled)
-        // As another generation of itself it is not.
-        var next = dialler(try identity(1, generation: 2))
+        // Under another replica id it is not.
+        var next = dialler(try identity(1, replica: 513))
         var refusing = acceptor(two)
         #expect(run(&next, &refusing, acceptorFacts: HandshakeFacts(table: table)).refusal?.code == .expelled)
         // With another incarnation it is welcome.

@@ -5,7 +5,9 @@ import Testing
 
 @testable import A2PeerWire
 
-private func replica(_ node: UInt8, _ generation: UInt8 = 0) -> Replica { Replica(node: node, generation: generation) }
+private func replica(_ node: UInt8, _ highBits: UInt8 = 0) -> Replica {
+    Replica(rawValue: 256 * UInt16(highBits) + UInt16(node))
+}
 
 private func identity(_ node: UInt8, incarnation: UInt128 = 1, host: String = "h", clientPort: UInt16 = 0) throws
     -> PeerIdentity

@@ -152,7 +152,7 @@ extension MessageMaker {
         let address = try PeerAddress(host: String(repeating: "h", count: PeerAddress.hostBytesMax), port: 1)
         let entries = (0...MemberTable.rowsPerMessageMax).map { number in
             MemberEntry(
-                replica: Replica(node: 7, generation: 0), incarnation: UInt128(number), name: text, region: text,
+                replica: Replica(node: 7), incarnation: UInt128(number), name: text, region: text,
                 address: address, epoch: .max)
         }
         func decoded(_ entries: [MemberEntry]) -> Decoded {
@@ -235,8 +235,8 @@ extension MessageMaker {
     @Test("Vectors read back only in their one order, partitions only where there are some")
     func canonical() {
         let stamps = [
-            Stamp(tick: 9, replica: Replica(node: 1, generation: 0)),
-            Stamp(tick: 5, replica: Replica(node: 2, generation: 0)),
+            Stamp(tick: 9, replica: Replica(node: 1)),
+            Stamp(tick: 5, replica: Replica(node: 2)),
         ]
         func message(_ stamps: [Stamp], partition: UInt64 = 7) -> [UInt8] {
             var buffer = ByteBuffer()

@@ -100,12 +100,12 @@ struct PlacementTests {
     }
 
     @Test func aRowKeepsItsOptions() throws {
-        func identity(generation: UInt8, incarnation: UInt128, name: String = "n") throws -> PeerIdentity {
+        func identity(replica: UInt16, incarnation: UInt128, name: String = "n") throws -> PeerIdentity {
             PeerIdentity(
-                cluster: "a2", replica: Replica(node: 1, generation: generation), incarnation: incarnation, name: name,
+                cluster: "a2", replica: Replica(rawValue: replica), incarnation: incarnation, name: name,
                 region: "eu", address: try PeerAddress("127.0.0.1:1"))
         }
-        let first = try identity(generation: 0, incarnation: 5)
+        let first = try identity(replica: 1, incarnation: 5)
         var table = MemberTable()
         table.admit(first)
         var peer = table
@@ -114,11 +114,11 @@ struct PlacementTests {
         table.state(PlacementOptions(copies: 9), of: first.replica, incarnation: 5)
         table.state(options, of: first.replica, incarnation: 5)
         // A concurrent change of the row's other details.
-        peer.admit(try identity(generation: 0, incarnation: 5, name: "renamed"))
+        peer.admit(try identity(replica: 1, incarnation: 5, name: "renamed"))
         peer.merge(table.entries)
         table.merge(peer.entries)
         #expect(table == peer && table.isSpread && table.present.map(\.name) == ["renamed"])
-        table.admit(try identity(generation: 1, incarnation: 6))
+        table.admit(try identity(replica: 257, incarnation: 6))
         #expect(Placement.members(of: table, region: "eu") == [.init(node: 1, options: options)])
         #expect(Placement.members(of: table, region: "us").isEmpty)
     }

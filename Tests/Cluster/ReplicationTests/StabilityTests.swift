@@ -4,9 +4,9 @@ import A2Replication
 import Testing
 
 @Suite struct StabilityTests {
-    private let one = Replica(node: 1, generation: 0)
-    private let two = Replica(node: 2, generation: 0)
-    private let three = Replica(node: 3, generation: 0)
+    private let one = Replica(node: 1)
+    private let two = Replica(node: 2)
+    private let three = Replica(node: 3)
 
     private func fences(_ ticks: [(Replica, UInt64)]) -> VersionVector {
         VersionVector(ticks.map { Stamp(tick: $0.1, replica: $0.0) })

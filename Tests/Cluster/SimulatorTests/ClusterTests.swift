@@ -33,7 +33,7 @@ import Testing
             counts += cluster.counts
             runs += 1
         }
-        print("\(profile): \(runs) clusters, \(counts.namesReused) names used again")
+        print("\(profile): \(runs) clusters")
         if getenv("A2_SIM_COUNTS") != nil { print(profile, counts) }
         if profile == .absences, wanted > 2 { #expect(counts.sweptKeys > 0) }
         if needsName { #expect(counts.namesFreed > 0 && counts.namesTaken > 0) }

@@ -42,11 +42,11 @@ import A2Replication
             if hasRule { #expect(scenario.rest() == []) }
         }
 
-        @Test("The next generation is kept before it writes", arguments: [true, false])
-        func generation(hasRule: Bool) {
+        @Test("A new replica id is kept before it writes", arguments: [true, false])
+        func newReplica(hasRule: Bool) {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
                 $0.durablePercent = 100
-                if !hasRule { $0.faultsOfDisk = .forgetsGeneration }
+                if !hasRule { $0.faultsOfDisk = .forgetsReplicaID }
             }
             scenario.pass(1500)
             scenario.runUntilTaken(0, "SET counted 1")
@@ -55,7 +55,7 @@ import A2Replication
             scenario.cluster.slots[0].disk?.isWhole = false
             scenario.cluster.start(0, seeds: [1, 2])
             scenario.runUntilTaken(0, "SET counted 2")
-            #expect(scenario.node(0).core.node.replica.generation == 1)
+            #expect(scenario.node(0).core.node.replica.isPooled)
             scenario.pass(6000)
             scenario.crash(0)
             scenario.join(0, 2)

@@ -49,7 +49,7 @@ import Testing
             #expect(isLoading(scenario, index))
         }
         #expect(scenario.rest() == [] && scenario.cluster.knownClusters.count == 1)
-        #expect((0..<3).map { scenario.node($0).replica.node }.sorted() == [1, 2, 3])
+        #expect((0..<3).map { scenario.node($0).id }.sorted() == [1, 2, 3])
     }
 
     @Test("A node whose only peer is itself founds at once") func ownAddress() {
@@ -177,7 +177,7 @@ import Testing
         let scenario = world(disks: true) { $0.assignsNodeIDs = true }
         startAll(scenario)
         scenario.runUntilTaken(2, "SET {a}k v")
-        let id = scenario.node(2).replica.node
+        let id = scenario.node(2).id
         scenario.node(2).stack.request(.leave, scenario.cluster.moment(2))
         scenario.pass(12_000)
         scenario.cluster.end(2, scenario.node(2), isSilent: false, isClean: true)
@@ -185,7 +185,7 @@ import Testing
         scenario.pass(12_000)
         scenario.cluster.start(2, seeds: Self.mesh[2])
         scenario.runUntilTaken(2, "INCR {a}started")
-        #expect(scenario.rest() == [] && scenario.node(2).replica.node == id)
+        #expect(scenario.rest() == [] && scenario.node(2).id == id)
         #expect(scenario.shown("{a}k") == ["nothing"] && scenario.shown("{a}started") == ["'4'"])
     }
 
@@ -207,15 +207,15 @@ import Testing
     func silentMember() {
         let scenario = world { $0.assignsNodeIDs = true }
         startAll(scenario)
-        let id = scenario.node(1).replica.node
+        let id = scenario.node(1).id
         for index in [1, 3] { scenario.part(index, 2) }
         scenario.crash(1)
         for index in [1, 3] { scenario.cluster.start(index, seeds: [0]) }
         scenario.runUntilTaken(1, "INCR {a}started")
         scenario.pass(12_000)
-        #expect(scenario.node(1).replica.node == id && isLoading(scenario, 3))
+        #expect(scenario.node(1).id == id && isLoading(scenario, 3))
         #expect(scenario.node(3).lines.contains { $0.text.contains("(node3)") && $0.text.contains("--node-id") })
-        #expect(scenario.rest() == [] && scenario.node(3).replica.node == 4)
+        #expect(scenario.rest() == [] && scenario.node(3).id == 4)
     }
 
     @Test("The members refuse a node that an expelled node has let in, and it stops taking writes")

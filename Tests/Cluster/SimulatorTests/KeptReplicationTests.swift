@@ -8,17 +8,17 @@ import Testing
 @Suite struct KeptReplicationTests {
     private static let members = [
         MemberEntry(
-            replica: Replica(node: 3, generation: 1), incarnation: 77, name: "three", region: "eu",
+            replica: Replica(rawValue: 259), incarnation: 77, name: "three", region: "eu",
             address: PeerAddress.unreachable, status: .member),
         MemberEntry(
-            replica: Replica(node: 3, generation: 2), incarnation: 77, name: "three", region: "eu",
+            replica: Replica(rawValue: 515), incarnation: 77, name: "three", region: "eu",
             address: PeerAddress.unreachable, status: .left, isClosed: true, isFree: true),
     ]
     private static let kept = KeptReplication(
         members: members,
         resumePoints: [
-            HandshakeFacts.ResumePoint(Replica(node: 4, generation: 0), incarnation: .max - 5, position: 1 << 60),
-            HandshakeFacts.ResumePoint(Replica(node: 255, generation: 3), incarnation: 1, position: 0),
+            HandshakeFacts.ResumePoint(Replica(node: 4), incarnation: .max - 5, position: 1 << 60),
+            HandshakeFacts.ResumePoint(Replica(rawValue: 1023), incarnation: 1, position: 0),
         ], places: [LogPlace(backlog: 8, log: 0), LogPlace(backlog: 1 << 50, log: 1 << 40)], isUnsure: true,
         cluster: KeptCluster(
             id: ClusterID(rawValue: 5), isLoading: true, promises: [.init(9, name: "nine", .promised)]),
@@ -31,7 +31,7 @@ import Testing
         #expect(KeptReplication([]) == KeptReplication())
         let many = (1...250).map { number in
             MemberEntry(
-                replica: Replica(node: UInt8(number), generation: 0), incarnation: 7, name: "", region: "",
+                replica: Replica(node: UInt8(number)), incarnation: 7, name: "", region: "",
                 address: PeerAddress.unreachable)
         }
         #expect(KeptReplication(KeptReplication(members: many).encoded)?.members == many)

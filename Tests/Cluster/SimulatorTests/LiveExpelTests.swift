@@ -59,7 +59,7 @@ import Testing
         scenario.cluster.delays[3][2] = 200
         scenario.cluster.delays[2][3] = 200
         scenario.join(2, 3)
-        for key in 0..<200 where scenario.node(3).network.members.present.contains(where: { $0.replica.node == 1 }) {
+        for key in 0..<200 where scenario.node(3).network.members.present.contains(where: { $0.node == 1 }) {
             scenario.run(0, "SET key:\(key) v", later: 50)
         }
         scenario.crash(0)

@@ -90,7 +90,7 @@ private final class LargeCluster {
         return nodes.allSatisfy { node in
             guard let plan = node.core.node.cluster.plans.current, plan.members.count == count else { return false }
             let own = node.core.node.cluster.holdings.view.own
-            let planned = plan.partitions(of: node.replica.node)
+            let planned = plan.partitions(of: node.id)
             return own.held == PartitionSet(planned) && own.confirmed == own.held
         }
     }

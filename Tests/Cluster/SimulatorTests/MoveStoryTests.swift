@@ -51,7 +51,7 @@
             for index in [1, 0, 2, 3] {
                 // Node 4 sends its writes before they are durable.
                 cluster.slots[index].disk = ClusterDisk(
-                    replica: Replica(node: UInt8(index + 1), generation: 0), sync: index == 3 ? .often : .always)
+                    replica: Replica(node: UInt8(index + 1)), sync: index == 3 ? .often : .always)
                 follow(index)
                 cluster.start(index, seeds: index == 1 ? [] : [1])
             }

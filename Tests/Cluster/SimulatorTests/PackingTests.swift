@@ -20,7 +20,7 @@ private struct Trio {
     var replies: [String] = []
 
     init(seed: UInt64, _ packing: Packing) {
-        let members = [1, 2, 3].map { Replica(node: $0, generation: 0) }
+        let members = [1, 2, 3].map { Replica(node: $0) }
         nodes = members.map { SimNode(replica: $0, counted: members, seed: seed, packing: packing) }
         random = SeededRandom(seed: seed)
     }

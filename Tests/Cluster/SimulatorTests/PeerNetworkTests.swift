@@ -45,7 +45,7 @@ private final class Echo: PeerProtocol {
 @Suite struct PeerNetworkTests {
     private let now = Moment(unixMilliseconds: 1_750_000_000_000, monotonicMilliseconds: 1000)
     private let cores = (1...2).map { (number: UInt8) in
-        let replica = Replica(node: number, generation: 0)
+        let replica = Replica(node: number)
         return SimNode(replica: replica, counted: [replica], seed: 7, backlogBytes: 1 << 16)
     }
 

@@ -10,7 +10,7 @@ import Testing
 @Suite struct PeerReportTests {
     private func peer(_ scenario: Scenario, _ index: Int, of observer: Int) throws -> ClusterReport.Peer {
         let peers = scenario.report(observer).peers
-        return try #require(peers.first { Int($0.replica.node) == index + 1 })
+        return try #require(peers.first { Int($0.node) == index + 1 })
     }
 
     @Test("Of a node that is gone no lag is known, but since when it is silent, and why there is no link")

@@ -209,7 +209,7 @@
         @Test("Holders that a reader does not know yet do not acknowledge a write", arguments: [true, false])
         func unconfirmedHolders(hasRule: Bool) throws {
             let key = Self.key
-            let scenario = Scenario.linked(4, copies: 2, without: hasRule ? [] : .countsUnconfirmedCopies) {
+            let scenario = Scenario.linked(4, copies: 2, without: hasRule ? [] : .votesWithoutReading) {
                 $0.plan(key, on: [1, 2], followedBy: 0..<4)
             }
             func phases() -> [HoldingPhase] { (0..<4).map { scenario.phase($0, key) } }

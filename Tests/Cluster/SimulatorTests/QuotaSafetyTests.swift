@@ -201,7 +201,7 @@ import Testing
                 prepare: { cluster in
                     cluster.slots[0].clock.drift = 500
                     cluster.delays = cluster.delays.map { $0.map { _ in 5 } }
-                    cluster.slots[1].disk = ClusterDisk(replica: Replica(node: 2, generation: 0), sync: .never)
+                    cluster.slots[1].disk = ClusterDisk(replica: Replica(node: 2), sync: .never)
                 })
             let quota = world.make(rule.quota)
             world.set(quota, on: 1)

@@ -21,7 +21,7 @@ import Testing
         table.admit(desk.node.settings.identity)
         table.admit(
             PeerIdentity(
-                cluster: "c", replica: Replica(node: 3, generation: 0), incarnation: 33, name: "three", region: "",
+                cluster: "c", replica: Replica(node: 3), incarnation: 33, name: "three", region: "",
                 address: try PeerAddress("three:1")))
         return RecoveredState(members: table.entries)
     }
@@ -56,7 +56,7 @@ import Testing
     @Test("A restarted node accepts writes at once if all its known peers have departed")
     func allGone() throws {
         var table = MemberTable()
-        let other = Replica(node: 3, generation: 0)
+        let other = Replica(node: 3)
         table.admit(try Desk().node.settings.identity)
         table.admit(
             PeerIdentity(
@@ -80,7 +80,7 @@ import Testing
         #expect(desk.node.core.node.writeGate != nil)
         desk.pass(desk.node.settings.timing.recoveryMilliseconds)
         desk.turn()
-        #expect(desk.node.replica == Replica(node: 1, generation: 1))
+        #expect(desk.node.replica == Replica(rawValue: 257))
         #expect(desk.node.core.node.writeGate == nil)
     }
 
@@ -93,13 +93,13 @@ import Testing
         #expect(alone.node.core.node.writeGate != nil)
         for target in alone.dials { alone.network.dialFailed(target: target, reason: "refused", alone.moment) }
         alone.turn()
-        #expect(alone.node.core.node.writeGate == nil && alone.node.replica == Replica(node: 1, generation: 0))
+        #expect(alone.node.core.node.writeGate == nil && alone.node.replica == Replica(node: 1))
 
         let slow = try Desk(recovered: past, gate: .recovering)
         slow.pass(400)
         #expect(slow.node.core.node.writeGate != nil)
         slow.pass(100)
-        #expect(slow.node.core.node.writeGate == nil && slow.node.replica == Replica(node: 1, generation: 0))
+        #expect(slow.node.core.node.writeGate == nil && slow.node.replica == Replica(node: 1))
     }
 
     @Test(
@@ -153,7 +153,7 @@ import Testing
         _ = try desk.takeDial()
         _ = try desk.linkTo()
         Self.tell(desk, link)
-        #expect(desk.node.replica == Replica(node: 1, generation: 0))
+        #expect(desk.node.replica == Replica(node: 1))
         let text = desk.node.core.node.writeGate?.text ?? ""
         #expect(text.hasPrefix("READONLY the data directory of this node is a copy"), "\(text)")
         #expect(text.hasSuffix("(A2.EXPEL): node 3 (three)") && desk.lines.contains { text.hasSuffix($0) }, "\(text)")
@@ -185,7 +185,7 @@ import Testing
         var table = MemberTable()
         for generation in UInt8(1)..<4 {
             var former = try Desk().node.settings.identity
-            former.replica = Replica(node: 1, generation: generation)
+            former.replica = Replica(rawValue: 256 * UInt16(generation) + UInt16(1))
             former.incarnation = 5
             table.admit(former)
             table.leave(former.replica)
@@ -200,7 +200,7 @@ import Testing
 
     @Test("Where all names are used up, one that is free again is taken, but not before a peer has sent all it has")
     func reusedName() throws {
-        let free = Replica(node: 1, generation: 2)
+        let free = Replica(rawValue: 513)
         for (closing, isReached) in [(nil, true), (free, false), (free, true)] {
             let desk = try Desk(recovered: try Self.usedUp(closing: closing))
             let links = isReached ? [try desk.linkFrom(), try desk.linkTo()] : []
@@ -226,7 +226,7 @@ import Testing
         var past = try Self.past(of: Desk())
         var table = MemberTable()
         table.merge(past.members)
-        let gone = Replica(node: 3, generation: 0)
+        let gone = Replica(node: 3)
         table.leave(gone)
         past.members = table.entries
         let desk = try Desk(recovered: past)
@@ -289,7 +289,7 @@ import Testing
         #expect(desk.names.isEmpty)
 
         // Node 3 is gone meanwhile, and node 2 answers.
-        past.members.removeAll { $0.replica.node == 3 }
+        past.members.removeAll { $0.node == 3 }
         let sure = try Desk(recovered: past)
         _ = try sure.becomeWritable()
         #expect(sure.node.core.node.writeGate == nil)

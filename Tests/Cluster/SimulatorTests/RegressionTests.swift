@@ -142,8 +142,8 @@ import A2NodeState
             #expect((scenario.node(0).core.partition(Slots.partition("{a}")).pointee.count(database: 0) == 0) == hasFix)
         }
 
-        @Test("A replayed DEL holds although its generation began during the snapshot", arguments: [true, false])
-        func generationDuringSnapshot(hasFix: Bool) throws {
+        @Test("A replayed DEL holds although its replica id began during the snapshot", arguments: [true, false])
+        func newReplicaDuringSnapshot(hasFix: Bool) throws {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) { plan in
                 // No snapshot but the one below.
                 plan.walkMilliseconds = 1 << 40
@@ -158,7 +158,7 @@ import A2NodeState
             cluster.start(0, seeds: [1, 2])
             cluster.beginWalk(0, scenario.node(0))
             scenario.runUntilTaken(0, "SET {a}first v")
-            try #require(scenario.node(0).replica.generation == 1)
+            try #require(scenario.node(0).replica.isPooled)
             scenario.runUntilTaken(1, "SET {a}k v")
             scenario.pass(8000)
             // This frame names the write of node 1 as a dependency, and the DEL does not repeat it.
@@ -203,7 +203,7 @@ import A2NodeState
 
         private func third() throws -> PeerIdentity {
             PeerIdentity(
-                cluster: "c", replica: Replica(node: 3, generation: 0), incarnation: 0x3333 << 100, name: "three",
+                cluster: "c", replica: Replica(node: 3), incarnation: 0x3333 << 100, name: "three",
                 region: "", address: try PeerAddress("three:1"))
         }
 

@@ -10,7 +10,7 @@ import Testing
 @Suite struct RemovalTests {
     private static func identity(_ number: UInt8) throws -> PeerIdentity {
         PeerIdentity(
-            cluster: "c", replica: Replica(node: number, generation: 0), incarnation: UInt128(number) * 11, name: "",
+            cluster: "c", replica: Replica(node: number), incarnation: UInt128(number) * 11, name: "",
             region: "", address: try PeerAddress("host\(number):1"))
     }
 

@@ -27,7 +27,7 @@ import Testing
 
         init(seed: UInt64) {
             node = SimNode(
-                replica: Replica(node: 3, generation: 0), counted: [Replica(node: 3, generation: 0)], seed: seed,
+                replica: Replica(node: 3), counted: [Replica(node: 3)], seed: seed,
                 keepsLog: true)
             log = SimLog()
             workload = Workload(random: SeededRandom(seed: seed))
@@ -79,7 +79,7 @@ import Testing
 
     private func fresh(seed: UInt64) -> SimNode {
         SimNode(
-            replica: Replica(node: 3, generation: 0), counted: [Replica(node: 3, generation: 0)], seed: seed,
+            replica: Replica(node: 3), counted: [Replica(node: 3)], seed: seed,
             keepsLog: true)
     }
 
@@ -247,7 +247,7 @@ import Testing
     @Test("A transaction too large for an entry of the backlog is whole in the log or not there", arguments: [0, 1, 2])
     func largeTransaction(largeValues: Int) throws {
         let node = SimNode(
-            replica: Replica(node: 3, generation: 0), counted: [Replica(node: 3, generation: 0)], seed: 1,
+            replica: Replica(node: 3), counted: [Replica(node: 3)], seed: 1,
             backlogBytes: 1 << 16, keepsLog: true)
         node.setClock(1_750_000_000_000)
         func run(_ arguments: String...) { _ = node.run(arguments.map { Array($0.utf8) }) }
@@ -281,8 +281,8 @@ import Testing
 
 /// The state that must not change during a walk, on a node that has a peer.
 @Suite struct WalkTests {
-    private let one = Replica(node: 1, generation: 0)
-    private let two = Replica(node: 2, generation: 0)
+    private let one = Replica(node: 1)
+    private let two = Replica(node: 2)
     private let key = Array("n".utf8)
     private let now: Int64 = 1_750_000_000_000
 

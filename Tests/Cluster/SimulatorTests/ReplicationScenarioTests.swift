@@ -187,11 +187,11 @@ import Testing
         }
         #expect(scenario.rest() == [])
         #expect(scenario.shown("{a}x") == ["'11'"])
-        #expect(scenario.node(1).replica.generation == 0)
+        #expect(scenario.node(1).replica.isPooled == false)
     }
 
-    @Test("A node that comes back while a peer is away continues as its next generation")
-    func generation() {
+    @Test("A node that comes back while a peer is away continues under a spare replica id")
+    func spareReplica() {
         let scenario = Scenario.mesh(3)
         for round in 0..<6 { scenario.run(round % 3, "INCR {a}x") }
         scenario.pass(500)
@@ -200,7 +200,7 @@ import Testing
         scenario.pass(2500)
         scenario.cluster.start(1, seeds: [0, 2])
         scenario.pass(4000)
-        #expect(scenario.node(1).replica.generation == 1)
+        #expect(scenario.node(1).replica.isPooled)
         scenario.run(1, "INCR {a}x")
         scenario.join(1, 2)
         #expect(scenario.rest() == [])
@@ -277,7 +277,7 @@ import Testing
             if step == 100 { scenario.node(2).stack.request(.leave, scenario.cluster.moment(2)) }
             scenario.run(step % 2, "INCR {a}x", later: 10)
         }
-        #expect(scenario.report(0).peers.filter(\.isPresent).map(\.replica.node) == [2])
+        #expect(scenario.report(0).peers.filter(\.isPresent).map(\.node) == [2])
         scenario.node(2).isOutside = true
         scenario.cluster.stop(2, returns: false)
         #expect(scenario.rest() == [])
@@ -315,6 +315,6 @@ import Testing
         scenario.cluster.stop(2, returns: false)
         #expect(scenario.rest() == [])
         #expect(scenario.shown("{a}x") == ["'6'"])
-        #expect(scenario.report(0).counted == [Replica(node: 1, generation: 0), Replica(node: 2, generation: 0)])
+        #expect(scenario.report(0).counted == [Replica(node: 1), Replica(node: 2)])
     }
 }

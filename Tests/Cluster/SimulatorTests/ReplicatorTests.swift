@@ -46,7 +46,7 @@ final class Desk {
             nodeNumber: 1, name: "one", region: "", cluster: "c", incarnation: 11,
             advertise: try PeerAddress("one:1"), seeds: seeds ?? [seed])
         peer = PeerIdentity(
-            cluster: "c", replica: Replica(node: 2, generation: 0), incarnation: 22, name: "two", region: "",
+            cluster: "c", replica: Replica(node: 2), incarnation: 22, name: "two", region: "",
             address: seed)
         var past = recovered ?? RecoveredState()
         past.cluster.id = Self.clusterID

@@ -111,7 +111,7 @@ import Testing
                 fflush(nil)
             }
         }
-        print("\(clusters) clusters were judged, \(counts.namesReused) nodes were restarted for a name used before")
+        print("\(clusters) clusters were judged")
         if getenv("A2_SIM_COUNTS") != nil { print(counts) }
     }
 }

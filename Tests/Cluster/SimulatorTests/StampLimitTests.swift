@@ -15,15 +15,15 @@ import Testing
 @testable import A2Simulator
 
 @Suite struct StampLimitTests {
-    private static let peer = Replica(node: 2, generation: 0)
+    private static let peer = Replica(node: 2)
 
     /// In 2060.
-    private static func far(_ node: UInt8, generation: UInt8 = 0) -> Stamp {
+    private static func far(_ node: UInt8) -> Stamp {
         let milliseconds = UInt64(2_839_800_000_000 - Stamp.epochMilliseconds)
-        return Stamp(tick: milliseconds << Stamp.counterBits, replica: Replica(node: node, generation: generation))
+        return Stamp(tick: milliseconds << Stamp.counterBits, replica: Replica(node: node))
     }
 
-    private static let fences = [1, 2, 3].map { AppliedFence(Replica(node: $0, generation: 0), tick: far($0).tick) }
+    private static let fences = [1, 2, 3].map { AppliedFence(Replica(node: $0), tick: far($0).tick) }
 
     /// No clock has moved, no fence, and nothing of the kind is announced.
     private func check(_ desk: Desk, _ to: Int, _ location: SourceLocation = #_sourceLocation) throws {
@@ -61,11 +61,11 @@ import Testing
                     cut: Self.far(2).asCut, counted: [desk.node.replica, Self.peer]))
         case 2:
             // The fence that this node promised under its next name, which it may take up.
-            let fence = AppliedFence(Replica(node: 1, generation: 1), tick: Self.far(1).tick)
+            let fence = AppliedFence(Replica(rawValue: 257), tick: Self.far(1).tick)
             message = .heartbeat(Heartbeat(unixMilliseconds: desk.now, applied: [fence]))
         default:
             var gone = MemberEntry(desk.peer, status: .expelled)
-            gone.replica = Replica(node: 3, generation: 0)
+            gone.replica = Replica(node: 3)
             gone.cut = Self.far(3)
             message = .members([gone])
         }

@@ -94,7 +94,7 @@
 
         @Test("A pending clear goes when the last of its dependencies arrives, and not before")
         func purge() {
-            let replicas = (1...3).map { Replica(node: $0, generation: 0) }
+            let replicas = (1...3).map { Replica(node: $0) }
             func stamp(_ tick: UInt64, _ replica: Int) -> Stamp { Stamp(tick: tick, replica: replicas[replica]) }
             func key(_ tick: UInt64) -> DatabaseKey { DatabaseKey(database: 0, key: Array("\(tick)".utf8)) }
             var clears = PendingClears()

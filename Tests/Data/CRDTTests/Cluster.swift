@@ -67,7 +67,7 @@ struct TestNode {
         let stamp = clock.next(unixMilliseconds: now, replica: replica)
         let context = FrameContext(
             stamp: stamp, dependencies: receiver.versions, prev: receiver.versions[replica], cut: stableCut)
-        if replica.node < 99 {
+        if replica.impliedNode < 99 {
             fences.advance(
                 to: Stamp(tick: UInt64(now - Stamp.epochMilliseconds) << Stamp.counterBits, replica: replica))
         }
@@ -244,9 +244,9 @@ struct Cluster {
     var now: Int64 = 1_750_000_000_000
 
     init(_ count: Int, faults: ClusterFaults = ClusterFaults()) {
-        let members = (1...count).map { Replica(node: UInt8($0), generation: 0) }
+        let members = (1...count).map { Replica(node: UInt8($0)) }
         nodes = members.map { TestNode(replica: $0, members: members) }
-        var observer = TestNode(replica: Replica(node: 99, generation: 0), members: members)
+        var observer = TestNode(replica: Replica(node: 99), members: members)
         observer.isObserver = true
         nodes.append(observer)
         frames = Array(repeating: [], count: count)

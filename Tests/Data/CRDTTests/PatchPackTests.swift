@@ -5,7 +5,7 @@ import Testing
 @testable import A2CRDT
 
 @Suite struct PatchPackTests {
-    private static let author = Replica(node: 1, generation: 0)
+    private static let author = Replica(node: 1)
 
     private func state(_ operations: [PatchOperation], packed: Bool) -> KeyState {
         var state = KeyState()
@@ -70,7 +70,7 @@ import Testing
     @Test("A state is refused if a packed range is reversed, foreign, or holds another patch")
     func refusedStates() {
         let firsts = [
-            Stamp(tick: 9, replica: Self.author), Stamp(tick: 1, replica: Replica(node: 2, generation: 0)),
+            Stamp(tick: 9, replica: Self.author), Stamp(tick: 1, replica: Replica(node: 2)),
             Stamp(tick: 1, replica: Self.author),
         ]
         for first in firsts {

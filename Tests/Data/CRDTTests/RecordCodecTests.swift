@@ -19,7 +19,7 @@ private func decoded(_ bytes: [UInt8]) -> (record: Record?, offset: Int) {
 }
 
 private func tick(_ tick: Int, node: UInt8 = 1) -> Stamp {
-    Stamp(tick: UInt64(tick), replica: Replica(node: node, generation: 0))
+    Stamp(tick: UInt64(tick), replica: Replica(node: node))
 }
 
 private struct Generator {
@@ -260,12 +260,12 @@ private struct Generator {
     func continuedRun() {
         var state = KeyState()
         let first = Delta.Author(
-            stamp: Stamp(tick: 5000, replica: Replica(node: 1, generation: 0)), nowMilliseconds: 0, announcedCut: .zero)
+            stamp: Stamp(tick: 5000, replica: Replica(node: 1)), nowMilliseconds: 0, announcedCut: .zero)
         var delta = Delta()
         delta.compose(.increment(4), before: state, author: first)
         state = state.applying(delta, author: first)
         let second = Delta.Author(
-            stamp: Stamp(tick: 5001, replica: Replica(node: 1, generation: 0)), nowMilliseconds: 0, announcedCut: .zero)
+            stamp: Stamp(tick: 5001, replica: Replica(node: 1)), nowMilliseconds: 0, announcedCut: .zero)
         var next = Delta()
         next.compose(.increment(3), before: state, author: second)
         var buffer = ByteBuffer()

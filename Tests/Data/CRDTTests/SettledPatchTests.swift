@@ -8,7 +8,7 @@ import Testing
     private let key = testKey("k")
 
     private func stamp(_ tick: UInt64, node: UInt8) -> Stamp {
-        Stamp(tick: tick << Stamp.counterBits, replica: Replica(node: node, generation: 0))
+        Stamp(tick: tick << Stamp.counterBits, replica: Replica(node: node))
     }
 
     @Test("A patch in a frame finds a base that holds later patches already")

@@ -85,7 +85,7 @@ import Testing
         let value: [UInt8] = [1, 2, 3]
         let bytes = Entry.bytesNeeded(key: keyLength, value: value.count, deadline: deadline != nil)
         let entry = Entry(address: arena.allocate(bytes))
-        let stamp = Stamp(tick: 99, replica: Replica(node: 3, generation: 1))
+        let stamp = Stamp(tick: 99, replica: Replica(rawValue: 259))
         key.withView {
             entry.initialize(
                 kind: .bytes, key: $0, valueLength: value.count, deadline: deadline, stamp: stamp, access: 77)

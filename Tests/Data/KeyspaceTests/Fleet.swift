@@ -37,7 +37,7 @@ final class FleetNode {
         self.replica = replica
         self.members = members
         self.faults = faults
-        bench = PartitionBench(node: replica.node, seed: seed)
+        bench = PartitionBench(node: replica.impliedNode, seed: seed)
         bench.partition.pointee.startCounting()
         #if DEBUG
             bench.partition.pointee.leaveOut(faults)
@@ -49,7 +49,7 @@ final class FleetNode {
 
     /// All memory is gone.
     func forget(seed: UInt64) {
-        bench = PartitionBench(node: replica.node, seed: seed)
+        bench = PartitionBench(node: replica.impliedNode, seed: seed)
         bench.partition.pointee.startCounting()
         #if DEBUG
             bench.partition.pointee.leaveOut(faults)
@@ -219,8 +219,8 @@ struct Fleet {
     init(seed: UInt64, plan: FleetPlan = FleetPlan()) {
         self.plan = plan
         var random = SeededRandom(seed: seed)
-        let members = (1...plan.members).map { Replica(node: UInt8($0), generation: 0) }
-        for replica in members + [Replica(node: 99, generation: 0)] {
+        let members = (1...plan.members).map { Replica(node: UInt8($0)) }
+        for replica in members + [Replica(node: 99)] {
             nodes.append(FleetNode(replica: replica, members: members, seed: random.next(), faults: plan.faults))
             skew.append(Int64(random.below(11)) - 5)
         }

@@ -13,7 +13,7 @@ func state(of origin: FleetNode, for node: FleetNode) -> [UInt8] {
 }
 
 func pair(_ faults: Faults = []) -> [FleetNode] {
-    let members = [1, 2, 3].map { Replica(node: $0, generation: 0) }
+    let members = [1, 2, 3].map { Replica(node: $0) }
     return members.map { FleetNode(replica: $0, members: members, seed: UInt64($0.rawValue), faults: faults) }
 }
 

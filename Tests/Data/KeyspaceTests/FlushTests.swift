@@ -14,7 +14,7 @@ private final class FlushingReplica {
     init(node: UInt8, members: [UInt8] = [1, 2]) {
         partition = .allocate(capacity: 1)
         partition.initialize(
-            to: Partition(index: 0, replica: Replica(node: node, generation: 0), hashSeed: UInt64(node)))
+            to: Partition(index: 0, replica: Replica(node: node), hashSeed: UInt64(node)))
         if members.count > 1 { partition.pointee.startCounting() }
         context = .allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))

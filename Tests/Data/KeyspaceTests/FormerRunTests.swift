@@ -21,8 +21,8 @@ import Testing
         #expect(peer.receive(write.frame, write.records) == .applied)
         let cut = Stamp(tick: write.frame.stamp.tick + 1, replica: write.frame.stamp.replica).asCut
         var fences = VersionVector()
-        fences.advance(to: Stamp(tick: cut.tick + 1, replica: Replica(node: 1, generation: 0)))
-        fences.advance(to: Stamp(tick: cut.tick + 1, replica: Replica(node: 2, generation: 0)))
+        fences.advance(to: Stamp(tick: cut.tick + 1, replica: Replica(node: 1)))
+        fences.advance(to: Stamp(tick: cut.tick + 1, replica: Replica(node: 2)))
         peer.partition.pointee.adopt(cut: cut, settleCut: cut, fences: fences)
         for _ in 0..<20 { peer.partition.pointee.settleWhatIsStable(&peer.context.pointee) }
         peer.with(Self.key) { #expect(!$0.state.cell.bases.isEmpty && !$0.state.cell.hasIncrements) }

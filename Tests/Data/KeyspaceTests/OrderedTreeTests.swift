@@ -101,7 +101,7 @@ extension [OrderedItem] {
                 // Two writers whose clocks differ; one frame names several elements.
                 let stamp = Stamp(
                     tick: UInt64(step / 5 + 1) << Stamp.counterBits,
-                    replica: Replica(node: UInt8(step % 2 + 1), generation: 0))
+                    replica: Replica(node: UInt8(step % 2 + 1)))
                 let place = seed % 2 == 0 ? random.below(names.count + 1) : names.count / 2
                 let left = place > 0 ? names[place - 1] : nil
                 let right = place < names.count ? names[place] : nil

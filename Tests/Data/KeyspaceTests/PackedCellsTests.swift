@@ -37,7 +37,7 @@ private struct Fuzzer: ~Copyable {
     let memory: BlockMemory
     /// In the order that the layout promises, if it promises one.
     var model: [ModelCell] = []
-    var clock = Stamp(tick: 1 << 48, replica: Replica(node: 1, generation: 0))
+    var clock = Stamp(tick: 1 << 48, replica: Replica(node: 1))
     /// Pushes and generated ids, instead of hostile names.
     var isOrderly = true
     var number: UInt64 = 0

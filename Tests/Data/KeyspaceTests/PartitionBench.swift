@@ -14,7 +14,7 @@ final class PartitionBench {
         partition = .allocate(capacity: 1)
         partition.initialize(
             to: Partition(
-                index: 0, replica: Replica(node: node, generation: 0), databases: databases, hashSeed: seed))
+                index: 0, replica: Replica(node: node), databases: databases, hashSeed: seed))
         context = .allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: seed)))
         context.pointee.nowMilliseconds = Self.start

@@ -79,7 +79,7 @@ private struct Cluster {
     }
 
     func adopt(_ tick: UInt64, settles: Bool) {
-        let cut = Stamp(tick: tick, replica: Replica(node: 1, generation: 0)).asCut
+        let cut = Stamp(tick: tick, replica: Replica(node: 1)).asCut
         let fences = VersionVector(members.map { Stamp(tick: tick + 1, replica: $0.partition.pointee.replica) })
         for member in members {
             member.partition.pointee.adopt(cut: cut, settleCut: cut, fences: fences)
@@ -167,7 +167,7 @@ extension Partition {
                 }
                 let tick = clusters[0].members.map { $0.partition.pointee.causal.clock.tick }.max() ?? 0
                 // No cut is ahead of any clock.
-                now = max(now, Stamp(tick: tick, replica: Replica(node: 1, generation: 0)).unixMilliseconds + 1)
+                now = max(now, Stamp(tick: tick, replica: Replica(node: 1)).unixMilliseconds + 1)
                 for cluster in clusters {
                     for member in cluster.members { member.partition.pointee.causal.raiseFence(tick: tick + 1) }
                     cluster.adopt(tick, settles: settles)

@@ -23,7 +23,7 @@ private func fullState(of node: FleetNode) -> (state: [UInt8], slices: [[UInt8]]
 
 @Suite struct StateDigestTests {
     private func filledNode() -> FleetNode {
-        let members = [1, 2, 3].map { Replica(node: $0, generation: 0) }
+        let members = [1, 2, 3].map { Replica(node: $0) }
         let node = FleetNode(replica: members[0], members: members, seed: 7, faults: [])
         var random = SeededRandom(seed: 77)
         for round in 0..<400 {

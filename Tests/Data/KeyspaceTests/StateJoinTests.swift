@@ -68,7 +68,7 @@ private let start = PartitionBench.start
     @Test("A write that a cut never covered does not settle until a later one does")
     func strangersUnderACut() {
         let nodes = pair()
-        let stranger = FleetNode(replica: Replica(node: 9, generation: 0), members: [], seed: 9)
+        let stranger = FleetNode(replica: Replica(node: 9), members: [], seed: 9)
         nodes[0].set("k", "one", 9)
         stranger.set("k", "two", 5)
         func cut(_ milliseconds: Int64) -> Stamp {
@@ -127,8 +127,8 @@ private let start = PartitionBench.start
     }
 
     #if DEBUG
-        @Test("The first frame of a next generation follows no stamp of the former", arguments: [true, false])
-        func nextGeneration(hasFix: Bool) {
+        @Test("The first frame of a new replica id follows no stamp of the former", arguments: [true, false])
+        func newReplica(hasFix: Bool) {
             let nodes = pair()
             nodes[0].set("k", "v", 1)
             _ = nodes[1].take(from: nodes[0])
@@ -136,7 +136,7 @@ private let start = PartitionBench.start
             _ = nodes[0].take(from: nodes[1])
             let partition = nodes[0].partition
             if !hasFix { partition.pointee.leaveOut(.inheritsFormerWrites) }
-            partition.pointee.causal.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
+            partition.pointee.causal.goOn(as: Replica(rawValue: 256 + UInt16(nodes[0].replica.impliedNode)))
             partition.pointee.causal.adoptOwnWrites()
             let previous = partition.pointee.latestOwnStamp
             #expect(previous.isZero == hasFix)
@@ -161,7 +161,7 @@ private let start = PartitionBench.start
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
         nodes[0].settle()
         nodes[1].partition.pointee.adopt(cut: cut, settleCut: .zero, fences: VersionVector())
-        nodes[0].partition.pointee.causal.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
+        nodes[0].partition.pointee.causal.goOn(as: Replica(rawValue: 256 + UInt16(nodes[0].replica.impliedNode)))
         nodes[0].increment("n", 1, 72)
         nodes[1].increment("n", 5, 71)
         _ = nodes[1].take(from: nodes[0])
@@ -186,7 +186,7 @@ private let start = PartitionBench.start
         let later = VersionVector([stamp(100, nodes[0].replica), stamp(100, nodes[2].replica)])
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: later)
         nodes[0].settle()
-        nodes[1].partition.pointee.causal.goOn(as: Replica(node: nodes[1].replica.node, generation: 1))
+        nodes[1].partition.pointee.causal.goOn(as: Replica(rawValue: 256 + UInt16(nodes[1].replica.impliedNode)))
         nodes[1].increment("new", 5, 171)
         _ = nodes[1].take(from: nodes[0])
         _ = nodes[0].take(from: nodes[1])
@@ -253,7 +253,7 @@ private let start = PartitionBench.start
         while !export.writeSlice(nodes[0].partition, bucketsMax: 1, into: &state) {}
         nodes[0].partition.pointee.causal.endWalk()
         let again = FleetNode(
-            replica: Replica(node: 9, generation: 0), members: [], seed: 9, faults: isFaulty ? .repeatsSettled : [])
+            replica: Replica(node: 9), members: [], seed: 9, faults: isFaulty ? .repeatsSettled : [])
         _ = again.join(state.array, fences: VersionVector())
         for frame in nodes[0].sent { #expect(again.receive(frame, start + 70) == .applied) }
         for frame in nodes[1].sent[2...] { #expect(again.receive(frame, start + 71) == .applied) }
@@ -295,7 +295,7 @@ private let start = PartitionBench.start
         #expect(nodes[0].shown("k") == "'10' until -")
         var source = nodes[0]
         for number in 0..<relays {
-            let relay = FleetNode(replica: Replica(node: UInt8(20 + number), generation: 0), members: [], seed: 7)
+            let relay = FleetNode(replica: Replica(node: UInt8(20 + number)), members: [], seed: 7)
             #expect(relay.take(from: source) == .joined(keysChanged: 2))
             source = relay
         }
@@ -308,7 +308,7 @@ private let start = PartitionBench.start
     @Test("A key that came back after losing more than its last goes whole to a peer that lacks that")
     func returnedAfterSeveral() {
         let nodes = pair()
-        let fourth = FleetNode(replica: Replica(node: 4, generation: 0), members: [], seed: 4)
+        let fourth = FleetNode(replica: Replica(node: 4), members: [], seed: 4)
         nodes[1].set("k", "a", 2)
         fourth.set("k", "b", 5)
         nodes[2].set("k", "c", 6)
@@ -349,7 +349,7 @@ private let start = PartitionBench.start
     @Test("A remove that found nothing goes to a peer that has what it removes", arguments: [false, true])
     func removedAhead(flushes: Bool) {
         let nodes = pair()
-        let others = [9, 20].map { FleetNode(replica: Replica(node: $0, generation: 0), members: [], seed: 3) }
+        let others = [9, 20].map { FleetNode(replica: Replica(node: $0), members: [], seed: 3) }
         others[0].append("k", "p", 3)
         nodes[2].append("k", "q", 5)
         #expect(nodes[1].receive(nodes[2].sent[0], start + 6) == .applied)
@@ -399,7 +399,7 @@ private let start = PartitionBench.start
             nodes[0].delete("k", 3)
             #expect(nodes[1].receive(nodes[0].sent[0], start + 4) == .applied)
             let fresh = FleetNode(
-                replica: Replica(node: 9, generation: 0), members: [], seed: 9,
+                replica: Replica(node: 9), members: [], seed: 9,
                 faults: isFaulty ? .joinForgetsPending : [])
             #expect(fresh.take(from: nodes[1]) == .joined(keysChanged: 0))
             #expect(fresh.receive(nodes[2].sent[0], start + 5) == .applied)
@@ -477,7 +477,7 @@ private let start = PartitionBench.start
                 damaged[1 + fleet.random.below(bytes.count - 1)] ^= 1 << UInt8(fleet.random.below(8))
             }
             if round % 7 == 0 { damaged.remove(at: 1 + fleet.random.below(bytes.count - 1)) }
-            let node = FleetNode(replica: Replica(node: 7, generation: 0), members: [], seed: 1)
+            let node = FleetNode(replica: Replica(node: 7), members: [], seed: 1)
             node.set("own", "x", 1)
             if node.join(damaged, fences: VersionVector()) == .malformed {
                 refused += 1
@@ -490,7 +490,7 @@ private let start = PartitionBench.start
     @Test("Requests read back as they were written; other bytes are none")
     func requests() {
         var random = SeededRandom(seed: 3)
-        let stamps = (1...4).map { Stamp(tick: random.next() >> 12, replica: Replica(node: $0, generation: 0)) }
+        let stamps = (1...4).map { Stamp(tick: random.next() >> 12, replica: Replica(node: $0)) }
         let request = StateRequest(versions: VersionVector(stamps), fences: VersionVector([stamps[2]]), isEmpty: true)
         var buffer = ByteBuffer()
         request.encode(to: &buffer)

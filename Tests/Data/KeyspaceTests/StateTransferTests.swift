@@ -75,7 +75,7 @@ import Testing
 
         @Test("The sender's removal of a write that has not arrived is remembered", arguments: [true, false])
         func earlyRemove(hasRule: Bool) {
-            let members = (1...4).map { Replica(node: $0, generation: 0) }
+            let members = (1...4).map { Replica(node: $0) }
             let nodes = members.map {
                 FleetNode(replica: $0, members: members, seed: 1, faults: hasRule ? [] : .joinForgetsPending)
             }

@@ -7,8 +7,8 @@ import A2PeerWire
 import A2Storage
 import Testing
 
-private let own = Replica(node: 3, generation: 1)
-private let other = Replica(node: 4, generation: 0)
+private let own = Replica(rawValue: 259)
+private let other = Replica(node: 4)
 
 private func frame(_ tick: UInt64, _ replica: Replica, records: Int = 20, isLarge: Bool = false) -> [UInt8] {
     var head = ByteBuffer()

@@ -6,7 +6,7 @@ import Foundation
 import Testing
 
 struct StorageTests {
-    static let owner = LogOwner(node: 3, generation: 1, incarnation: 0x0123_4567_89AB_CDEF_0011_2233_4455_6677)
+    static let owner = LogOwner(node: 3, replica: 259, incarnation: 0x0123_4567_89AB_CDEF_0011_2233_4455_6677)
 
     @Test("Written entries read back, over several segments") func logRoundTrip() throws {
         try inTemporaryDirectory { path in

@@ -33,7 +33,7 @@ struct Broken: Error, CustomStringConvertible {
 
 /// One life of a server, from its start to whatever ends it.
 struct StoredLife {
-    static let owner = LogOwner(node: 9, generation: 2, incarnation: 77)
+    static let owner = LogOwner(node: 9, replica: 521, incarnation: 77)
     static let path = "/data"
 
     let disk: SimDisk

@@ -11,7 +11,7 @@ import A2PeerWire
 struct ExtremePeer {
     private var random: SeededRandom
     private var clock = HybridClock()
-    private let replica = Replica(node: 2, generation: 0)
+    private let replica = Replica(node: 2)
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 

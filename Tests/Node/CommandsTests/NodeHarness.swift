@@ -46,7 +46,7 @@ final class NodeHarness {
         databaseCount: Int = 16, identity: NodeIdentity = NodeIdentity(), log: LogBuffer? = nil
     ) {
         memory = .allocate(byteCount: Self.stride * Slots.partitionCount, alignment: 64)
-        let replica = Replica(node: 1, generation: 0)
+        let replica = Replica(node: 1)
         for index in 0..<Slots.partitionCount {
             (memory + index * Self.stride).bindMemory(to: Partition.self, capacity: 1).initialize(
                 to: Partition(index: index, replica: replica, hashSeed: seed))

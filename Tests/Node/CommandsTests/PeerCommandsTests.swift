@@ -10,7 +10,7 @@ import Testing
 
 /// A cluster seen from node 1: one peer in good health, one that has gone silent, one that is no member any more.
 func clusterReport() -> ClusterReport {
-    var near = ClusterReport.Peer(replica: Replica(node: 2, generation: 1))
+    var near = ClusterReport.Peer(replica: Replica(rawValue: 258))
     near.name = "beta"
     near.region = "eu"
     near.address = "10.0.0.2:16379"
@@ -30,7 +30,7 @@ func clusterReport() -> ClusterReport {
     near.bytesReceived = 800
     near.keysRepaired = 9
     near.partitionsMissing = 10
-    var far = ClusterReport.Peer(replica: Replica(node: 3, generation: 0))
+    var far = ClusterReport.Peer(replica: Replica(node: 3))
     far.name = "gamma, the 3rd\r\n"
     far.address = "[2001:db8::3]:16380"
     far.membership = "member"
@@ -39,13 +39,13 @@ func clusterReport() -> ClusterReport {
     far.bytesSent = 11
     far.bytesReceived = 13
     far.silentMilliseconds = 90_000
-    var gone = ClusterReport.Peer(replica: Replica(node: 4, generation: 0))
+    var gone = ClusterReport.Peer(replica: Replica(node: 4))
     gone.membership = "expelled"
     gone.health = "dead"
     gone.address = "10.0.0.4:16379"
     var report = ClusterReport()
     report.peers = [near, far, gone]
-    report.counted = [Replica(node: 1, generation: 0), near.replica, far.replica]
+    report.counted = [Replica(node: 1), near.replica, far.replica]
     report.stableUnixMilliseconds = 1_799_999_999_000
     report.slowest = far.replica
     report.framesReceived = 21
@@ -84,7 +84,7 @@ struct PeerCommandsTests {
     func peers() {
         let harness = harness()
         let near =
-            "$2 id :2 $10 generation :1 $4 name $4 beta $6 region $2 eu $7 address $14 10.0.0.2:16379 "
+            "$2 id :2 $7 replica :258 $4 name $4 beta $6 region $2 eu $7 address $14 10.0.0.2:16379 "
             + "$14 client-address $13 10.0.0.2:6380 "
             + "$10 membership $6 member $6 health $5 alive $8 outgoing $2 up $8 incoming $2 up $6 reason $-1 $6 lag-ms :12 "
             + "$6 rtt-ms :3 $9 silent-ms :1040 $14 pending-frames :1 $13 pending-bytes :40 $11 frames-sent :5 "

@@ -108,14 +108,14 @@ import Testing
 
     @Test("The wish of a silent creator stays while that is a member, and is dropped afterwards") func orphan() {
         let member = Member()
-        var peer = ClusterReport.Peer(replica: Replica(node: 2, generation: 0))
+        var peer = ClusterReport.Peer(replica: Replica(node: 2))
         peer.membership = "member"
         member.harness.node.cluster.withLock { $0.peers = [peer] }
         member.hear(0x101, prefix: "s:")
         member.run(milliseconds: 21_000)
         #expect(member.harness("SET", "s:a", "v").hasPrefix("-TRYAGAIN"))
         // Node 3 may have heard that the keyspace was opened.
-        peer.replica = Replica(node: 3, generation: 0)
+        peer.replica = Replica(node: 3)
         member.harness.node.cluster.withLock { $0.peers = [peer] }
         member.run()
         #expect(member.harness("SET", "s:a", "v").hasPrefix("-TRYAGAIN"))
@@ -126,7 +126,7 @@ import Testing
 
     @Test("A wish is dropped when a member does not vote, and its keys are CRDT keys again") func silence() {
         let member = Member()
-        var peer = ClusterReport.Peer(replica: Replica(node: 2, generation: 0))
+        var peer = ClusterReport.Peer(replica: Replica(node: 2))
         peer.membership = "member"
         peer.outgoing = "up"
         peer.incoming = "up"

@@ -15,7 +15,7 @@ import Testing
 
     @Test("A node without a copy of the partition neither differs nor lags")
     func nonHolders() {
-        let versions = VersionVector([Stamp(tick: 5, replica: Replica(node: 1, generation: 0))])
+        let versions = VersionVector([Stamp(tick: 5, replica: Replica(node: 1))])
         var sample = AgreementLook(
             fingerprints: ["a", nil, "a"], versions: [versions, VersionVector(), versions], nonHolders: [1])
         #expect(sample.isEqual && sample.hasEqualVersions)
@@ -60,14 +60,14 @@ import Testing
         let missing = after.missing(since: before, unixMilliseconds: 1_764_000_005_000)
         #expect(
             missing == [
-                MissingWrites(node: 1, replica: Replica(node: 1, generation: 0), partitions: 2, milliseconds: 3000)
+                MissingWrites(node: 1, replica: Replica(node: 1), partitions: 2, milliseconds: 3000)
             ])
         #expect(after.missing(since: after, unixMilliseconds: 0).map(\.milliseconds) == [0])
     }
 
     @Test("Stamps are read as they are spelled, and nothing else is")
     func stamps() {
-        for stamp in [early, Stamp(tick: late.tick + 4095, replica: Replica(node: 255, generation: 3)), .zero] {
+        for stamp in [early, Stamp(tick: late.tick + 4095, replica: Replica(rawValue: 1023)), .zero] {
             #expect(Stamp(spelled: "\(stamp)") == stamp)
         }
         for text in [

@@ -102,7 +102,7 @@ enum ViewFixtures {
     static func stamp(_ milliseconds: Int64, _ node: UInt8) -> Stamp {
         Stamp(
             tick: UInt64(1_764_000_000_000 + milliseconds - Stamp.epochMilliseconds) << Stamp.counterBits,
-            replica: Replica(node: node, generation: 0))
+            replica: Replica(node: node))
     }
 }
 
@@ -123,7 +123,7 @@ extension ViewFixtures {
         reading.partitions[130] = .inFlight
         reading.partitions[255] = .inFlight
         reading.missing = [
-            MissingWrites(node: 2, replica: Replica(node: 2, generation: 0), partitions: 2, milliseconds: 12_340)
+            MissingWrites(node: 2, replica: Replica(node: 2), partitions: 2, milliseconds: 12_340)
         ]
         let fingerprint = { (digit: String) in String(repeating: digit, count: 32) }
         reading.keys = [

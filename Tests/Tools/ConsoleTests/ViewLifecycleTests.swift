@@ -48,7 +48,7 @@ import Testing
         let open = gatherer(trio)
         try expectHealthy(trio, open, after: "the start")
 
-        // Node 3 cannot ask node 2 for its own writes, so it continues as its next generation.
+        // Node 3 cannot ask node 2 for its own writes, so it continues under a spare replica id.
         crash(trio.nodes[1])
         crash(trio.nodes[2])
         #expect(try trio.console("top --timeout 60s", isJSON: false).text.contains("2 down"))

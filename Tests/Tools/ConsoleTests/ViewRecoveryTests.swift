@@ -9,13 +9,13 @@ import Testing
 private struct ScriptedPeer {
     var id: Int
     var port: Int
-    var generation = 0
+    var replica = 0
     var membership = "member"
     var link = "up"
 
     var reply: String {
         let fields = [
-            ("id", "\(id)"), ("generation", "\(generation)"), ("name", "node-\(id)"), ("membership", membership),
+            ("id", "\(id)"), ("replica", "\(replica)"), ("name", "node-\(id)"), ("membership", membership),
             ("outgoing", link), ("incoming", link), ("client-address", "127.0.0.1:\(port)"),
         ]
         return "%\(fields.count)\r\n" + fields.flatMap { [$0.0, $0.1] }.map(ViewScriptedNode.bulk).joined()
@@ -87,15 +87,15 @@ private final class RequestCounter: Sendable {
     private let limits = ClusterLimits(
         connectMilliseconds: 60_000, silenceMilliseconds: 60_000, digestMilliseconds: 60_000)
 
-    @Test("Earlier generations of a node do not make it cut off", arguments: [(0, 1), (3, 0)], ["left", "member"])
-    func generations(_ generations: (old: Int, new: Int), oldMembership: String) throws {
+    @Test("Earlier replicas of a node do not make it cut off", arguments: [(0, 1), (3, 0)], ["left", "member"])
+    func replicas(_ replicas: (old: Int, new: Int), oldMembership: String) throws {
         let cluster = try ScriptedCluster()
         var old = cluster.members[2]
-        old.generation = generations.old
+        old.replica = replicas.old
         old.membership = oldMembership
         old.link = "down"
-        cluster.members[2].generation = generations.new
-        cluster.members = (cluster.members + [old]).sorted { ($0.id, $0.generation) < ($1.id, $1.generation) }
+        cluster.members[2].replica = replicas.new
+        cluster.members = (cluster.members + [old]).sorted { ($0.id, $0.replica) < ($1.id, $1.replica) }
         for view in ["nodes", "lag", "map", "top", "digest"] {
             let result = try cluster.console(["-c", ":\(view) --timeout 60s"])
             #expect(result.exit == .exited(0) && !result.output.contains("cut off"), "\(view): \(result)")
@@ -110,7 +110,7 @@ private final class RequestCounter: Sendable {
         cluster.stop(server: 1)
         cluster.members[1].link = "down"
         #expect(gatherer.read().nodes.map(\.isAnswering) == [true, false, true])
-        cluster.members[1] = ScriptedPeer(id: 2, port: try cluster.start(2), generation: 1)
+        cluster.members[1] = ScriptedPeer(id: 2, port: try cluster.start(2), replica: 1)
         #expect(gatherer.read().isWhole)
         cluster.stop(server: 3)
         cluster.members[1].membership = "expelled"

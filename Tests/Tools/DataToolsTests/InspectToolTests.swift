@@ -20,7 +20,7 @@ private let start: Int64 = 1_800_000_000_000
 private func stamp(_ milliseconds: Int64, node: UInt8 = 1) -> Stamp {
     Stamp(
         tick: UInt64(start + milliseconds - Stamp.epochMilliseconds) << Stamp.counterBits,
-        replica: Replica(node: node, generation: 0))
+        replica: Replica(node: node))
 }
 
 /// A data directory with frames in its log, closed as a node that stops in order closes it.
@@ -32,7 +32,7 @@ private struct LogFixture {
     init(frames: Int = 20) throws {
         directory = try TemporaryDirectory()
         let store = try DataDirectory(path, on: SystemDisk(), for: .serving(processIdentifier: 1))
-        let owner = LogOwner(node: 1, generation: 0, incarnation: 77)
+        let owner = LogOwner(node: 1, replica: 1, incarnation: 77)
         var identity = try IdentityFile(creating: Identity(owner: owner, clusterName: "a2"), in: store)
         let log = try LogRecovery.open(store, from: 0, durable: 0, owner: owner)
         var writer = try LogWriter.open(continuing: log, in: store, owner: owner, segmentBytes: 1 << 16)

@@ -19,7 +19,7 @@ struct RandomStates {
         tick += UInt64(1 + random.below(5000))
         return Stamp(
             tick: tick,
-            replica: replica ?? Replica(node: UInt8(1 + random.below(4)), generation: UInt8(random.below(3))))
+            replica: replica ?? Replica(rawValue: UInt16(1 + random.below(4) + 256 * random.below(3))))
     }
 
     mutating func bytes() -> [UInt8] {

@@ -164,7 +164,7 @@ public final class HomeDestination: RemoteDestination {
 
     private func canDial(_ peer: UInt8) -> Bool {
         node.cluster.withLock {
-            $0.peers.contains { $0.replica.node == peer && ["up", "syncing"].contains($0.outgoing) }
+            $0.peers.contains { $0.node == peer && ["up", "syncing"].contains($0.outgoing) }
         }
     }
 

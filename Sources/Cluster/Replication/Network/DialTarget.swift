@@ -29,12 +29,13 @@ struct DialTarget {
     var state = State.waiting
     var nextDialMilliseconds: Int64 = 0
     var backoff: Backoff
-    /// The replica that answered there.
-    var replica: Replica?
+    /// The node that answered there.
+    var peer: PeerIdentity?
     var finding = Finding.nothingWrong
     /// The last logged problem, so that it is not logged repeatedly.
     var complaint = ""
 
+    var replica: Replica? { peer?.replica }
     var isUnreachable: Bool { finding == .unreachable }
     var refusesAsDuplicate: Bool { finding == .refusesAsDuplicate }
     var isSelf: Bool { finding == .thisNode }

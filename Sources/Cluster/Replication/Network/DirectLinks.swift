@@ -140,13 +140,13 @@ extension PeerNetwork {
 
     /// Returns when the next dial is due.
     func tendDirectLinks(_ now: Moment) -> Int64 {
-        if directLinks.noteState(tableVersion: members.version, node: replica.node, isStaying: membership.isStaying) {
+        if directLinks.noteState(tableVersion: members.version, node: nodeID, isStaying: membership.isStaying) {
             actions.append(.direct(.peers(directPeers)))
         }
         var next = Int64.max
         for link in upstreams where formation.isMember {
-            guard let node = link.peer?.replica.node, node != replica.node, let target = link.target else { continue }
-            let (due, nextMilliseconds) = directLinks.takeDue(to: node, from: replica.node, now)
+            guard let node = link.peer?.node, node != nodeID, let target = link.target else { continue }
+            let (due, nextMilliseconds) = directLinks.takeDue(to: node, from: nodeID, now)
             for direct in due { actions.append(.dial(target: direct.number, address: targets[target].address)) }
             next = min(next, nextMilliseconds)
         }
@@ -155,9 +155,9 @@ extension PeerNetwork {
 
     private var directPeers: DirectPeers {
         var peers = DirectPeers()
-        peers.members = [ClusterMember(node: replica.node, region: identity.region, isLeaving: !membership.isStaying)]
-        for entry in members.present where !peers.members.contains(where: { $0.node == entry.replica.node }) {
-            let node = entry.replica.node
+        peers.members = [ClusterMember(node: nodeID, region: identity.region, isLeaving: !membership.isStaying)]
+        for entry in members.present where !peers.members.contains(where: { $0.node == entry.node }) {
+            let node = entry.node
             peers.members.append(ClusterMember(node: node, region: entry.region))
             if policies.isDown(node) { peers.disabled.append(node) }
             peers.delayMilliseconds[node] = policies.delayMilliseconds(node)
@@ -166,7 +166,7 @@ extension PeerNetwork {
     }
 
     func dialledDirect(_ target: DirectLinks.Target, link number: Int, socket: String, _ now: Moment) {
-        let address = upstreams.first { $0.peer?.replica.node == target.node }?.place ?? socket
+        let address = upstreams.first { $0.peer?.node == target.node }?.place ?? socket
         let link = PeerLink(
             number: number, target: nil, place: address, handshake: handshake(.dialler),
             sealed: sealedConnection(.dialler, LinkPlace(name: address, socket: socket)), tableVersion: members.version,
@@ -179,7 +179,7 @@ extension PeerNetwork {
     func greetDirect(_ target: DirectLinks.Target, on link: PeerLink) {
         guard let clusterID = formation.clusterID else { return close(link) }
         var greeting = DirectGreeting(
-            clusterID: clusterID, sender: replica.node, incarnation: incarnation, receiver: target.node)
+            clusterID: clusterID, sender: nodeID, incarnation: incarnation, receiver: target.node)
         greeting.purpose = target.purpose
         greeting.protocolVersion = formatLevel.peerProtocol
         link.send(.direct(greeting))
@@ -190,11 +190,11 @@ extension PeerNetwork {
         let dialled = directLinks.dialled[link.number]
         let target = DirectLinks.Target(node: greeting.sender, purpose: greeting.purpose)
         let isLinked = links.contains {
-            $0.isEstablished && $0.peer?.replica.node == greeting.sender && $0.peer?.incarnation == greeting.incarnation
+            $0.isEstablished && $0.peer?.node == greeting.sender && $0.peer?.incarnation == greeting.incarnation
         }
         guard isLinked, formation.isMember, greeting.clusterID == formation.clusterID,
-            greeting.receiver == replica.node,
-            greeting.protocolVersion <= spokenProtocols.upperBound, greeting.sender != replica.node,
+            greeting.receiver == nodeID,
+            greeting.protocolVersion <= spokenProtocols.upperBound, greeting.sender != nodeID,
             dialled.map({ $0 == target }) ?? link.handshake.awaitsHello
         else { return close(link) }
         if dialled == nil { greetDirect(target, on: link) } else { directLinks.noteOpened(target) }

@@ -23,7 +23,7 @@ public enum PeerAction: Sendable {
     case keepCluster(KeptCluster)
     /// Persist this before anything is written under it. `isUnsure`: not every peer has confirmed that the replica id
     /// is unused.
-    case keepReplica(Replica, incarnation: UInt128, isUnsure: Bool)
+    case keepReplica(PeerIdentity, isUnsure: Bool)
     /// The directory no longer counts as a copy: every write under its replica ids is in it, or known to be lost.
     case keepHome
     /// Sync the log because frames are waiting for it, under any fsync policy.

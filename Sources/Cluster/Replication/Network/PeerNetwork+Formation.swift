@@ -44,12 +44,13 @@ extension PeerNetwork {
     /// Forgets the cluster and waits for one again, as a new incarnation.
     func startOver() {
         for link in links { close(link) }
-        let known = members.present.filter { $0.replica.node != replica.node }.map(\.address)
+        let known = members.present.filter { $0.node != nodeID }.map(\.address)
         formation.wait(ticket: random.next(), peers: known)
-        for peer in peers { node.cluster.acknowledgements.forget(node: peer.identity.replica.node) }
+        for peer in peers { node.cluster.acknowledgements.forget(node: peer.identity.node) }
         peers = []
         members = MemberTable()
         nodeIDs = NodeIDAssignment()
+        spares = []
         incarnation = newNonce()
         storedMembersVersion = 0
         storedResumePoints = []
@@ -57,7 +58,7 @@ extension PeerNetwork {
         resetMembership()
         dropClaim()
         for index in targets.indices {
-            targets[index].replica = nil
+            targets[index].peer = nil
             targets[index].finding = .nothingWrong
         }
         actions.append(.noteResumePoints([], onceSynced: false))
@@ -65,7 +66,8 @@ extension PeerNetwork {
     }
 
     func keepCluster() {
-        let kept = KeptCluster(id: formation.clusterID, isLoading: !formation.isMember, promises: nodeIDs.promises)
+        var kept = KeptCluster(id: formation.clusterID, isLoading: !formation.isMember, promises: nodeIDs.promises)
+        kept.spares = spares
         actions.append(.keepCluster(kept))
     }
 
@@ -77,7 +79,7 @@ extension PeerNetwork {
         if formation.isJoining { phase = .joining }
         if formation.isDeparted || !membership.isStaying || claimant != nil { phase = .refused }
         var own = Introduction(
-            identity, phase, clusterID: formation.clusterID, ticket: formation.ticket, nodeID: replica.node)
+            identity, phase, clusterID: formation.clusterID, ticket: formation.ticket, nodeID: nodeID)
         own.holders = nodeIDs.holders(members)
         return own
     }
@@ -141,7 +143,7 @@ extension PeerNetwork {
     /// A member that restarted empty without --peer has founded a second cluster. Writes to it would be lost.
     private func noteClaim(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
         guard theirs.phase == .member, formation.isMember else { return }
-        let isAlone = members.present.allSatisfy { $0.replica.node == replica.node }
+        let isAlone = members.present.allSatisfy { $0.node == nodeID }
         if isAlone, theirs.holders.contains(where: { $0.address == settings.advertise }) {
             guard node.writeGate == nil else { return }
             claimant = cluster

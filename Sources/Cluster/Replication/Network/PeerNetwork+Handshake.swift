@@ -11,6 +11,7 @@ extension PeerNetwork {
     var identity: PeerIdentity {
         var identity = settings.identity
         identity.replica = replica
+        identity.node = nodeID
         identity.incarnation = incarnation
         return identity
     }
@@ -95,8 +96,7 @@ extension PeerNetwork {
     private var soleCopyCounts: [UInt8: Int] {
         let view = node.cluster.holdings.view
         var counts: [UInt8: Int] = [:]
-        for member in members.present.map(\.replica)
-        where member.node != replica.node && downstream(from: member) == nil {
+        for member in members.present where member.node != nodeID && downstream(from: member.replica) == nil {
             if case let count = view.partitionsHeldOnly(by: member.node).count, count > 0 {
                 counts[member.node] = count
             }
@@ -191,7 +191,7 @@ extension PeerNetwork {
             if link.isUpstream { $0.upstream = link.number } else { $0.downstream = link.number }
         }
         if let target = link.target {
-            targets[target].replica = replica
+            targets[target].peer = peer.identity
             if targets[target].refusesAsDuplicate { notify(.duplicateGone) }
             targets[target].finding = .nothingWrong
             targets[target].complaint = ""
@@ -211,7 +211,7 @@ extension PeerNetwork {
     }
 
     private func reasonAgainst(_ peer: EstablishedPeer, _ link: PeerLink, _ now: Moment) -> String? {
-        let node = peer.identity.replica.node
+        let node = peer.identity.node
         if policies.isDown(node) { return "A2.LINK has disabled the links with node \(node)" }
         if peer.protocolVersion < formatLevel.peerProtocol { return "the format level has risen during this handshake" }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
@@ -239,7 +239,7 @@ extension PeerNetwork {
         }
         if peers[index].identity.incarnation != identity.incarnation {
             forgetResumePoint(of: identity.replica)
-            notify(.peerReplaced(identity.replica))
+            notify(.peerReplaced(identity))
         }
         peers[index].identity = identity
     }

@@ -30,7 +30,7 @@ extension PeerNetwork {
             }
         }
         expelExpiredMembers(now)
-        closeFormerGenerations(now)
+        closeFormerReplicas(now)
     }
 
     private func noteCondition(of peer: Replica, from former: PeerCondition, to condition: PeerCondition, now: Moment) {
@@ -46,16 +46,16 @@ extension PeerNetwork {
         if condition == .dead { notify(.peerDied) }
     }
 
-    /// The member that admits a node's next generation marks the previous one as left. A member that learns of the
+    /// The member that admits a node's new replica id marks the previous one as left. A member that learns of the
     /// previous one only later does so here, because no other member will, and joiners wait for its acknowledgement.
-    private func closeFormerGenerations(_ now: Moment) {
+    private func closeFormerReplicas(_ now: Moment) {
         let present = members.present
         guard present.contains(where: { detector.condition(of: $0.replica) == .dead }) else { return }
-        let running = links.filter(\.isEstablished).compactMap { $0.peer?.replica } + [replica]
+        let running = links.filter(\.isEstablished).compactMap(\.peer) + [identity]
         let before = members.version
         for entry in present where detector.condition(of: entry.replica) == .dead {
-            guard running.contains(where: { $0.node == entry.replica.node && $0 != entry.replica }) else { continue }
-            probe("a peer ends a node's former generation")
+            guard running.contains(where: { $0.node == entry.node && $0.replica != entry.replica }) else { continue }
+            probe("a peer ends a node's former replica")
             members.leave(entry.replica)
         }
         guard members.version != before else { return }
@@ -67,22 +67,22 @@ extension PeerNetwork {
     private func expelExpiredMembers(_ now: Moment) {
         let limit = settings.timing.stabilityMilliseconds
         guard limit > 0 else { return }
-        for dead in health.takeDead(before: now.monotonicMilliseconds - limit) {
+        for dead in health.takeDead(before: now.monotonicMilliseconds - limit).compactMap(members.current) {
             if holdings.isSpread, case let count = node.cluster.holdings.view.partitionsHeldOnly(by: dead.node).count,
                 count > 0
             {
                 probe("the only holder is spared from expulsion")
-                health.note(.dead, of: dead, now)
+                health.note(.dead, of: dead.replica, now)
                 log(
                     .warning,
-                    "node \(dead) has been dead for stability-timeout, but is not expelled: it may have the only copy "
+                    "node \(dead.node) has been dead for stability-timeout, but is not expelled: it may have the only copy "
                         + "of \(count) partitions. Start it again, or give up their keys with A2.EXPEL \(dead.node) FORCE"
                 )
                 continue
             }
             log(
                 .error,
-                "node \(dead) has been dead for \(limit / 1000) s: expelling it (stability-timeout). "
+                "node \(dead.node) has been dead for \(limit / 1000) s: expelling it (stability-timeout). "
                     + "It can rejoin only with an empty data directory")
             probe("a dead member is expelled by timeout")
             expel(dead.node, isForced: false, now)

@@ -37,18 +37,18 @@ extension PeerNetwork {
 
     func isWorthDialling(_ target: DialTarget) -> Bool {
         if isGone, !formation.isDeparted { return false }
-        guard let replica = target.replica else { return target.isSeed || !isDeserted(target) }
+        guard let identity = target.peer else { return target.isSeed || !isDeserted(target) }
         // Another address of a peer that is already connected.
-        if let peer = peer(replica), peer.upstream != nil { return false }
-        return !policies.isDown(replica.node) && !isDeserted(target)
+        if let peer = peer(identity.replica), peer.identity.node == identity.node, peer.upstream != nil { return false }
+        return !policies.isDown(identity.node) && !isDeserted(target)
     }
 
     /// This node has left or was expelled, so no member would link with it.
     var isGone: Bool { members.entry(of: replica, incarnation: incarnation)?.status.isGone == true }
 
-    /// Whether the row belongs to this node, under any generation.
+    /// Whether the row belongs to this node, under any replica id.
     func isOurs(_ entry: MemberEntry) -> Bool {
-        entry.replica.node == replica.node && Incarnation.isOfOneDirectory(entry.incarnation, incarnation)
+        entry.node == nodeID && Incarnation.isOfOneDirectory(entry.incarnation, incarnation)
     }
 
     /// A peer that has connected to this node is reachable, so skip the backoff.
@@ -60,7 +60,7 @@ extension PeerNetwork {
         }
     }
 
-    /// The member at this address has departed, and none has replaced it. A node's next generation is a replacement.
+    /// The member at this address has departed, and none has replaced it. A node's new replica id is a replacement.
     func isDeserted(_ target: DialTarget) -> Bool {
         if members.present.contains(where: { $0.address == target.address }) { return false }
         // The first member table has not come yet.
@@ -312,12 +312,12 @@ extension PeerNetwork {
         switch policy {
         case .up:
             log(.notice, "A2.LINK enabled the links with node \(number)")
-            for index in targets.indices where targets[index].replica?.node == number {
+            for index in targets.indices where targets[index].peer?.node == number {
                 targets[index].nextDialMilliseconds = now.monotonicMilliseconds
             }
         case .down:
             log(.notice, "A2.LINK disabled the links with node \(number): A2.LINK \(number) UP enables them")
-            for link in links where link.peer?.replica.node == number { close(link) }
+            for link in links where link.peer?.node == number { close(link) }
         case .delay(let milliseconds): log(.notice, "A2.LINK delays node \(number) by \(milliseconds) ms")
         }
     }
@@ -325,7 +325,7 @@ extension PeerNetwork {
     /// The artificial receive delay of a link, set by A2.LINK DELAY.
     public func deliveryDelayMilliseconds(link number: Int) -> Int {
         guard policies.hasDelays, let peer = link(number)?.peer else { return 0 }
-        return policies.delayMilliseconds(peer.replica.node)
+        return policies.delayMilliseconds(peer.node)
     }
 }
 

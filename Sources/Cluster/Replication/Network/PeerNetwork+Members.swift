@@ -51,7 +51,7 @@ extension PeerNetwork {
     /// Whether leaving would cost no copy that a plan asks for. The last node of a region takes its copies with it.
     var isDrained: Bool {
         let held = holdings.own.held.subtracting(PartitionSet(Placement.sharedPartition))
-        let others = members.present.filter { $0.replica.node != replica.node }
+        let others = members.present.filter { $0.node != nodeID }
         guard holdings.isSpread, !held.isEmpty else { return true }
         return !others.contains { $0.region == settings.region }
             && others.reduce(held) { $0.subtracting(holdings[$1.replica]?.confirmed ?? PartitionSet()) }.isEmpty
@@ -96,8 +96,8 @@ extension PeerNetwork {
     private func noteDeparture(_ replica: Replica, _ now: Moment) -> Bool {
         clockGuard?.forget(replica)
         guard let entry = members.current(replica), entry.status.isGone else { return false }
-        let next = members.present.first { $0.replica.node == replica.node && entry.status == .left }
-        log(.notice, "\(entry.label) \(next.map { "continues as \($0.replica)" } ?? entry.status.phrase)")
+        let next = members.present.first { $0.node == entry.node && entry.status == .left }
+        log(.notice, "\(entry.label) \(next.map { "continues as replica \($0.replica)" } ?? entry.status.phrase)")
         for link in links where link.isEstablished && link.peer?.replica == replica {
             link.send(.refuse(Refusal(.expelled, "\(entry.label) \(entry.status.phrase)")))
             close(link)
@@ -107,12 +107,12 @@ extension PeerNetwork {
 
     /// The node spends no tokens any more, so the members need not wait for `quota-isolation`.
     func noteOff(_ number: UInt8) {
-        members.raiseShares(where: { $0.replica.node == number }) { $0.isOff = true }
+        members.raiseShares(where: { $0.node == number }) { $0.isOff = true }
     }
 
     func expel(_ number: UInt8, isForced: Bool, _ now: Moment) {
         let before = members.version
-        for entry in members.present where entry.replica.node == number && entry.replica != replica {
+        for entry in members.present where entry.node == number && entry.replica != replica {
             members.expel(entry.replica, cut: latestStamp(entry.replica), isForced: isForced)
         }
         noteDepartures(since: before, now)

@@ -22,7 +22,7 @@ extension PeerNetwork {
     }
 
     private func removesThisNode(_ entry: MemberEntry) -> Bool {
-        // An expelled process stays expelled, whatever generation it has taken since.
+        // An expelled process stays expelled, whatever replica id it has taken since.
         let isMeant = entry.status == .expelled || entry.replica == replica && entry.incarnation == incarnation
         return isMeant && entry.status.isGone && isOurs(entry)
     }
@@ -33,7 +33,7 @@ extension PeerNetwork {
             var own = members.entry(of: replica, incarnation: incarnation), !own.status.isGone
         else { return }
         if !membership.hasNotice(of: author) {
-            log(.warning, "a peer refused the link (node \(author)): \(refusal.text)")
+            log(.warning, "a peer refused the link (\(author.label)): \(refusal.text)")
         }
         own.status = .expelled
         membership.addNotice(own, by: author, now)
@@ -63,7 +63,7 @@ extension PeerNetwork {
 
     /// Nodes that were expelled together would vouch for each other forever, so an excluded node does not count.
     private func mayCountOnUs(_ other: Replica) -> Bool {
-        if other.node == replica.node || membership.hasNotice(of: other) { return false }
+        if members.current(other)?.node == nodeID || membership.hasNotice(of: other) { return false }
         return !links.contains { $0.isEstablished && $0.peer?.replica == other && $0.isShutOut }
     }
 

@@ -38,6 +38,8 @@ public final class PeerNetwork {
 
     var formation: ClusterFormation
     var nodeIDs: NodeIDAssignment
+    /// Ascending. Only `SpareReplicas` changes them.
+    var spares: [Replica] = []
     var members = MemberTable()
     /// Nil in a cluster that has never been spread. Only `PlanFollower` changes it.
     var plan: Placement?
@@ -83,10 +85,11 @@ public final class PeerNetwork {
         self.random = random
     }
 
-    /// The replica that this node writes as. It moves to the next generation if the node may have lost its own writes.
+    /// The replica that this node writes as. It changes if the node may have lost its own writes.
     var replica: Replica { node.replica }
+    var nodeID: UInt8 { node.id }
 
-    public var hasEverMet: Bool { members.replicas.contains { $0.node != replica.node } }
+    public var hasEverMet: Bool { members.hasNode(besides: nodeID) }
 
     func start(_ now: Moment) {
         setClock(now)
@@ -236,7 +239,7 @@ struct Peer {
 
 extension PeerIdentity {
     /// How log lines name the peer.
-    var logName: String { "node \(replica) (\(name)\(region.isEmpty ? "" : " in \(region)"), \(address))" }
+    var logName: String { "node \(node) (\(name)\(region.isEmpty ? "" : " in \(region)"), \(address))" }
 }
 
 /// Rate limits for log messages that other machines can trigger at will.

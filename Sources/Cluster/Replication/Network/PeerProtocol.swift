@@ -30,6 +30,7 @@ extension PeerProtocol {
 
     var node: Node { network.node }
     var settings: ReplicationSettings { network.settings }
+    var nodeID: UInt8 { network.nodeID }
     var replica: Replica { network.replica }
     var faults: ReplicatorFaults { network.faults }
 
@@ -46,7 +47,7 @@ enum PeerEvent {
     /// A peer has passed the handshake. It is not in the member table yet.
     case peerMet
     /// A known replica has returned as a new incarnation, without the data of the former.
-    case peerReplaced(Replica)
+    case peerReplaced(PeerIdentity)
     case peerDied
     /// This node was paused, or a peer has suspected it of being down.
     case wasAbsent
@@ -81,7 +82,7 @@ enum PeerEvent {
     case heartbeatReceived(Heartbeat, PeerLink)
     /// All writes that the peer made before this heartbeat are applied.
     case heartbeatApplied(Heartbeat, PeerLink)
-    case heartbeatAcknowledged(by: Replica, sent: Moment)
+    case heartbeatAcknowledged(by: PeerIdentity, sent: Moment)
 
     /// A peer has answered a question for its version vectors that no quorum round is waiting for.
     case versionsAnswered(QuorumAnswer, PeerLink)

@@ -62,7 +62,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
 
     private func noteSeparation() {
         guard network.holdings.isSpread else { return }
-        let others = network.members.present.filter { $0.replica.node != replica.node }
+        let others = network.members.present.filter { $0.node != nodeID }
         func isLinked(_ member: MemberEntry) -> Bool { network.downstream(from: member.replica) != nil }
         let side = Seniority.Side(
             region: others.filter { $0.region == settings.region }.map(isLinked),
@@ -100,7 +100,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
             network.detector.condition(of: peer) == .dead
                 && network.detector.silentMilliseconds(of: peer, now) ?? .max > lagMillisecondsMax
         }
-        let others = network.members.present.filter { $0.replica.node != replica.node && !isDead($0.replica) }
+        let others = network.members.present.filter { $0.node != nodeID && !isDead($0.replica) }
         func served(by member: MemberEntry) -> PartitionSet { network.holdings[member.replica]?.takingClients ?? .all }
         let own = network.holdings.own.takingClients
         let onlyHere = others.filter { $0.region == settings.region }.reduce(own) { $0.subtracting(served(by: $1)) }

@@ -85,7 +85,7 @@ struct HoldingExchange {
         view.own = network.holdings.own
         view.waits = waits
         for member in network.members.present {
-            if let holding = network.holdings.announced[member.replica] { view.peers[member.replica.node] = holding }
+            if let holding = network.holdings.announced[member.replica] { view.peers[member.node] = holding }
         }
         network.node.cluster.holdings.publish(view, isSpread: network.holdings.isSpread)
     }

@@ -28,7 +28,7 @@ struct MoveReview<Locking: PartitionLocking> {
     /// By partition, the nodes of this region that should hold it; empty without a plan.
     private let plan: [[UInt8]]
     /// The other members, each with its link to this node.
-    private let members: [(replica: Replica, link: PeerLink?)]
+    private let members: [(node: UInt8, link: PeerLink?)]
     private(set) var next: Holding
     private(set) var waits: [MoveWait] = []
 
@@ -41,7 +41,7 @@ struct MoveReview<Locking: PartitionLocking> {
         self.plan = plan
         next = network.holdings.own
         members = network.members.present.filter { $0.replica != network.replica }.map {
-            ($0.replica, network.downstream(from: $0.replica))
+            ($0.node, network.downstream(from: $0.replica))
         }
     }
 
@@ -121,7 +121,7 @@ struct MoveReview<Locking: PartitionLocking> {
     }
 
     private mutating func advanceTaken(_ partition: Int, mayConfirm: Bool) {
-        let awaited = members.filter { !hasAnswered($0.link) }.map(\.replica.node)
+        let awaited = members.filter { !hasAnswered($0.link) }.map(\.node)
         let lacksWrites =
             replicator.repair.isNeeded(partition: partition) || !replicator.held.isEmpty(partition: partition)
         if mayConfirm, awaited.isEmpty, !lacksWrites,
@@ -154,12 +154,12 @@ struct MoveReview<Locking: PartitionLocking> {
         }
         guard own[partition] == .leaving else { return next[partition] = .leaving }
         if mayDrop(partition, &leaving) { return next[partition] = .absent }
-        wait(partition, .settling, members.filter { $0.link == nil }.map(\.replica.node))
+        wait(partition, .settling, members.filter { $0.link == nil }.map(\.node))
     }
 
     /// A holder that is out of reach does not count, so that this node serves the partition meanwhile.
     private func isStaying(_ partition: Int, on node: UInt8) -> Bool {
-        let phase = members.first { $0.replica.node == node }?.link?.receiving.question.theirs?[partition]
+        let phase = members.first { $0.node == node }?.link?.receiving.question.theirs?[partition]
         return phase == .confirmed || phase == .leaving && faults.contains(.countsLeavingHolders)
     }
 

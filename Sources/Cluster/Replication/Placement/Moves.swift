@@ -70,7 +70,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             reviewSpread()
         case .planChanged: adoptPlan()
         case .linkEstablished(let link, _): exchange.begin(link, hasDepartures: !replicator.departures.isEmpty)
-        case .peerReplaced(let peer): holdings.announced[peer] = nil
+        case .peerReplaced(let peer): holdings.announced[peer.replica] = nil
         case .startedOver: startOver()
         default: break
         }
@@ -115,7 +115,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     private func adoptPlan() {
         plan = forcedPlan ?? network.plan.map { (0..<Slots.partitionCount).map($0.holders) } ?? []
-        planned = PartitionSet(plan.indices.filter { plan[$0].contains(replica.node) })
+        planned = PartitionSet(plan.indices.filter { plan[$0].contains(nodeID) })
         planned.insert(Holding.sharedPartition)
     }
 

@@ -66,7 +66,7 @@ final class PlanFollower: PeerProtocol {
         network.plan = Placement(members: followed, replaced: replaced, follower: follower)
         node.cluster.plans.publish(network.plan)
         network.notify(.planChanged)
-        if network.membership.isDraining, network.members.present.allSatisfy({ $0.replica.node == replica.node }) {
+        if network.membership.isDraining, network.members.present.allSatisfy({ $0.node == nodeID }) {
             log(
                 .warning,
                 "this node cannot leave, because it is the last member and has the only copy of the data. Add a node, "
@@ -77,7 +77,7 @@ final class PlanFollower: PeerProtocol {
     private func noteReadiness() {
         guard network.formation.isMember else { return network.counters.hasServedPlan = false }
         guard !network.counters.hasServedPlan else { return }
-        let planned = PartitionSet(network.plan?.partitions(of: replica.node) ?? [])
+        let planned = PartitionSet(network.plan?.partitions(of: nodeID) ?? [])
         network.counters.hasServedPlan = planned.isSubset(of: network.holdings.own.takingClients)
     }
 
@@ -113,8 +113,8 @@ final class PlanFollower: PeerProtocol {
     /// would try to hold everything.
     private func overdueMembers(_ now: Moment) -> Set<UInt8> {
         let rows = network.members.present.filter { $0.region == settings.region }
-        let living = Set(rows.filter { network.detector.condition(of: $0.replica) != .dead }.map(\.replica.node))
-        let dead = Set(rows.map(\.replica.node)).subtracting(living)
+        let living = Set(rows.filter { network.detector.condition(of: $0.replica) != .dead }.map(\.node))
+        let dead = Set(rows.map(\.node)).subtracting(living)
         deadSinceMilliseconds = Dictionary(
             uniqueKeysWithValues: dead.map { ($0, deadSinceMilliseconds[$0] ?? now.monotonicMilliseconds) })
         let limit = settings.timing.replaceAfterMilliseconds

@@ -101,7 +101,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
                 for holders in round.holders.values {
                     invariant(
                         zip(holders, holders.dropFirst()).allSatisfy { $0.node < $1.node }
-                            && !holders.contains { $0.node == replica.node }, "a node counts twice in a quorum")
+                            && !holders.contains { $0.node == nodeID }, "a node counts twice in a quorum")
                 }
             }
         }
@@ -122,7 +122,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             guard let round = rounds.first(where: { $0.number == answer.round }), let peer = link.peer else {
                 return network.notify(.versionsAnswered(answer, link))
             }
-            for copy in answer.copies { round.take(copy, from: peer.replica.node, now) }
+            for copy in answer.copies { round.take(copy, from: peer.node, now) }
         default: network.reject(message, link)
         }
     }

@@ -1,6 +1,7 @@
-/// The members among which this node forms quorums: those of its region.
 import A2Base
 import A2Membership
+/// The members among which this node forms quorums: those of its region.
+import A2NodeState
 import A2PeerWire
 
 /// The quorums from before a departure. Silent and departed nodes may have formed one, and may still do so.
@@ -31,28 +32,28 @@ struct QuorumRegion {
 
     mutating func update(_ network: PeerNetwork) {
         let table = network.members
-        let own = network.replica.node
+        let own = network.node.id
         guard tableVersion != table.version else { return }
         tableVersion = table.version
-        let present = table.present.filter { $0.region == network.settings.region && $0.replica.node != own }
+        let present = table.present.filter { $0.region == network.settings.region && $0.node != own }
         peers = present.map(\.replica)
         nodes = Set(peers.map(\.node)).sorted()
         statedCopies = table.present.filter { $0.region == network.settings.region }.compactMap(\.placement.copies)
             .max()
         joinerCount = table.present.count { $0.region == network.settings.region && $0.status == .joining }
-        hasFormerRun = table.entries.contains { $0.replica.node == own && $0.incarnation != network.incarnation }
+        hasFormerRun = table.entries.contains { $0.node == own && $0.incarnation != network.incarnation }
         let unsettled = table.currents.filter { $0.status.isGone && !$0.isClosed }
         departed = unsettled.filter {
-            $0.region == network.settings.region && !table.isForcedOut($0.replica) && $0.replica.node != own
-                && !nodes.contains($0.replica.node)
+            $0.region == network.settings.region && !table.isForcedOut($0.replica) && $0.node != own
+                && !nodes.contains($0.node)
         }.map(\.replica)
         replacements = Set(
             present.filter { row in
                 unsettled.contains {
-                    $0.replica.node == row.replica.node
+                    $0.node == row.node
                         && !Incarnation.isOfOneDirectory($0.incarnation, row.incarnation)
                 }
-            }.map(\.replica.node))
+            }.map(\.node))
     }
 
     /// A region with fewer nodes than `copies` plans fewer, and the nodes follow a change of that at different times.

@@ -35,10 +35,10 @@ struct Shares {
 
 extension QuotaExchange {
     func startShares(_ now: Moment) {
-        if shares.roster.own.node != replica.node || network.formation.hasJoined {
+        if shares.roster.own.node != nodeID || network.formation.hasJoined {
             let faults = shares.roster.faults
             let reports = shares.reports
-            shares = Shares(roster: QuotaRoster(alone: replica.node, isAdmitted: false), meters: .known)
+            shares = Shares(roster: QuotaRoster(alone: nodeID, isAdmitted: false), meters: .known)
             shares.roster.faults = faults
             shares.reports = reports
         }
@@ -86,7 +86,7 @@ extension QuotaExchange {
         // A node that has not found its cluster cannot report making room in it.
         let makesRoom = isFounder || ownHolder?.isAdmitted == true || hasHeardMostSeeds
         report.nodes = shares.roster.members.filter { $0.retirement == nil }.map(\.owner.node)
-            .filter { makesRoom || $0 == replica.node }
+            .filter { makesRoom || $0 == nodeID }
         report.hasUnbookedUse = node.quotas.hasUnbookedUse(steady: now.monotonicMilliseconds)
         report.isolationMilliseconds = settings.timing.quotaIsolationMilliseconds
         heartbeat.shares = report
@@ -100,8 +100,8 @@ extension QuotaExchange {
         return shares.holders
     }
 
-    private var ownHolder: Shareholder? { holders.first { $0.node == replica.node } }
-    private var otherHolders: [Shareholder] { holders.filter { $0.node != replica.node && $0.presence != .retired } }
+    private var ownHolder: Shareholder? { holders.first { $0.node == nodeID } }
+    private var otherHolders: [Shareholder] { holders.filter { $0.node != nodeID && $0.presence != .retired } }
 
     private func raiseOwnRecord(_ raise: (inout ShareRecord) -> Void) {
         let own = network.identity
@@ -129,7 +129,7 @@ extension QuotaExchange {
     /// Records a data loss: the node waits out a period, and owns no part of the existing budgets.
     private func noteLoss(_ now: Moment) {
         let before =
-            network.members.entries.filter { $0.replica.node == replica.node }.map(\.shares.admittedMilliseconds).max()
+            network.members.entries.filter { $0.node == nodeID }.map(\.shares.admittedMilliseconds).max()
             ?? 0
         let time = max(latestMilliseconds(now), before + 1)
         raiseOwnRecord { $0.forgotMilliseconds = time }
@@ -165,7 +165,7 @@ extension QuotaExchange {
         if !isFounder {
             let reports = otherHolders.compactMap { $0.hasUnnotedLoss ? nil : toldLink($0).flatMap(report) }
             let haveAll =
-                reports.count { $0.nodes.contains(replica.node) } == otherHolders.count && replicator.departures.isEmpty
+                reports.count { $0.nodes.contains(nodeID) } == otherHolders.count && replicator.departures.isEmpty
                 && hasHeardMostSeeds
             guard !replicator.recovery.isAsking, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
                 return
@@ -183,8 +183,8 @@ extension QuotaExchange {
     // MARK: isolation
 
     /// Extends the lease, because a peer has acknowledged the heartbeat sent at `sent`.
-    func notePromise(of peer: Replica, since sent: Moment, _ now: Moment) {
-        guard let report = network.downstream(from: peer).flatMap(report) else { return }
+    func notePromise(of peer: PeerIdentity, since sent: Moment, _ now: Moment) {
+        guard let report = network.downstream(from: peer.replica).flatMap(report) else { return }
         let length = min(report.isolationMilliseconds, settings.timing.quotaIsolationMilliseconds)
         shares.promises[peer.node] = Moment(
             unixMilliseconds: sent.unixMilliseconds + length, monotonicMilliseconds: sent.monotonicMilliseconds + length
@@ -202,7 +202,7 @@ extension QuotaExchange {
         let own = Moment(
             unixMilliseconds: now.unixMilliseconds + length, monotonicMilliseconds: now.monotonicMilliseconds + length)
         let promises =
-            ([(node: replica.node, until: own)]
+            ([(node: nodeID, until: own)]
             + otherHolders.compactMap { holder in
                 shares.promises[holder.node].flatMap { holder.replica == nil ? nil : (node: holder.node, until: $0) }
             }).sorted { $0.until.monotonicMilliseconds > $1.until.monotonicMilliseconds }
@@ -240,10 +240,10 @@ extension QuotaExchange {
             }
             let present = otherHolders.filter { $0.replica != nil }
             let agreeing = present.compactMap { $0.replica.flatMap { network.downstream(from: $0) } }.filter { link in
-                link.receiving.announcedCounted?.contains { $0.node == holder.node } == false
+                link.receiving.announcedCounted?.contains { network.members.current($0)?.node == holder.node } == false
             }
             guard agreeing.count == present.count, !network.membership.isOut,
-                isOff || holders.hasMajority(of: present.map(\.node) + [replica.node])
+                isOff || holders.hasMajority(of: present.map(\.node) + [nodeID])
             else { continue }
             let since = shares.shutOutMilliseconds[holder.node] ?? now.monotonicMilliseconds
             shares.shutOutMilliseconds[holder.node] = since
@@ -254,7 +254,7 @@ extension QuotaExchange {
             guard isOff || hasStopped || shares.roster.faults.contains(.retiresAtOnce) else { continue }
             let time = latestMilliseconds(now)
             shares.shutOutMilliseconds[holder.node] = nil
-            network.members.raiseShares(where: { $0.replica.node == holder.node }) { $0.retiredMilliseconds = time }
+            network.members.raiseShares(where: { $0.node == holder.node }) { $0.retiredMilliseconds = time }
             network.tellTable()
             if node.quotas.isUsed.load(ordering: .relaxed) {
                 log(

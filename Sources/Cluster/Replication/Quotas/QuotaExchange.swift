@@ -35,7 +35,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     init(_ replicator: Replicator<Locking>, meters: RecoveredState.Meters) {
         network = replicator.network
         self.replicator = replicator
-        shares = Shares(roster: QuotaRoster(alone: replicator.replica.node, isAdmitted: false), meters: meters)
+        shares = Shares(roster: QuotaRoster(alone: replicator.node.id, isAdmitted: false), meters: meters)
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
@@ -75,7 +75,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
-        guard case .quotas(let messages) = message, !link.isUpstream, let sender = link.peer?.replica.node else {
+        guard case .quotas(let messages) = message, !link.isUpstream, let sender = link.peer?.node else {
             return network.reject(message, link)
         }
         for message in messages where message.key.key.count <= QuotaHandle.nameBytesMax && serves(message.key) {
@@ -234,7 +234,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func upstream(to node: UInt8) -> PeerLink? {
-        network.upstreams.first { $0.peer?.replica.node == node }
+        network.upstreams.first { $0.peer?.node == node }
     }
 
     /// A message is dropped if there is no link or no room; the request then times out.

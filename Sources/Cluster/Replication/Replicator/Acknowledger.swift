@@ -72,12 +72,12 @@ struct Acknowledger {
         link.sending.framesAcknowledged = acknowledgement.frameCount
         // The acknowledgement may have overtaken the holding that it names. The next one counts then.
         if acknowledgement.holdingNumber == link.sending.filter.number {
-            count(acknowledgement, of: peer.replica.node, link)
+            count(acknowledgement, of: peer.node, link)
         }
         if let place = link.sending.unechoed.firstIndex(where: {
             $0.unixMilliseconds == acknowledgement.echoedUnixMilliseconds
         }) {
-            network.notify(.heartbeatAcknowledged(by: peer.replica, sent: link.sending.unechoed[place]))
+            network.notify(.heartbeatAcknowledged(by: peer, sent: link.sending.unechoed[place]))
             link.sending.unechoed.removeFirst(place + 1)
         }
         if acknowledgement.echoedUnixMilliseconds > 0 {

@@ -39,7 +39,7 @@ extension Replicator {
         // Data without an id is an import, or a backup that was restored as new writes.
         if !executor.isUnused { return found(as: replica, now) }
         if network.formation.addresses.isEmpty {
-            return found(as: Replica(node: settings.nodeNumber, generation: 0), now)
+            return found(as: Replica(node: settings.nodeNumber), now)
         }
         node.isLoading = true
         recoveryGate = .recovering
@@ -51,7 +51,7 @@ extension Replicator {
         }
         if network.formation.isWaiting, isDurable(loading.discardedPosition) {
             switch network.formation.decide() {
-            case .found(let id): found(as: Replica(node: id, generation: 0), now)
+            case .found(let id): found(as: Replica(node: id), now)
             // A client wrote to an unused cluster just before it yielded and closed the write gate.
             case .join where !executor.isUnused && !faults.contains(.keepsPartialData): found(as: replica, now)
             case .join(let cluster, let id, let promises): join(cluster, as: id, promises, now)
@@ -89,13 +89,14 @@ extension Replicator {
     private func found(as name: Replica, _ now: Moment) {
         let id = ClusterID(&network.random)
         network.formation.found(id)
+        if name != replica { node.id = name.impliedNode }
         takeName(name)
         network.enterCluster(now)
         settleHome()
         node.isLoading = false
         recoveryGate = nil
         if !network.formation.addresses.isEmpty {
-            log(.notice, "founded cluster \(id) as node \(name)")
+            log(.notice, "founded cluster \(id) as node \(nodeID)")
         } else if settings.advertise != .unreachable {
             log(
                 .warning,
@@ -109,7 +110,8 @@ extension Replicator {
         network.nodeIDs = NodeIDAssignment(promises: promises)
         // A clean stop while waiting says nothing about the writes of an earlier directory with this id.
         recovery.doubtDisk()
-        takeName(Replica(node: id, generation: 0))
+        node.id = id
+        takeName(Replica(node: id))
         network.enterCluster(now)
         startRecovery(now)
         log(.notice, "joining cluster \(cluster) as node \(id): loading its data from the peers")

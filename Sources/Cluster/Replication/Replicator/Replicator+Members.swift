@@ -99,7 +99,7 @@ extension Replicator {
         guard latest.stamps == awaited.stamps else { return network.membership.note(latest) }
         network.membership.goOut()
         guard network.members.leave(replica) else { return }
-        network.noteOff(replica.node)
+        network.noteOff(nodeID)
         log(.notice, "every reachable member has this node's writes: it has left the cluster and can be stopped")
         network.tellTable()
         recount()

@@ -1,5 +1,4 @@
-/// A node's four generations (replica ids): which one it takes if it may have lost writes, and when an old one can be
-/// reused.
+/// Replica ids: which one a node takes if it may have lost writes, and when an old one can be reused.
 import A2Backlog
 import A2Base
 import A2Execution
@@ -8,17 +7,14 @@ import A2NodeState
 import A2PeerWire
 
 extension Replicator {
-    /// An unused generation, or else a freed one. A freed one needs a peer to have supplied all writes made under it.
-    var nextName: Replica? {
-        let names = (0..<4).map { Replica(node: replica.node, generation: UInt8($0)) }
-        let unused = names.first { name in
-            network.members.current(name) == nil
-                && !(0..<Slots.partitionCount).contains { !executor.versions($0)[name].isZero }
+    /// An id that was used before needs a peer to have supplied all writes made under it.
+    func takeSpare() -> Replica? {
+        let hasCaughtUp = network.targets.contains { hasTold($0) }
+        return spares.take { id in
+            hasCaughtUp
+                || network.members.current(id) == nil
+                    && (0..<Slots.partitionCount).allSatisfy { executor.versions($0)[id].isZero }
         }
-        let freed = names.first { name in
-            network.members.isFree(name) && network.targets.contains { hasTold($0) }
-        }
-        return faults.contains(.prefersFreedNames) ? freed ?? unused : unused ?? freed
     }
 
     /// Switches to this replica id for all later writes.
@@ -34,7 +30,9 @@ extension Replicator {
 
     /// Persists the replica id before anything is written under it.
     func keepName(_ name: Replica) {
-        network.actions.append(.keepReplica(name, incarnation: network.incarnation, isUnsure: recovery.isUnsure))
+        var own = network.identity
+        own.replica = name
+        network.actions.append(.keepReplica(own, isUnsure: recovery.isUnsure))
     }
 
     /// Once no member counts a departed replica, every member has all its writes. When the settle cut passes that

@@ -2,9 +2,9 @@
 /// replica id, and a stamp must never be used twice.
 ///
 /// Clients may only read until every known peer has reported its version vectors and this node has caught up with them.
-/// If some have not answered after five seconds, a node that may have written before continues as its next generation.
+/// If some have not answered after five seconds, a node that may have written before continues under a spare id.
 /// A node whose disk has everything that it ever sent keeps its id and does not wait for unreachable peers. A copied
-/// directory waits for all peers, because it cannot know which generations were used since the copy was made.
+/// directory waits for all peers, because it cannot know which ids were used since the copy was made.
 import A2Backlog
 import A2Base
 import A2Execution
@@ -75,10 +75,10 @@ extension Replicator {
     }
 
     private var membersWhoHaveNotTold: [MemberEntry] {
-        network.members.present.filter { $0.replica.node != replica.node && !hasTold($0.replica) }
+        network.members.present.filter { $0.node != nodeID && !hasTold($0.replica) }
     }
 
-    /// A later generation may already have been used, and the members that know may be exactly the unreachable ones.
+    /// The original may have continued under another id, and only the unreachable members may know that.
     private func reportAwaitedMembers(_ awaited: [MemberEntry]) {
         let names = awaited.filter { network.peer($0.replica)?.downstream == nil }.map(\.label).joined(separator: ", ")
         guard names != recovery.awaited else { return }
@@ -134,28 +134,33 @@ extension Replicator {
     private func openGate(isSure: Bool, _ now: Moment) {
         // A copy must stay marked as one until its partitions are filling on the disk too.
         guard network.holdings.pendingPosition == nil else { return }
-        let needsNewName = needsNewName
-        if needsNewName, nextName == nil { return reportLackOfNames() }
-        settleHome()
         let former = replica
         let hasWritten = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }
-        // An earlier run may have sent writes to a peer, and lost them with the log's tail.
-        let mayHaveWritten = hasWritten || recovery.hadPeers
+        // An earlier run may have sent writes to a peer, and lost them with the log's tail or with its directory.
+        let mayHaveWritten =
+            hasWritten || recovery.hadPeers || network.formation.hasJoined || isKnownUnderAnotherIncarnation
+        var next: Replica?
+        if needsNewName || !isSure && !recovery.isWhole && mayHaveWritten {
+            next = takeSpare()
+            if next == nil { return reportLackOfSpares(now) }
+        }
+        settleHome()
         let wasUnsure = recovery.isUnsure
-        recovery.noteAnswers(areComplete: isSure)
-        if needsNewName, let next = nextName {
-            probe("a node that lost its partitions changes its generation")
-            log(.notice, "this node has lost its partitions, and continues as \(next). It accepts writes")
+        recovery.noteAnswers(areComplete: isSure || next != nil)
+        if let next, isSure {
+            probe("a node that lost its partitions changes its replica id")
+            log(.notice, "this node has lost its partitions, and continues as replica \(next). It accepts writes")
+            goOn(as: next, now)
+        } else if let next {
+            log(
+                .warning,
+                "not all peers have answered: this node continues as replica \(next), so that no timestamp is "
+                    + "used twice. It accepts writes; check that the other peers are running")
             goOn(as: next, now)
         } else if !isSure, recovery.isWhole {
             log(
                 .notice,
                 "not all peers have answered, but the disk has all of this node's writes: this node accepts writes")
-        } else if !isSure, mayHaveWritten || isKnownUnderAnotherIncarnation {
-            guard goOnAsNextGeneration(now) else {
-                // Once all peers that know its writes are back, it needs no new generation.
-                return recovery.wait(until: .max)
-            }
         } else if !isSure {
             log(
                 .warning,
@@ -180,43 +185,27 @@ extension Replicator {
         for link in network.upstreams { tellAll(link) }
     }
 
-    private func reportLackOfNames() {
+    /// The members get some time to give a spare.
+    private func reportLackOfSpares(_ now: Moment) {
+        guard now.monotonicMilliseconds - settings.timing.recoveryMilliseconds >= recovery.deadlineMilliseconds else {
+            return
+        }
+        let absent = membersWhoHaveNotTold.map(\.label).joined(separator: ", ")
         let text =
-            "node \(replica.node) has lost its data and has no unused generation left: stop it, expel it (A2.EXPEL), "
-            + "and start it empty with another --node-id"
-        guard recoveryGate?.text.hasSuffix(text) != true else { return }
+            "this node may have lost writes, and no member in reach has a spare replica id for it. Writes are rejected "
+            + "until these members are started or removed (a2 cluster remove): \(absent)"
+        guard !absent.isEmpty, recoveryGate?.text.hasSuffix(text) != true else { return }
+        probe("a node finds no spare replica id")
         recoveryGate = WriteGate("READONLY \(text)")
-        log(.error, text)
+        log(.warning, text)
     }
 
     private var isKnownUnderAnotherIncarnation: Bool {
         network.members.entries.contains { $0.replica == replica && $0.incarnation != network.incarnation }
     }
 
-    private func goOnAsNextGeneration(_ now: Moment) -> Bool {
-        let former = replica
-        guard let next = nextName else {
-            probe("a node has no generation left")
-            recoveryGate = WriteGate(
-                "READONLY node \(replica.node) has no unused generation left: start the unreachable peers, expel "
-                    + "them (A2.EXPEL), or restart this node with another --node-id")
-            log(
-                .error,
-                "node \(replica.node) has no unused generation left, and rejects writes until all peers answer: "
-                    + "start the unreachable peers, or expel them (A2.EXPEL)")
-            return false
-        }
-        let kind = network.members.current(next) == nil ? "" : " (a reused generation)"
-        log(
-            .warning,
-            "not all peers have answered: node \(former) continues as \(next)\(kind), so that no timestamp is "
-                + "used twice. It accepts writes; check that the other peers are running")
-        goOn(as: next, now)
-        return true
-    }
-
     private func goOn(as free: Replica, _ now: Moment) {
-        if network.members.isFree(free) { probe("a generation is reused") }
+        if network.members.isFree(free) { probe("a replica id is reused") }
         let former = replica
         if network.members.isFree(free) { network.incarnation = Incarnation.next(network.incarnation) }
         takeName(free)
@@ -225,7 +214,7 @@ extension Replicator {
         network.admitThisNode()
         // Every peer must learn the new replica id.
         for link in network.links where !link.isClosing { network.close(link) }
-        // Fetch whatever writes of the previous generation the other members have.
+        // Fetch whatever writes of the previous id the other members have.
         startDepartures([former])
         recount()
     }

@@ -82,7 +82,7 @@ extension Replicator {
         let linked = Array(network.upstreams)
         return (
             linked.map(\.sending.acknowledged).min() ?? node.backlog.end,
-            network.members.present.count { $0.replica.node != replica.node } > linked.count
+            network.members.present.count { $0.node != nodeID } > linked.count
         )
     }
 

@@ -102,12 +102,13 @@ extension Replicator {
         writeLater(than: max(heartbeat.cut.tick, heartbeat.fenceTick))
     }
 
-    /// Honours the fences of this node that a peer has applied, durably or not. All generations count, because this
-    /// node may reuse an earlier one.
+    /// Honours the fences of this node that a peer has applied, durably or not. Its former replica ids count
+    /// too: the fence of a free id, which it may take next, has followed them.
     func keepFormerPromise(in applied: [AppliedFence]) {
         // Members that do not count a joiner yet may settle up to any fence of the peer that admitted it.
         let isNew = recovery.isAsking && (network.formation.isJoining || !recovery.hadPeers)
-        let former = applied.filter { isNew || $0.replica.node == replica.node }.map(\.tick).max() ?? 0
+        let former =
+            applied.filter { isNew || network.members.current($0.replica)?.node == nodeID }.map(\.tick).max() ?? 0
         if former > max(fences[replica].tick, recovery.promisedTick) { writeLater(than: former) }
     }
 

@@ -31,6 +31,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
 
     var departures = Departures()
     var recovery: WriteRecovery
+    let spares: SpareReplicas
     var loading = Loading()
     var clock = ClockWatch()
     var pace = HeartbeatPace()
@@ -48,6 +49,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         self.executor = executor
         held = HeldFrames()
         recovery = WriteRecovery(recovered)
+        spares = SpareReplicas(network, recovered: recovered)
         acknowledger = Acknowledger(network)
         network.describeData = { [unowned self] in describeData(&$0) }
         network.hasData = { [unowned self] in !self.executor.isUnused }
@@ -81,12 +83,12 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             !network.members.replicas.isEmpty && !recovery.isCopy && !recovery.isUnsure && executor.isStandalone
         network.resumeDraining()
         network.admitThisNode()
-        // The process may have stopped between taking a new generation and leaving the previous one.
+        // The process may have stopped between taking a new replica id and leaving the previous one.
         for former in network.members.present where network.isOurs(former) && former.replica != replica {
             network.members.leave(former.replica)
         }
         recount()
-        for entry in network.members.present where entry.replica.node != replica.node {
+        for entry in network.members.present where entry.node != nodeID {
             network.addTarget(entry.address)
         }
         let asks = network.formation.isJoining || !network.targets.isEmpty && (network.hasEverMet || !wasStandalone)
@@ -157,7 +159,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         case .peerReplaced(let peer):
             // The previous incarnation's lost frames will never arrive, and the frames held after them must not be
             // applied by accident. The new one is asked for its version vectors instead.
-            held.removeAll(origin: peer)
+            held.removeAll(origin: peer.replica)
             node.cluster.acknowledgements.forget(node: peer.node)
         case .peerDied:
             // The dead peer sends no more: other peers may have more of its writes.
@@ -195,7 +197,9 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         state.horizon = horizon
         state.isUnsure = recovery.isUnsure
         // A node that has left sends its old member table but no data.
-        if fences.stamps.contains(where: { $0.replica.node != replica.node }) || faults.contains(.namesUnheardMembers) {
+        if fences.stamps.contains(where: { network.members.current($0.replica)?.node != nodeID })
+            || faults.contains(.namesUnheardMembers)
+        {
             state.companions += network.members.present.map(\.incarnation)
         }
     }

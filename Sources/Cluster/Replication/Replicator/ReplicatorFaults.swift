@@ -90,8 +90,12 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     /// A node that has lost its disk answers for a quorum before it has caught up.
     public static let answersAfterLoss = ReplicatorFaults(rawValue: 1 << 62)
 
-    /// Not a fault: prefers freed replica ids to unused ones, so that tests exercise their reuse.
-    public static let prefersFreedNames = ReplicatorFaults(rawValue: 2048)
+    /// A node takes a replica id that no member in reach knows to be used.
+    public static let guessesReplicaID = ReplicatorFaults(rawValue: 1 << 15)
+    /// A gift of spare ids stays on the giver's disk.
+    public static let keepsGivenSpares = ReplicatorFaults(rawValue: 1 << 16)
+    /// A copied directory uses the spare ids of its original.
+    public static let usesSparesOfCopy = ReplicatorFaults(rawValue: 1 << 17)
 }
 
 extension Replicator {

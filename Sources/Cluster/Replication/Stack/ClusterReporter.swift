@@ -50,10 +50,13 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         var report = network.counters
         report.counted = stability.counted
         report.stableUnixMilliseconds = stability.cut.isZero ? 0 : stability.cut.unixMilliseconds
-        report.slowest = stability.slowest.first { $0.replica != replica }?.replica
+        report.slowest = stability.slowest.lazy.compactMap { self.network.members.current($0.replica)?.node }.first {
+            $0 != nodeID
+        }
+        report.spareReplicaCount = network.spares.count
         report.framesHeldBytes = replicator.held.byteCount
         report.peersOnLog = network.links.count { $0.sending.fromLog != nil }
-        report.name = Self.shown(name: settings.name, of: replica, at: settings.advertise)
+        report.name = Self.shown(name: settings.name, of: nodeID, at: settings.advertise)
         report.placement = network.statedPlacement
         report.isDraining = network.membership.isDraining
         report.readableLevel = settings.readableLevel
@@ -64,8 +67,9 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             network.formation.isWaiting
             ? network.formation.sponsor != nil : replicator.hasCompletePeer || network.formation.isDeparted
         report.evictionWarning = eviction.update(network, now)
-        for other in network.members.replicas where other != replica {
-            if let entry = network.members.current(other) { report.peers.append(status(entry, now)) }
+        for entry in network.members.currents {
+            if entry.replica.isPooled { report.pooledReplicas[entry.replica] = entry.node }
+            if entry.replica != replica { report.peers.append(status(entry, now)) }
         }
         if settings.entrance != nil { updateSeniority(report.peers.filter(\.isPresent), now) }
         report.entrance = entrance
@@ -98,13 +102,14 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     }
 
     /// A node without --name is known to its cluster by its peer address, which a user would take for the client address.
-    private static func shown(name: String, of replica: Replica, at address: PeerAddress) -> String {
-        name == address.description ? "node-\(replica.node)" : name
+    private static func shown(name: String, of nodeID: UInt8, at address: PeerAddress) -> String {
+        name == address.description ? "node-\(nodeID)" : name
     }
 
     private func status(_ entry: MemberEntry, _ now: Moment) -> ClusterReport.Peer {
         var status = ClusterReport.Peer(replica: entry.replica)
-        status.name = Self.shown(name: entry.name, of: entry.replica, at: entry.address)
+        status.node = entry.node
+        status.name = Self.shown(name: entry.name, of: entry.node, at: entry.address)
         status.region = entry.region
         status.placement = entry.placement
         status.formats = entry.formats
@@ -149,7 +154,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     /// Why this node has no link to a member.
     private func reasonWithoutLink(_ entry: MemberEntry) -> String? {
         guard !entry.status.isGone else { return nil }
-        if network.policies.isDown(entry.replica.node) { return "A2.LINK has disabled the link" }
+        if network.policies.isDown(entry.node) { return "A2.LINK has disabled the link" }
         let complaints = network.targets.filter { $0.replica == entry.replica || $0.address == entry.address }.map(
             \.complaint)
         return complaints.first { !$0.isEmpty }

@@ -2,6 +2,7 @@
 ///
 /// The driver passes connection events to `network`, calls `turn` when time has passed or frames were written, and
 /// carries out the network's actions. New protocols are created and registered here.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution
@@ -49,6 +50,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         // On a link, a holding precedes the version report that it applies to.
         network.register(moves)
         network.register(replicator)
+        network.register(replicator.spares)
         network.register(antiEntropy)
         network.register(quotas)
         network.register(pubSub)
@@ -107,7 +109,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.setClock(now)
         switch request {
         case .sync(let number):
-            for link in network.downstreams where number == nil || link.peer?.replica.node == number {
+            for link in network.downstreams where number == nil || link.peer?.node == number {
                 antiEntropy.startComparison(link, isPaced: false, now)
             }
         case .link(let number, let policy): network.setPolicy(number, policy, now)
@@ -160,6 +162,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         defer { for link in network.links { network.close(link) } }
         guard network.linksWithPeers else { return network.actions.append(.noteMetersBooked) }
         if replicator.handOver == nil { quotas.bookMeters(now) }
+        if network.node.backlog.log == nil { replicator.spares.handBack() }
         replicator.sendLast(now)
     }
 

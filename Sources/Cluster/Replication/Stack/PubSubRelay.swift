@@ -49,7 +49,7 @@ final class PubSubRelay: PeerProtocol {
         guard !link.isUpstream, let peer = link.peer else { return network.reject(message, link) }
         switch message {
         case .interest(let changes):
-            node.listeners.interest.hear(changes, of: peer.replica.node, nowMilliseconds: now.unixMilliseconds)
+            node.listeners.interest.hear(changes, of: peer.node, nowMilliseconds: now.unixMilliseconds)
         case .publish(let channel, let payload):
             if !enqueue(Publication(channel, payload.array, position: 0), link) {
                 node.listeners.interest.dropped.add(1, ordering: .relaxed)
@@ -70,7 +70,7 @@ final class PubSubRelay: PeerProtocol {
         case .framesDue: passOnNews()
         case .streamApplied(let link): deliverMessages(link)
         case .heartbeatReceived(let heartbeat, let link):
-            if let peer = link.peer { noteDelay(heartbeat, of: peer.replica, now) }
+            if let peer = link.peer { noteDelay(heartbeat, of: peer, now) }
         default: break
         }
     }
@@ -96,7 +96,7 @@ final class PubSubRelay: PeerProtocol {
         var undelivered = news.messages.reduce(0) { $0 + $1.nodes.count }
         for link in network.upstreams {
             tell(news.changes, link)
-            for (message, nodes) in news.messages where nodes.contains(where: { $0 == link.peer?.replica.node }) {
+            for (message, nodes) in news.messages where nodes.contains(where: { $0 == link.peer?.node }) {
                 if enqueue(message, link) { undelivered -= 1 }
             }
         }
@@ -124,7 +124,7 @@ final class PubSubRelay: PeerProtocol {
     }
 
     private func forgetInterest(_ link: PeerLink) {
-        if !link.isUpstream, let peer = link.peer { node.listeners.interest.forget(peer.replica.node) }
+        if !link.isUpstream, let peer = link.peer { node.listeners.interest.forget(peer.node) }
     }
 
     /// Call when everything received on the link has been applied.
@@ -134,9 +134,9 @@ final class PubSubRelay: PeerProtocol {
 
     /// Estimates the delay for queue turns. A heartbeat's age includes latency and clock skew. The round trip allows
     /// for a peer that has not yet learned that this node takes turns too.
-    private func noteDelay(_ heartbeat: Heartbeat, of replica: Replica, _ now: Moment) {
+    private func noteDelay(_ heartbeat: Heartbeat, of peer: PeerIdentity, _ now: Moment) {
         let age = now.unixMilliseconds - min(max(heartbeat.unixMilliseconds, 0), now.unixMilliseconds)
         node.listeners.interest.note(
-            delayMilliseconds: age + (network.peer(replica)?.roundTripMilliseconds ?? 0), of: replica.node)
+            delayMilliseconds: age + (network.peer(peer.replica)?.roundTripMilliseconds ?? 0), of: peer.node)
     }
 }

@@ -69,9 +69,9 @@ public struct Faults: OptionSet, Sendable {
     // Bits 48 and up disable fixes for bugs that the soak test found.
     /// A node that meets its first peer does not log that it has freed expired values.
     public static let replaysFreedValues = Faults(rawValue: 1 << 48)
-    /// A replay drops the dependencies of frames that the next generation wrote during a snapshot.
+    /// A replay drops the dependencies of frames that a new replica id wrote during a snapshot.
     public static let dropsSnapshotDependencies = Faults(rawValue: 1 << 49)
-    /// A new generation treats the previous generation's last write as its own.
+    /// A new replica id treats the previous one's last write as its own.
     public static let inheritsFormerWrites = Faults(rawValue: 1 << 50)
 
     // Bits 56 and up, 18 and 47 disable the rules of `LifetimeRules`.

@@ -14,6 +14,9 @@ public struct Turns: Sendable {
     /// When `nodes` last changed, which is also a handover.
     public var changedMilliseconds: Int64
 
+    /// The node of each replica id that was taken from the pool.
+    public var pooledReplicas: [Replica: UInt8] = [:]
+
     /// The most elements that one pop examines.
     public static let reach = 512
 
@@ -40,6 +43,7 @@ public struct Turns: Sendable {
     }
 
     public func isOurs(lot: UInt64, written stamp: Stamp, at nowMilliseconds: Int64) -> Bool {
-        isOurs(lot: lot, writer: stamp.replica.node, since: stamp.unixMilliseconds, at: nowMilliseconds)
+        let writer = pooledReplicas[stamp.replica] ?? stamp.replica.impliedNode
+        return isOurs(lot: lot, writer: writer, since: stamp.unixMilliseconds, at: nowMilliseconds)
     }
 }

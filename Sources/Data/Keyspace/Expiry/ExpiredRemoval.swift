@@ -251,7 +251,7 @@ extension CausalState {
     }
 
     fileprivate func waitMilliseconds(after stamp: Stamp) -> Int64 {
-        ExpiredRemoval.graceMilliseconds * (stamp.replica.node == replica.node ? 1 : 2)
+        ExpiredRemoval.graceMilliseconds * (stamp.replica == replica ? 1 : 2)
     }
 
     /// `end` is the time at which the entry expired.

@@ -354,14 +354,14 @@ public struct CausalState: ~Copyable {
         recoveredOwnStamp = latestOwnStamp
     }
 
-    /// The node may have lost own writes and continues as its next generation, whose first frame has no predecessor.
+    /// The node may have lost own writes and continues under another replica id, whose first frame has no predecessor.
     public mutating func goOn(as replica: Replica) {
-        invariant(draftStamp.isZero, "another generation in the middle of a frame")
+        invariant(draftStamp.isZero, "another replica id in the middle of a frame")
         receiver.versions.advance(to: latestOwnStamp)
         self.replica = replica
         // Zero, unless the log is being replayed over a snapshot taken after this change.
         latestOwnStamp = receiver.versions[replica]
-        // Stamps that peers reported for the previous generation do not belong to this one.
+        // Stamps that peers reported for the previous id do not belong to this one.
         if !faults.contains(.inheritsFormerWrites) { joinedOwnStamp = latestOwnStamp }
         joinedOwnDependencies = VersionVector()
         if faults.contains(.dropsSnapshotDependencies) { dependencyChain.forget(replica) }

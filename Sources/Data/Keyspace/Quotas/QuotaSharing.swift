@@ -213,7 +213,7 @@ extension QuotaHandle {
     public func answer(_ asker: QuotaOwner, wanted: Int64, needed: Int64) {
         account.demand.peerShortMilliseconds = now.steady
         // Break the tie, or two nodes that ask at the same time would just swap their tokens.
-        if account.demand.isAsking, isHungry, asker.node > key.partition.pointee.replica.node { return }
+        if account.demand.isAsking, isHungry, asker.node > coordinator.roster.own.node { return }
         guard account.share.hasRule, !rule.isApproximate else { return }
         let offered = min(wanted, Int64(offer.tokens))
         give(tokens: needed > 1 || isLong ? max(offered, min(needed, available)) : offered, to: asker)

@@ -123,7 +123,7 @@ extension QuotaHandle {
     @inline(never)
     public func book(ahead: Int64 = 0) {
         if rule.kind == .budget { return }
-        let node = key.partition.pointee.replica.node
+        let node = coordinator.roster.own.node
         let booking = account.spending.meter.booking(rule, ahead: ahead, now)
         account.spending.ahead = ahead
         account.spending.hasNews = false

@@ -28,7 +28,7 @@ extension Partition {
     /// A peer's frame has removed the stream, or one of its groups.
     mutating func noteOvertaken(_ group: [UInt8]?, in stream: UnsafeMutablePointer<Collection>, by frame: FrameContext)
     {
-        guard frame.origin.node != replica.node, !latestOwnStamp.isZero, !frame.covers(latestOwnStamp) else { return }
+        guard frame.origin != replica, !latestOwnStamp.isZero, !frame.covers(latestOwnStamp) else { return }
         if faults.contains(.keepsOvertakenGroups) { return }
         let key = DatabaseKey(database: stream.pointee.database, key: stream.pointee.owner.key.array)
         collections.overtaken.append(OvertakenGroups(stream: key, group: group, upTo: latestOwnStamp))

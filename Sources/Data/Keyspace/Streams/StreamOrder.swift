@@ -10,33 +10,33 @@ import A2Base
 import A2CRDT
 
 extension StreamHandle {
-    /// Whether entries, trimmed ones included, were added by more than one node.
+    /// Whether entries, trimmed ones included, were added by more than one replica.
     public var hasSeveralWriters: Bool {
         if cells.key.isStandalone { return false }
-        let nodes = ledger.numbers.lazy.map { Replica(rawValue: $0.lane & 1023).node }
-        return nodes.contains { $0 != nodes.first }
+        let replicas = ledger.numbers.lazy.map { $0.lane & 1023 }
+        return replicas.contains { $0 != replicas.first }
     }
 
     /// How many of the ascending `entries` an ordered reader may see. It does not wait for a node that has been silent
     /// for `patienceMilliseconds`, nor for a non-member.
     public func orderedCount(
-        of entries: [StreamEntry], patienceMilliseconds: Int64, isMember: (_ node: UInt8) -> Bool
+        of entries: [StreamEntry], patienceMilliseconds: Int64, isMember: (Replica) -> Bool
     ) -> Int {
         let partition = cells.key.partition
         let now = cells.key.nowMilliseconds
         let heard = partition.pointee.causal.fences.stamps.filter {
-            $0.replica.node != partition.pointee.replica.node && now - $0.unixMilliseconds < patienceMilliseconds
+            $0.replica != partition.pointee.replica && now - $0.unixMilliseconds < patienceMilliseconds
         }
         let fenced = heard.map { UInt64($0.unixMilliseconds) }.min() ?? .max
         guard let first = entries.firstIndex(where: { $0.id.milliseconds >= fenced }) else { return entries.count }
-        let awaited = Set(heard.map(\.replica.node)).filter(isMember)
+        let awaited = heard.filter { isMember($0.replica) }
         let firstHidden = entries[first...].firstIndex { entry in
             let stamp = stamp(of: entry)
             // No fence ever passes an id that a client chose far in the future.
             if now - stamp.unixMilliseconds >= patienceMilliseconds { return false }
-            return !awaited.allSatisfy { node in
-                node == stamp.replica.node || partition.pointee.hasFrame(of: node, dependingOn: stamp)
-                    || heard.contains { $0.replica.node == node && UInt64($0.unixMilliseconds) > entry.id.milliseconds }
+            return !awaited.allSatisfy { fence in
+                fence.replica == stamp.replica || partition.pointee.hasFrame(of: fence.replica, dependingOn: stamp)
+                    || UInt64(fence.unixMilliseconds) > entry.id.milliseconds
             }
         }
         return firstHidden ?? entries.count
@@ -67,8 +67,8 @@ public struct StreamReceipts {
 }
 
 extension Partition {
-    fileprivate func hasFrame(of node: UInt8, dependingOn stamp: Stamp) -> Bool {
-        causal.dependencyChain.origins.contains { $0.replica.node == node && $0.versions.covers(stamp) }
+    fileprivate func hasFrame(of replica: Replica, dependingOn stamp: Stamp) -> Bool {
+        causal.dependencyChain.origins.contains { $0.replica == replica && $0.versions.covers(stamp) }
     }
 
     /// Begins an empty frame if the stream has several writers and no frame of this node depends on its latest entries yet.

@@ -2,7 +2,7 @@
 ///
 ///     preamble(16) capacity(8) crc(4), zeros to 4096; then two copies, each `capacity` bytes apart
 ///     copy      sequence(8) length(4) crc(4), then `length` bytes of payload
-///     payload   node(4) generation(4) incarnation(16) lease(8) ending(1) logPosition(8)
+///     payload   node(4) replica(4) incarnation(16) lease(8) ending(1) logPosition(8)
 ///               clusterLength(4) cluster blobLength(4) blob
 ///
 /// A renewal writes one copy, syncs, writes the other, and syncs. So a crash tears at most one copy, and at rest both
@@ -40,9 +40,7 @@ public struct Identity: Equatable, Sendable {
     }
 
     fileprivate func encode(to out: inout ByteBuffer) {
-        out.append(littleEndian: owner.node)
-        out.append(littleEndian: owner.generation)
-        out.append(littleEndian: owner.incarnation)
+        owner.encode(to: &out)
         out.append(littleEndian: leaseUnixMilliseconds)
         out.append(ending.rawValue)
         out.append(littleEndian: logPosition)
@@ -54,9 +52,7 @@ public struct Identity: Equatable, Sendable {
 
     fileprivate init?(_ payload: ByteView) {
         var reader = ByteReader(payload)
-        let node = reader.littleEndian(UInt32.self)
-        let generation = reader.littleEndian(UInt32.self)
-        owner = LogOwner(node: node, generation: generation, incarnation: reader.littleEndian(UInt128.self))
+        owner = LogOwner(&reader)
         leaseUnixMilliseconds = reader.littleEndian(UInt64.self)
         let ending = Ending(rawValue: reader.byte())
         self.ending = ending ?? .mayHaveLost

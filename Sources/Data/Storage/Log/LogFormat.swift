@@ -1,7 +1,7 @@
 /// The format of a log segment.
 ///
 ///     segment  header, then consecutive batches, then zeros
-///     header   preamble(16) number(8) position(8) previousEnd(8) node(4) generation(4) incarnation(16)
+///     header   preamble(16) number(8) position(8) previousEnd(8) node(4) replica(4) incarnation(16)
 ///              zero(4) crc(4)
 ///     batch    magic(4) entryCount(4) length(8) position(8) durable(8) unixMilliseconds(8) contentCRC(4) crc(4),
 ///              then `length` bytes of content: entries
@@ -31,9 +31,7 @@ public struct LogSegmentHeader: Equatable, Sendable {
         out.append(littleEndian: number)
         out.append(littleEndian: position)
         out.append(littleEndian: previousEnd)
-        out.append(littleEndian: owner.node)
-        out.append(littleEndian: owner.generation)
-        out.append(littleEndian: owner.incarnation)
+        owner.encode(to: &out)
         out.append(littleEndian: UInt32(0))
         let crc = checksum(out.view)
         out.append(littleEndian: crc)
@@ -60,9 +58,7 @@ public struct LogSegmentHeader: Equatable, Sendable {
         let number = reader.littleEndian(UInt64.self)
         let position = reader.littleEndian(UInt64.self)
         let previousEnd = reader.littleEndian(UInt64.self)
-        let owner = LogOwner(
-            node: reader.littleEndian(UInt32.self), generation: reader.littleEndian(UInt32.self),
-            incarnation: reader.littleEndian(UInt128.self))
+        let owner = LogOwner(&reader)
         return (LogSegmentHeader(number: number, position: position, previousEnd: previousEnd, owner: owner), crc)
     }
 }
@@ -70,13 +66,27 @@ public struct LogSegmentHeader: Equatable, Sendable {
 /// The node that owns a log.
 public struct LogOwner: Equatable, Sendable {
     public var node: UInt32
-    public var generation: UInt32
+    public var replica: UInt32
     public var incarnation: UInt128
 
-    public init(node: UInt32, generation: UInt32, incarnation: UInt128) {
+    public init(node: UInt32, replica: UInt32, incarnation: UInt128) {
         self.node = node
-        self.generation = generation
+        self.replica = replica
         self.incarnation = incarnation
+    }
+
+    /// A replica id that implies the node is stored without its low byte, as all were at format level 1.
+    func encode(to out: inout ByteBuffer) {
+        out.append(littleEndian: node)
+        out.append(littleEndian: replica & 255 == node ? replica >> 8 : replica)
+        out.append(littleEndian: incarnation)
+    }
+
+    init(_ reader: inout ByteReader) {
+        node = reader.littleEndian(UInt32.self)
+        let stored = reader.littleEndian(UInt32.self)
+        replica = stored < 4 ? stored << 8 | node : stored
+        incarnation = reader.littleEndian(UInt128.self)
     }
 }
 

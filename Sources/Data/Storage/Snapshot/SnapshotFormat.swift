@@ -1,7 +1,7 @@
 /// The format of a snapshot file.
 ///
 ///     file     header, blocks, footer, trailer
-///     header   preamble(16) length(4) created(8) node(4) generation(4) incarnation(16) databases(4) start(8)
+///     header   preamble(16) length(4) created(8) node(4) replica(4) incarnation(16) databases(4) start(8)
 ///              clusterLength(4) zero(4) cluster crc(4)
 ///     block    magic(4) kind(1) flags(1) partition(2) index(4) length(4) contentCRC(4) crc(4), then the content
 ///     footer   a block of kind `footer`: partitions(4) keys(8) digest(16) end(8) blocks(4) versionsLength(4) versions
@@ -44,9 +44,7 @@ public struct SnapshotHeader: Equatable, Sendable {
         Preamble.append(Self.magic, version: Self.version, at: formatLevel, to: &out)
         out.append(littleEndian: UInt32(Self.fixedBytes + clusterName.utf8.count + 4))
         out.append(littleEndian: createdUnixMilliseconds)
-        out.append(littleEndian: owner.node)
-        out.append(littleEndian: owner.generation)
-        out.append(littleEndian: owner.incarnation)
+        owner.encode(to: &out)
         out.append(littleEndian: databaseCount)
         out.append(littleEndian: start)
         out.append(littleEndian: UInt32(clusterName.utf8.count))
@@ -72,9 +70,7 @@ public struct SnapshotHeader: Equatable, Sendable {
                 advice: Advice.snapshot)
         }
         let created = reader.littleEndian(Int64.self)
-        let node = reader.littleEndian(UInt32.self)
-        let generation = reader.littleEndian(UInt32.self)
-        let owner = LogOwner(node: node, generation: generation, incarnation: reader.littleEndian(UInt128.self))
+        let owner = LogOwner(&reader)
         let databases = reader.littleEndian(UInt32.self)
         let start = reader.littleEndian(UInt64.self)
         let clusterBytes = Int(reader.littleEndian(UInt32.self))

@@ -39,7 +39,7 @@ final class StrongWriter<D: Disk> {
     private static var batchBytesMax: Int { 1 << 20 }
     /// Syncing a draft in steps keeps its final sync from delaying the log.
     private static var draftSyncBytes: Int { 4 << 20 }
-    private static var owner: LogOwner { LogOwner(node: 0, generation: 0, incarnation: 0) }
+    private static var owner: LogOwner { LogOwner(node: 0, replica: 0, incarnation: 0) }
 
     /// Afterwards everything that `folder` has read is durable.
     init(_ folder: StrongFolder<D>, on disk: D, segmentBytes: Int) throws(StorageError) {

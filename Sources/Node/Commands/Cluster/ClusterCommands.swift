@@ -113,7 +113,7 @@ private func refuse(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func ownID(_ call: inout Invocation) throws(CommandError) {
-    call.reply.bulk(call.node.settings.publicID(ofNode: call.node.replica.node))
+    call.reply.bulk(call.node.settings.publicID(ofNode: call.node.id))
 }
 
 @Sendable
@@ -124,14 +124,14 @@ private func information(_ call: inout Invocation) throws(CommandError) {
     let fields = [
         "state:\(failed == 0 ? "ok" : "fail")", "slots_assigned:\(Slots.count)", "slots_ok:\(Slots.count - failed)",
         "slots_pfail:0", "slots_fail:\(failed)",
-        "known_nodes:\(count)", "size:\(count)", "current_epoch:255", "my_epoch:\(call.node.replica.node)",
+        "known_nodes:\(count)", "size:\(count)", "current_epoch:255", "my_epoch:\(call.node.id)",
     ]
     fields.map { "cluster_\($0)\r\n" }.joined().withBytes { call.reply.verbatim("txt", $0) }
 }
 
 @Sendable
 private func nodes(_ call: inout Invocation) throws(CommandError) {
-    let own = call.node.replica.node
+    let own = call.node.id
     let now = call.nowMilliseconds
     let lines = SlotMap(call.node, for: call.session).homes.map { home in
         "\(home.id) \(home.host):\(home.port)@0 \(home.number == own ? "myself," : "")master - 0 \(now) \(home.number) connected"

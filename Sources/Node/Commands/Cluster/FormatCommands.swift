@@ -29,11 +29,11 @@ private struct MemberLevels {
     static func all(of node: Node) -> [MemberLevels] {
         let report = node.cluster.withLock { $0 }
         let own = MemberLevels(
-            id: node.replica.node, name: node.name, written: node.backlog.formatLevel, readable: report.readableLevel)
+            id: node.id, name: node.name, written: node.backlog.formatLevel, readable: report.readableLevel)
         return [own]
             + report.peers.filter(\.isPresent).map {
                 MemberLevels(
-                    id: $0.replica.node, name: $0.name, written: $0.formats.written, readable: $0.formats.readable)
+                    id: $0.node, name: $0.name, written: $0.formats.written, readable: $0.formats.readable)
             }
     }
 }

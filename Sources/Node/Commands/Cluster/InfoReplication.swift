@@ -62,7 +62,7 @@ extension InfoReport {
 
     var ours: Fields {
         let own: Fields = [
-            ("a2_version", Version.number), ("a2_node_id", "\(node.replica.node)"), ("a2_replica", "\(node.replica)"),
+            ("a2_version", Version.number), ("a2_node_id", "\(node.id)"), ("a2_replica", "\(node.replica)"),
             ("a2_name", node.name), ("a2_region", settings.text(.region)),
             ("a2_cluster", settings.text(.cluster)), ("a2_loops", "\(node.identity.loopCount)"),
             ("a2_loop_turns_total", "\(readings.loopTurns)"), ("a2_partitions", "\(Slots.partitionCount)"),
@@ -116,7 +116,7 @@ extension InfoReport {
             let isCounted = cluster.counted.contains(peer.replica)
             return (
                 "a2_peer\(number)",
-                "id=\(peer.replica.node),name=\(word(peer.name)),region=\(word(peer.region)),state=\(state),"
+                "id=\(peer.node),name=\(word(peer.name)),region=\(word(peer.region)),state=\(state),"
                     + "lag_ms=\(peer.lagMilliseconds ?? -1),rtt_ms=\(peer.roundTripMilliseconds ?? -1),"
                     + "pending_frames=\(peer.pendingFrames),pending_bytes=\(node.cluster.pendingBytes(of: peer, backlogEnd: node.backlog.end)),"
                     + "health=\(word(peer.health)),membership=\(word(peer.membership)),counted=\(isCounted ? 1 : 0)"
@@ -135,7 +135,7 @@ extension InfoReport {
             + silent.indices.map { index in
                 (
                     "a2_silent\(index)",
-                    "id=\(silent[index].replica.node),health=\(word(silent[index].health)),"
+                    "id=\(silent[index].node),health=\(word(silent[index].health)),"
                         + "silent_ms=\(silent[index].silentMilliseconds ?? -1),pending_bytes=\(bytes[index])"
                 )
             }
@@ -163,7 +163,7 @@ extension InfoReport {
         for (number, peer) in peers.filter({ $0.outgoing == "up" }).enumerated() {
             let (host, port) = peer.hostAndPort
             fields.append(
-                ("crdt_peer\(number)", "id=\(peer.replica.node),ip=\(host),port=\(port),state=\(peer.incoming)"))
+                ("crdt_peer\(number)", "id=\(peer.node),ip=\(host),port=\(port),state=\(peer.incoming)"))
         }
         fields += [
             ("crdt_sync_full", "\(cluster.statesJoined)"), ("crdt_merge_reqs", "\(cluster.statesJoined)"),
@@ -176,7 +176,7 @@ extension InfoReport {
             fields.append(
                 (
                     "crdt_replica\(number)",
-                    "id=\(peer.replica.node),shards=1,slots=0-\(Slots.count - 1),slot_coverage=\(Slots.count),"
+                    "id=\(peer.node),shards=1,slots=0-\(Slots.count - 1),slot_coverage=\(Slots.count),"
                         + "max_ops_lag=\(peer.pendingFrames),min_ops_lag=\(peer.pendingFrames)"
                 ))
         }

@@ -86,16 +86,16 @@ extension Invocation {
     fileprivate func nodeNumber(_ index: Int) throws(CommandError) -> Int64 {
         if let number = try? arguments.integer(index) { return number }
         let name = arguments[index].string
-        if name == node.name { return Int64(node.replica.node) }
+        if name == node.name { return Int64(node.id) }
         let named = node.cluster.withLock { $0.peers.filter { $0.name == name } }
         guard let peer = named.first(where: \.isPresent) ?? named.first else { throw .noSuchPeer }
-        return Int64(peer.replica.node)
+        return Int64(peer.node)
     }
 
     /// The argument must name a current peer.
     func peer(_ index: Int) throws(CommandError) -> UInt8 {
         let number = try nodeNumber(index)
-        guard let node = UInt8(exactly: number), hasPeer({ $0.replica.node == node }) else { throw .noSuchPeer }
+        guard let node = UInt8(exactly: number), hasPeer({ $0.node == node }) else { throw .noSuchPeer }
         return node
     }
 
@@ -130,8 +130,8 @@ extension ClusterReport.Peer {
 extension ReplyWriter {
     fileprivate mutating func peer(_ peer: ClusterReport.Peer, pendingBytes: UInt64, isEncrypted: Bool) {
         map(22)
-        field("id", Int64(peer.replica.node))
-        field("generation", Int64(peer.replica.generation))
+        field("id", Int64(peer.node))
+        field("replica", Int64(peer.replica.rawValue))
         field("name", peer.name)
         field("region", peer.region)
         field("address", peer.address)
@@ -189,7 +189,7 @@ private func expel(_ call: inout Invocation) throws(CommandError) {
     let isDead = options.contains { arguments.isWord($0, "dead") }
     guard options.count == (isForced ? 1 : 0) + (isDead ? 1 : 0) else { throw .syntax }
     let number = try call.nodeNumber(1)
-    if number == Int64(call.node.replica.node) {
+    if number == Int64(call.node.id) {
         throw .fixed("ERR a node cannot expel itself: A2.LEAVE ends its own membership")
     }
     // An expelled node keeps its quota shares until it is retired, so DEAD may be given later.
@@ -225,7 +225,7 @@ private func leave(_ call: inout Invocation) throws(CommandError) {
     {
         throw .fixed("ERR no other node of this region can take the partitions: give one of them a weight above 0")
     }
-    if call.node.cluster.holdings.isSpread, call.node.cluster.source.report.order?.node == call.node.replica.node {
+    if call.node.cluster.holdings.isSpread, call.node.cluster.source.report.order?.node == call.node.id {
         throw .fixed("ERR This node follows a Redis server for the cluster: finish a2 migrate, or run REPLICAOF NO ONE")
     }
     call.ask(.leave)
@@ -252,7 +252,7 @@ private func link(_ call: inout Invocation) throws(CommandError) {
     }
     // A link that was taken down stays down after an expulsion, and would keep the node from joining again.
     let number = try call.nodeNumber(1)
-    let isKnown = call.node.cluster.withLock { $0.peers.contains { $0.replica.node == number } }
+    let isKnown = call.node.cluster.withLock { $0.peers.contains { $0.node == number } }
     call.ask(.link(node: policy == .up && isKnown ? UInt8(number) : try call.peer(1), policy))
 }
 

@@ -37,15 +37,15 @@ struct PlacementReport {
         let cluster = node.cluster.withLock { $0 }
         let regionName = node.settings.text(.region)
         own = Member(
-            id: node.replica.node, name: node.name, region: regionName, options: cluster.placement, isUp: true,
+            id: node.id, name: node.name, region: regionName, options: cluster.placement, isUp: true,
             peer: nil,
             holding: view.own)
         var byID: [UInt8: Member] = [:]
-        for peer in cluster.peers where peer.isPresent && byID[peer.replica.node]?.isUp != true {
-            byID[peer.replica.node] = Member(
-                id: peer.replica.node, name: peer.name, region: peer.region, options: peer.placement,
+        for peer in cluster.peers where peer.isPresent && byID[peer.node]?.isUp != true {
+            byID[peer.node] = Member(
+                id: peer.node, name: peer.name, region: peer.region, options: peer.placement,
                 isUp: peer.isUp, peer: peer,
-                holding: isSpread ? view.peers[peer.replica.node] : .everything)
+                holding: isSpread ? view.peers[peer.node] : .everything)
         }
         byID[own.id] = own
         members = byID.values.sorted { $0.id < $1.id }

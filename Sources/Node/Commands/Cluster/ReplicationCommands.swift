@@ -59,7 +59,7 @@ private func follow(_ call: inout Invocation) throws(CommandError) {
             throw .fixed("ERR This node is leaving the cluster: send the command to another node")
         }
         order = SourceOrder(
-            id: call.randomWord(), node: node.replica.node, isForced: isForced, host: arguments[1].string, port: port)
+            id: call.randomWord(), node: node.id, isForced: isForced, host: arguments[1].string, port: port)
     }
     call.effect = .walk(OrderWalk(order, isForced: isForced, node))
 }
@@ -95,7 +95,7 @@ private final class OrderWalk: Walk {
 
     private func store(in stored: StoredSource) {
         let former = stored.order
-        if !isForced, let former, former.node != node.replica.node {
+        if !isForced, let former, former.node != node.id {
             refusal =
                 "ERR Node \(former.node) follows \(former.address) for this cluster. Send the command to that node, "
                 + "or add FORCE if it is lost"
@@ -176,7 +176,7 @@ extension Invocation {
     /// False, with nothing replied, unless this node follows a Redis server.
     func replyRoleOfFollower() -> Bool {
         let report = node.cluster.source.report
-        guard let order = report.order, order.node == node.replica.node else { return false }
+        guard let order = report.order, order.node == node.id else { return false }
         reply.array(5)
         reply.bulk("slave")
         reply.bulk(order.host)
@@ -192,7 +192,7 @@ extension InfoReport {
         let report = node.cluster.source.report
         guard let order = report.order else { return [("role", "master")] }
         let source: Fields = [("a2_source", order.address), ("a2_source_follower", "\(order.node)")]
-        guard order.node == node.replica.node else { return [("role", "master")] + source }
+        guard order.node == node.id else { return [("role", "master")] + source }
         let silence = report.shards.map { max(nowMilliseconds - $0.lastInputMilliseconds, 0) / 1000 }.max() ?? 0
         let ofRedis: Fields = [
             ("role", "slave"), ("master_host", order.host), ("master_port", "\(order.port)"),

@@ -24,18 +24,18 @@ struct SlotMap {
         let routed = node.cluster.routing.homes
         let region = settings.text(.region)
         // If all holders of a partition in this region are unreachable, one in another region serves it.
-        let peers = report.peers.filter { $0.isPresent && ($0.region == region || routed.contains($0.replica.node)) }
-        var entrances = [node.replica.node: node.entrance(for: session.localAddress, report, hasPeers: !peers.isEmpty)]
+        let peers = report.peers.filter { $0.isPresent && ($0.region == region || routed.contains($0.node)) }
+        var entrances = [node.id: node.entrance(for: session.localAddress, report, hasPeers: !peers.isEmpty)]
         for peer in peers {
             if let entrance = peer.reachableEntrance, (isEncrypted ? entrance.tlsPort : entrance.port) != 0 {
-                entrances[peer.replica.node] = entrance
+                entrances[peer.node] = entrance
             }
         }
         // This node forwards for a home that has no address for this client.
-        var owners = routed.map { $0 == 0 || entrances[$0] != nil ? $0 : node.replica.node }
+        var owners = routed.map { $0 == 0 || entrances[$0] != nil ? $0 : node.id }
         if owners.isEmpty {
             owners = Homes.spread(
-                members: [node.replica.node] + peers.map(\.replica.node), living: Set(entrances.keys),
+                members: [node.id] + peers.map(\.node), living: Set(entrances.keys),
                 partitionCount: Slots.partitionCount)
         }
         homes = entrances.sorted { $0.key < $1.key }.map { number, entrance in

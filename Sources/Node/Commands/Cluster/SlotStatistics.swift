@@ -16,7 +16,7 @@ extension Arguments {
 @Sendable
 func slotStatistics(_ call: inout Invocation) throws(CommandError) {
     let arguments = call.arguments
-    let number = call.node.replica.node
+    let number = call.node.id
     let own = SlotMap(call.node, for: call.session).homes.filter { $0.number == number }.flatMap(\.slots).joined()
     if arguments.isWord(2, "slotsrange"), arguments.count == 5 {
         let first = try arguments.slot(3)

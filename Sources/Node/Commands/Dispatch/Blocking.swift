@@ -61,6 +61,8 @@ extension Invocation {
         let waited = WaitedKey(database: key.database, name: key.name.array)
         let queue = Topic(.queue, [UInt8(key.database)] + waited.name + [0] + group.raw)
         node.listeners[key.partitionIndex].noteUse(of: queue, waited, nowMilliseconds, node.listeners.interest)
-        return key.isStandalone ? nil : node.listeners.interest.turns(of: queue, own: node.replica.node)
+        guard !key.isStandalone, var turns = node.listeners.interest.turns(of: queue, own: node.id) else { return nil }
+        turns.pooledReplicas = node.cluster.withLock { $0.pooledReplicas }
+        return turns
     }
 }

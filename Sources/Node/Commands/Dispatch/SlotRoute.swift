@@ -208,7 +208,7 @@ extension Invocation {
         if partitions.isSingle { return nil }
         if let scope = session.spread.scope { return scope }
         guard node.cluster.routing.listsOwnSlots, !session.spread.seesWholeKeyspace else { return nil }
-        return SlotMap(node, for: session).partitions(of: node.replica.node)
+        return SlotMap(node, for: session).partitions(of: node.id)
     }
 
     /// The partitions that RANDOMKEY and the flushes visit; nil for all.
@@ -219,7 +219,7 @@ extension Node {
     /// The MOVED error that sends a cluster client to a node; nil if that has no address for this client.
     public func redirection(ofSlot slot: Int, to home: UInt8, for session: borrowing Session) -> CommandError? {
         let entrance = cluster.withLock {
-            $0.peers.lazy.filter { $0.replica.node == home }.compactMap(\.reachableEntrance).first
+            $0.peers.lazy.filter { $0.node == home }.compactMap(\.reachableEntrance).first
         }
         guard let entrance, case let port = session.isEncrypted ? entrance.tlsPort : entrance.port, port != 0 else {
             return nil

@@ -49,7 +49,7 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
     let limit = Int64(call.node.settings.integer(.readyLagSeconds)) * 1000
     for peer in call.node.cluster.withLock({ $0.peers }) where limit > 0 && peer.isPresent {
         if peer.behindMilliseconds ?? .max > limit {
-            throw .built("ERR This node lags behind node \(peer.replica.node) by more than ready-lag-seconds")
+            throw .built("ERR This node lags behind node \(peer.node) by more than ready-lag-seconds")
         }
     }
     call.reply.ok()
@@ -137,7 +137,7 @@ private struct Metrics {
     }
 
     private mutating func addReplication(_ report: InfoReport) {
-        let peers = report.cluster.peers.filter(\.isPresent).map { (Self.labels([("peer", "\($0.replica.node)")]), $0) }
+        let peers = report.cluster.peers.filter(\.isPresent).map { (Self.labels([("peer", "\($0.node)")]), $0) }
         // For a peer that has never been heard from, count from startup.
         let uptime = report.nowMilliseconds - report.node.identity.startMilliseconds
         func seconds(_ milliseconds: Int64?) -> Double { Double(milliseconds ?? uptime) / 1000 }

@@ -81,7 +81,7 @@ extension StreamClaim {
 
 extension Invocation {
     func newClaim(by consumer: ByteView) -> StreamClaim {
-        StreamClaim(consumer.array, node: node.replica.node, at: nowMilliseconds, deliveries: 1)
+        StreamClaim(consumer.array, node: node.id, at: nowMilliseconds, deliveries: 1)
     }
 
     /// The nodes that claim need not be those that read, so claiming has its own turn schedule.
@@ -322,7 +322,7 @@ private func release(_ call: inout Invocation) throws(CommandError) {
         let former = group.claim(on: id)
         guard former != nil || request.isForced && group.stream.count(of: id...id) > 0 else { continue }
         let claim = StreamClaim.released(
-            node: call.node.replica.node, deliveries: request.deliveries(after: former?.deliveries ?? 0))
+            node: call.node.id, deliveries: request.deliveries(after: former?.deliveries ?? 0))
         if former == nil { group.deliver(id, claim) } else { group.redeliver(id, claim) }
         count += 1
     }

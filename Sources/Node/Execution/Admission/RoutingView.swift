@@ -57,11 +57,11 @@ public struct RoutingView: Equatable {
             guard let milliseconds = peer.roundTripMilliseconds else { continue }
             roundTrips[peer.region] = min(roundTrips[peer.region] ?? .max, milliseconds)
         }
-        var holders = [Holder(node: node.replica.node, holdings.own)]
+        var holders = [Holder(node: node.id, holdings.own)]
         // After a pause, a loop may run before the peer thread has noticed it.
         holders[0].isBehind = report.freshness != .current || now >= report.expiryMilliseconds
         for peer in peers {
-            let id = peer.replica.node
+            let id = peer.node
             guard let holding = holdings.peers[id], !holders.contains(where: { $0.node == id }) else { continue }
             var holder = Holder(node: id, holding)
             holder.isResponsive = peer.silentMilliseconds ?? .max < ClusterReport.Peer.silentMillisecondsMax
@@ -71,9 +71,9 @@ public struct RoutingView: Equatable {
             holders.append(holder)
         }
         self.init(
-            own: node.replica.node, isSpread: node.cluster.holdings.isSpread,
+            own: node.id, isSpread: node.cluster.holdings.isSpread,
             holders: holders.sorted { $0.node < $1.node }, plan: node.cluster.plans.current)
-        aliveNodes = peers.filter { $0.health.isEmpty || $0.health == PeerCondition.alive.name }.map(\.replica.node)
+        aliveNodes = peers.filter { $0.health.isEmpty || $0.health == PeerCondition.alive.name }.map(\.node)
     }
 
     subscript(node: UInt8) -> Holder? { holders.first { $0.node == node } }

@@ -11,7 +11,7 @@ extension Node {
         var nodes: [UInt8] = []
         if cluster.holdings.isSpread {
             nodes = cluster.routing.nodesToNotify(
-                of: key.withView { Slots.partition(of: $0) }, own: replica.node,
+                of: key.withView { Slots.partition(of: $0) }, own: id,
                 holdersNotify: events.contains(.fromPeers))
         }
         Publication.forEachNotification(name, database: database, key: key, events: events, position: backlog.end) {

@@ -9,6 +9,7 @@
 ///     known      incarnation(16): the one by which peers know the node; 0: the directory's
 ///     home       u64: the identity file's location when it was written, see `Disk.home`; 0: unknown
 ///     cluster    id(16), 0 for none, then the promised node ids, encoded as in an introduction
+///     spares     varint count, then replica(2) each; absent at format level 1
 ///
 /// Empty input means a node without a cluster. Other versions are rejected.
 import A2Backlog
@@ -21,6 +22,8 @@ public struct KeptCluster: Equatable, Sendable {
     /// The data is incomplete. Without an id, it belongs to a cluster that the node has abandoned.
     public var isLoading: Bool
     public var promises: [NodeIDHolder]
+    /// The replica ids that only this directory may use or give away.
+    public var spares: [Replica] = []
 
     public init(id: ClusterID? = nil, isLoading: Bool = false, promises: [NodeIDHolder] = []) {
         self.id = id
@@ -79,6 +82,7 @@ public struct KeptReplication: Equatable, Sendable {
         bytes.append(littleEndian: home)
         bytes.append(littleEndian: cluster.id?.rawValue ?? 0)
         bytes.append(holders: cluster.promises)
+        bytes.append(cluster.spares)
         return bytes.array
     }
 
@@ -97,6 +101,10 @@ public struct KeptReplication: Equatable, Sendable {
             let id = ClusterID(rawValue: reader.littleEndian(UInt128.self))
             guard let promises = reader.holders() else { return false }
             cluster = KeptCluster(id: id, isLoading: flags & 2 != 0, promises: promises)
+            if !reader.isAtEnd {
+                guard let spares = reader.pooledReplicas() else { return false }
+                cluster.spares = spares
+            }
             hasBookedMeters = flags & 4 != 0
             incarnation = known == 0 ? nil : known
             return reader.isValid && reader.isAtEnd && flags < 8

@@ -42,6 +42,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     private let shareEnd: Int
     /// The node's replica at the current point of the log.
     public private(set) var replica: Replica
+    private var formerReplicas: [Replica] = []
     public private(set) var framesReplayed = 0
     private var framesSinceSettling = 0
 
@@ -72,6 +73,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         context.deinitialize(count: 1)
         context.deallocate()
     }
+
+    func hasWritten(as other: Replica) -> Bool { other == replica || formerReplicas.contains(other) }
 
     private func forEachOwn(_ body: (Int) -> Void) {
         for partition in stride(from: share, to: shareEnd, by: shareCount) { body(partition) }
@@ -183,7 +186,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         switch event {
         case .goesOn(let next):
             guard next != replica else { return }
-            replica = next
+            formerReplicas.append(exchange(&replica, with: next))
             forEachOwn { partitions[$0].pointee.causal.goOn(as: next) }
         case .startsCounting(let partition):
             if isOwn(partition) { partitions[partition].pointee.startCounting() }

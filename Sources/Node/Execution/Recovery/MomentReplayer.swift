@@ -154,7 +154,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
         let course = courses[partition]
         let lastFrame = end.frames.values.max()
         // Everything that a local write removed precedes it in the log.
-        if lastFrame?.replica.node == replayer.replica.node { return }
+        if let lastFrame, replayer.hasWritten(as: lastFrame.replica) { return }
         // Part of a peer's flush may have arrived as a state, and the log does not say what it removed.
         let unseenFlush = end.frames[partition] == nil ? lastFrame : nil
         guard cut < course.end || unseenFlush != nil else { return }

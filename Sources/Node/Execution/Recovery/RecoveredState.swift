@@ -17,7 +17,7 @@ public struct RecoveredState: Sendable {
     public var cluster: KeptCluster
     /// The incarnation by which peers know the node, if that is not its original one.
     public var incarnation: UInt128?
-    /// The directory is a copy. The original may have been written since, under generations unknown to it.
+    /// The directory is a copy. The original may have been written since, under replica ids unknown to it.
     public var isCopy: Bool
     public var meters: Meters
     public var formatLevel = FormatLevel.base

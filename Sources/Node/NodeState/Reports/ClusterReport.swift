@@ -4,6 +4,7 @@ import A2PeerWire
 
 public struct ClusterReport: Sendable {
     public struct Peer: Sendable {
+        public var node: UInt8
         public var replica: Replica
         public var name = ""
         public var region = ""
@@ -42,7 +43,10 @@ public struct ClusterReport: Sendable {
         /// Partitions whose state is still to be received from it.
         public var partitionsMissing = 0
 
-        public init(replica: Replica) { self.replica = replica }
+        public init(replica: Replica) {
+            self.replica = replica
+            node = replica.impliedNode
+        }
 
         /// Neither departed nor superseded: a replica that may still write.
         public var isPresent: Bool { membership == "member" || membership == "joining" }
@@ -99,13 +103,15 @@ public struct ClusterReport: Sendable {
     public var isDraining = false
     /// Sorted by replica id.
     public var peers: [Peer] = []
+    /// The node of each replica id that was taken from the pool.
+    public var pooledReplicas: [Replica: UInt8] = [:]
     /// This node's client endpoint; nil if it has no peers.
     public var entrance: Entrance?
     /// The replicas that the stable cut waits for, including this one.
     public var counted: [Replica] = []
     public var stableUnixMilliseconds: Int64 = 0
     /// The member that holds the stable cut back.
-    public var slowest: Replica?
+    public var slowest: UInt8?
     public var framesReceived: UInt64 = 0
     public var framesApplied: UInt64 = 0
     public var duplicates: UInt64 = 0
@@ -122,6 +128,7 @@ public struct ClusterReport: Sendable {
     public var keysRepaired: UInt64 = 0
     public var divergedKeys: UInt64 = 0
     public var digestRounds: UInt64 = 0
+    public var spareReplicaCount = 0
     public var refusals: UInt64 = 0
     /// Questions that preceded commands with the consistency `quorum`, and the states that their answers led to.
     public var quorumRounds: UInt64 = 0

@@ -17,14 +17,11 @@ public struct ClusterStatus: ~Copyable, Sendable {
     /// The part of the backlog that a peer has not acknowledged, also while there is no link to it.
     public func pendingBytes(of peer: ClusterReport.Peer, backlogEnd end: UInt64) -> UInt64 {
         if peer.outgoing == "up" || !peer.isPresent { return peer.pendingBytes }
-        return peer.bytes(after: acknowledgements.position(.applied, node: peer.replica.node) ?? 0, backlogEnd: end)
+        return peer.bytes(after: acknowledgements.position(.applied, node: peer.node) ?? 0, backlogEnd: end)
     }
 
-    /// False once every replica of the node has left or was expelled. An unknown node may be newer than the report.
-    func mayStillWrite(node: UInt8) -> Bool {
-        report.withLock { report in
-            let replicas = report.peers.lazy.filter { $0.replica.node == node }
-            return replicas.isEmpty || replicas.contains(where: \.isPresent)
-        }
+    /// False once the replica has departed. An unknown one may be newer than the report.
+    func mayStillWrite(_ replica: Replica) -> Bool {
+        report.withLock { $0.peers.first { $0.replica == replica }?.isPresent ?? true }
     }
 }

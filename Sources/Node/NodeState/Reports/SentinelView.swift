@@ -29,10 +29,10 @@ public struct SentinelView {
         // A node without a peer port has no seniority.
         own.readyUnixMilliseconds = report.entrance?.readyUnixMilliseconds ?? (node.isReadyForClients ? 1 : 0)
         members =
-            [Member(number: node.replica.node, isInRegion: true, entrance: own)]
+            [Member(number: node.id, isInRegion: true, entrance: own)]
             + report.peers.compactMap { peer in
                 peer.reachableEntrance.map {
-                    Member(number: peer.replica.node, isInRegion: peer.region == region, entrance: $0)
+                    Member(number: peer.node, isInRegion: peer.region == region, entrance: $0)
                 }
             }
     }

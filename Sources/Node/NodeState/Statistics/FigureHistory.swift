@@ -66,8 +66,8 @@ public final class FigureHistory: Sendable {
 extension FigureHistory.Sample {
     fileprivate mutating func note(_ peer: ClusterReport.Peer) {
         guard let age = (peer.lagMilliseconds ?? peer.silentMilliseconds).map({ Int32(clamping: $0) }) else { return }
-        guard let index = behind.firstIndex(where: { $0.node == peer.replica.node }) else {
-            return behind.append((peer.replica.node, age))
+        guard let index = behind.firstIndex(where: { $0.node == peer.node }) else {
+            return behind.append((peer.node, age))
         }
         behind[index].milliseconds = max(behind[index].milliseconds, age)
     }

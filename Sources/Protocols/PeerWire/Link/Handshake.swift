@@ -220,6 +220,6 @@ public struct Handshake: Sendable {
 extension PeerIdentity {
     /// The node's name and address, for messages.
     public var label: String {
-        (name.isEmpty ? "node \(replica)" : "node \(replica) (\(name))") + " at \(address)"
+        (name.isEmpty ? "node \(node)" : "node \(node) (\(name))") + " at \(address)"
     }
 }

@@ -52,7 +52,7 @@ public struct HandshakeFacts: Sendable {
 
     /// Every member may have forgotten its promise since the joiner collected it.
     private func checkHolder(_ theirs: PeerIdentity) throws(Refusal) {
-        guard !knows(theirs), let holder = holders.first(where: { $0.nodeID == theirs.replica.node }),
+        guard !knows(theirs), let holder = holders.first(where: { $0.nodeID == theirs.node }),
             holder.name != theirs.name, holder.claim != .former
         else { return }
         throw Refusal(
@@ -61,7 +61,7 @@ public struct HandshakeFacts: Sendable {
 
     /// A new directory replaces the member with its node id for good, although the real one may only not be mounted.
     private func checkSoleCopies(_ theirs: PeerIdentity) throws(Refusal) {
-        let node = theirs.replica.node
+        let node = theirs.node
         guard !knows(theirs), let count = soleCopyCounts[node] else { return }
         throw Refusal(
             .busy,
@@ -95,10 +95,10 @@ public struct HandshakeFacts: Sendable {
                 + "restart it with an empty data directory while all members are reachable")
     }
 
-    /// Whether the table has this node or an earlier generation of it. It may have changed generation unnoticed.
+    /// Whether the table has this directory. It may have changed its replica id unnoticed.
     private func knows(_ theirs: PeerIdentity) -> Bool {
         table.entries.contains {
-            $0.replica.node == theirs.replica.node
+            $0.node == theirs.node
                 && Incarnation.isOfOneDirectory($0.incarnation, theirs.incarnation)
         }
     }
@@ -107,7 +107,7 @@ public struct HandshakeFacts: Sendable {
     /// other, they cannot merge.
     func checkHistory(_ theirs: PeerIdentity, _ claims: HandshakeClaims, _ own: PeerIdentity) throws(Refusal) {
         guard !claims.isJoining, !claims.companions.isEmpty, !knows(theirs),
-            table.replicas.contains(where: { $0.node != own.replica.node }),
+            table.hasNode(besides: own.node),
             !table.entries.contains(where: { entry in
                 claims.companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
             })
@@ -119,9 +119,9 @@ public struct HandshakeFacts: Sendable {
     }
 
     private func checkGone(_ theirs: PeerIdentity) throws(Refusal) {
-        // The expulsion applies to the data directory, whatever generation it continues as.
+        // The expulsion applies to the data directory, whatever replica id it continues under.
         let expelled = table.entries.first {
-            $0.replica.node == theirs.replica.node && $0.status == .expelled
+            $0.node == theirs.node && $0.status == .expelled
                 && Incarnation.isOfOneDirectory($0.incarnation, theirs.incarnation)
         }
         guard let entry = expelled ?? table.entry(of: theirs.replica, incarnation: theirs.incarnation),
@@ -155,7 +155,7 @@ public struct HandshakeFacts: Sendable {
 
     /// `other` is running, so no other process may have its node id or a copy of its data directory.
     static func checkDuplicate(_ theirs: PeerIdentity, _ other: PeerIdentity) throws(Refusal) {
-        let isSameNode = theirs.replica.node == other.replica.node
+        let isSameNode = theirs.node == other.node
         if Incarnation.isOfOneDirectory(theirs.incarnation, other.incarnation) {
             if isSameNode, theirs.address == other.address { return }
             throw Refusal(

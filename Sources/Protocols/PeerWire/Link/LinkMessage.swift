@@ -67,6 +67,7 @@ public enum LinkMessage: Equatable {
     case probeReply(sequence: UInt64, report: PeerReport)
     case quorumQuestion(round: UInt64, partitions: [Int])
     case quorumAnswer(QuorumAnswer)
+    case spares(SpareMessage)
 }
 
 public enum MessageKind: UInt8, Sendable, CaseIterable {
@@ -81,6 +82,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case holding, statePhase
     case quorumQuestion = 50
     case quorumAnswer
+    case spares = 56
 }
 
 /// A queue for messages that are larger than a piece, or that must not overtake such a message.
@@ -95,6 +97,7 @@ public enum LinkChannel: UInt8, Sendable, CaseIterable {
 public struct PeerIdentity: Equatable, Sendable {
     public var cluster: String
     public var replica: Replica
+    public var node: UInt8
     public var incarnation: UInt128
     public var name: String
     public var region: String
@@ -108,6 +111,7 @@ public struct PeerIdentity: Equatable, Sendable {
     ) {
         self.cluster = cluster
         self.replica = replica
+        node = replica.impliedNode
         self.incarnation = incarnation
         self.name = name
         self.region = region

@@ -100,6 +100,7 @@ extension LinkMessage {
             return reader.list(atMost: Slots.partitionCount) { $0.partition() }
                 .map { .quorumQuestion(round: round, partitions: $0) }
         case .quorumAnswer: return QuorumAnswer(&reader).map { .quorumAnswer($0) }
+        case .spares: return SpareMessage(&reader).map { .spares($0) }
         default: return repair(kind, &reader)
         }
     }
@@ -109,16 +110,20 @@ extension LinkMessage {
         case .hello:
             let lowest = reader.byte()
             let highest = reader.byte()
-            guard lowest <= highest, let identity = reader.identity() else { return nil }
+            guard lowest <= highest, var identity = reader.identity() else { return nil }
             let nonce = reader.littleEndian(UInt128.self)
-            guard let claims = reader.claims(protocolVersion: highest) else { return nil }
+            guard let claims = reader.claims(protocolVersion: highest),
+                reader.finish(&identity, protocolVersion: highest)
+            else { return nil }
             return .hello(
                 Hello(
                     lowestProtocol: lowest, highestProtocol: highest, identity: identity, nonce: nonce,
                     claims: claims))
         case .challenge:
             let version = reader.byte()
-            guard let identity = reader.identity(), let claims = reader.claims(protocolVersion: version) else {
+            guard var identity = reader.identity(), let claims = reader.claims(protocolVersion: version),
+                reader.finish(&identity, protocolVersion: version)
+            else {
                 return nil
             }
             return .challenge(Challenge(protocolVersion: version, identity: identity, claims: claims))
@@ -257,13 +262,14 @@ extension ByteReader {
         claims.hasAssignedID = hasAssignedID
         claims.isDurable = isDurable
         claims.companions = companions
-        skipAdditions(of: protocolVersion)
         return claims
     }
 
-    /// A later release may append fields to a message of the handshake.
-    private mutating func skipAdditions(of protocolVersion: UInt8) {
+    /// Reads the node id at the end of a handshake's message. Release 0.9 sends none, and a later one may append fields.
+    fileprivate mutating func finish(_ identity: inout PeerIdentity, protocolVersion: UInt8) -> Bool {
+        if !isAtEnd || protocolVersion >= Handshake.lowestProtocol { identity.node = byte() }
         if protocolVersion > Handshake.highestProtocol { _ = rest() }
+        return identity.replica.isPooled ? identity.node > 0 : identity.node == identity.replica.impliedNode
     }
 
     fileprivate mutating func introduction() -> Introduction? {
@@ -282,8 +288,7 @@ extension ByteReader {
         else { return nil }
         introduction.peers = peers
         introduction.holders = holders
-        skipAdditions(of: highest)
-        return introduction
+        return finish(&introduction.identity, protocolVersion: highest) ? introduction : nil
     }
 
     private mutating func nodeID() -> UInt8? {
@@ -324,11 +329,15 @@ extension ByteReader {
         let epoch = varint()
         let cut = stamp()
         let flags = byte()
-        guard flags < 64, flags & (8 | 16) != 16 else { return nil }
+        guard flags < 128, flags & (8 | 16) != 16 else { return nil }
         var entry = MemberEntry(
             replica: replica, incarnation: incarnation, name: name, region: region, address: address, status: status,
             epoch: epoch, cut: cut, isForced: flags & 1 != 0, isClosed: flags & 2 != 0,
             isFree: flags & 4 != 0, clientPort: clientPort)
+        if flags & 64 != 0 {
+            guard let node = nodeID(), node != entry.node, replica.isPooled else { return nil }
+            entry.node = node
+        }
         entry.shares = ShareRecord(&self)
         if flags & 32 != 0 {
             guard let written = FormatLevel(rawValue: byte()), let readable = FormatLevel(rawValue: byte()) else {
@@ -355,7 +364,7 @@ extension ByteReader {
         guard let partition = partition() else { return nil }
         guard let stamps = list({ $0.stamp() }) else { return nil }
         for (stamp, next) in zip(stamps, stamps.dropFirst()) where stamp.replica >= next.replica { return nil }
-        guard stamps.allSatisfy({ !$0.isZero && $0.replica.node > 0 }) else { return nil }
+        guard stamps.allSatisfy({ !$0.isZero && $0.replica.impliedNode > 0 }) else { return nil }
         return PartitionVersions(partition: partition, versions: VersionVector(stamps))
     }
 

@@ -147,6 +147,7 @@ extension ByteBuffer {
             append(varint: partitions.count)
             for partition in partitions { append(varint: partition) }
         case .quorumAnswer(let answer): answer.encode(to: &self)
+        case .spares(let message): message.encode(to: &self)
         default: appendRepair(message)
         }
         endMessage(mark)
@@ -176,10 +177,12 @@ extension ByteBuffer {
             append(hello.identity)
             append(littleEndian: hello.nonce)
             append(hello.claims)
+            appendNode(of: hello.identity)
         case .challenge(let challenge):
             append(challenge.protocolVersion)
             append(challenge.identity)
             append(challenge.claims)
+            appendNode(of: challenge.identity)
         case .consent: break
         case .welcome(let resume, let holding):
             append(UInt8(resume == nil ? 0 : 1))
@@ -255,7 +258,11 @@ extension ByteBuffer {
         append(varint: introduction.peers.count)
         for peer in introduction.peers { append(peer) }
         append(holders: introduction.holders)
+        appendNode(of: introduction.identity)
     }
+
+    /// It comes last, so that release 0.9 can read the rest of the message and say why it refuses the link.
+    private mutating func appendNode(of identity: PeerIdentity) { append(identity.node) }
 
     public mutating func append(holders: [NodeIDHolder]) {
         append(varint: holders.count)
@@ -294,8 +301,10 @@ extension ByteBuffer {
         let hasPlacement = entry.placementVersion > 0 || entry.placement != PlacementOptions()
         let flags = UInt8(entry.isForced ? 1 : 0) | UInt8(entry.isClosed ? 2 : 0) | UInt8(entry.isFree ? 4 : 0)
         let hasFormats = entry.formats != FormatRecord()
-        let parts = UInt8(hasPlacement ? 8 : 0) | UInt8(hasFormats ? 32 : 0)
+        let hasNode = entry.node != entry.replica.impliedNode
+        let parts = UInt8(hasPlacement ? 8 : 0) | UInt8(hasFormats ? 32 : 0) | UInt8(hasNode ? 64 : 0)
         append(flags | parts | UInt8(entry.placement.isLeaving ? 16 : 0))
+        if hasNode { append(entry.node) }
         entry.shares.encode(to: &self)
         if hasFormats {
             append(entry.formats.written.rawValue)
@@ -333,7 +342,7 @@ extension ByteBuffer {
 
     private mutating func append(_ replica: Replica) { append(littleEndian: replica.rawValue) }
 
-    private mutating func append(_ replicas: [Replica]) {
+    public mutating func append(_ replicas: [Replica]) {
         append(varint: replicas.count)
         for replica in replicas { append(replica) }
     }
@@ -391,6 +400,7 @@ extension LinkMessage {
         case .probeReply: .probeReply
         case .quorumQuestion: .quorumQuestion
         case .quorumAnswer: .quorumAnswer
+        case .spares: .spares
         }
     }
 }

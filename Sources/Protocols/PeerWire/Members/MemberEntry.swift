@@ -46,6 +46,7 @@ public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
 
 public struct MemberEntry: Equatable, Sendable {
     public var replica: Replica
+    public var node: UInt8
     public var incarnation: UInt128
     public var name: String
     public var region: String
@@ -75,6 +76,7 @@ public struct MemberEntry: Equatable, Sendable {
         isClosed: Bool = false, isFree: Bool = false, clientPort: UInt16 = 0
     ) {
         self.replica = replica
+        node = replica.impliedNode
         self.incarnation = incarnation
         self.name = name
         self.region = region
@@ -93,10 +95,11 @@ public struct MemberEntry: Equatable, Sendable {
             replica: identity.replica, incarnation: identity.incarnation, name: identity.name,
             region: identity.region, address: identity.address, status: status, epoch: epoch,
             clientPort: identity.clientPort)
+        node = identity.node
     }
 
     /// The node's number and, if it has one, its name, for messages.
-    public var label: String { name.isEmpty ? "node \(replica)" : "node \(replica) (\(name))" }
+    public var label: String { name.isEmpty ? "node \(node)" : "node \(node) (\(name))" }
 
     /// The node's peers and its clients reach it on the same host.
     public var clientAddress: PeerAddress? { try? PeerAddress(host: address.host, port: Int(clientPort)) }

@@ -55,6 +55,9 @@ public struct MemberTable: Equatable, Sendable {
     /// All replicas of the table, ascending.
     public var replicas: [Replica] { names.map(\.replica) }
 
+    /// Whether any other node has ever been a member.
+    public func hasNode(besides node: UInt8) -> Bool { names.contains { $0.rows.contains { $0.entry.node != node } } }
+
     /// The current rows of all replicas that are not gone, ascending: the peers to dial.
     public var present: [MemberEntry] { currents.filter { !$0.status.isGone } }
 
@@ -90,7 +93,7 @@ public struct MemberTable: Equatable, Sendable {
     public func hasRival(of identity: PeerIdentity, since seen: UInt64) -> Bool {
         guard entry(of: identity.replica, incarnation: identity.incarnation) == nil else { return false }
         return changes(since: seen).joined().contains {
-            $0.replica.node == identity.replica.node && !$0.status.isGone
+            $0.node == identity.node && !$0.status.isGone
                 && !Incarnation.isOfOneDirectory($0.incarnation, identity.incarnation)
         }
     }
@@ -161,7 +164,7 @@ public struct MemberTable: Equatable, Sendable {
         changed += othersOfTheNode(identity)
         var entry = MemberEntry(identity, epoch: Self.next(epoch))
         // Until the node has stated its options, the plan treats it as the one that it replaces.
-        let formers = present.filter { $0.replica.node == identity.replica.node }
+        let formers = present.filter { $0.node == identity.node }
         if let former = formers.max(by: { $0.placementVersion < $1.placementVersion }) {
             entry.placement = former.placement
             entry.placementVersion = former.placementVersion
@@ -170,11 +173,11 @@ public struct MemberTable: Equatable, Sendable {
         return merge(changed)
     }
 
-    /// Only one process may have a node id. Returns rows that mark other incarnations' generations of that id as left,
+    /// Only one process may have a node id. Returns rows that mark other incarnations' replicas of that node as left,
     /// even if the node itself is already known from other tables.
     private func othersOfTheNode(_ identity: PeerIdentity) -> [MemberEntry] {
         var changed: [MemberEntry] = []
-        for other in entries where other.replica.node == identity.replica.node && other.replica != identity.replica {
+        for other in entries where other.node == identity.node && other.replica != identity.replica {
             guard !other.status.isGone, other.incarnation != identity.incarnation else { continue }
             changed.append(other)
             changed[changed.count - 1].status = .left
@@ -190,7 +193,7 @@ public struct MemberTable: Equatable, Sendable {
         return merge([entry])
     }
 
-    /// The replica leaves, or one of its generations ends. `cut` is its last stamp, or zero if all are valid.
+    /// The replica leaves, or its node continues under another. `cut` is its last stamp, or zero if all are valid.
     @discardableResult
     public mutating func leave(_ replica: Replica, cut: Stamp = .zero) -> Bool {
         end(replica, .left, cut: cut, isForced: false)

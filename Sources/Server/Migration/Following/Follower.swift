@@ -39,14 +39,14 @@ public enum Follower {
             while true {
                 wakeUp.clear()
                 let current = host.node.cluster.source.report.order
-                if current?.node != host.node.replica.node { login.save(for: nil) }
+                if current?.node != host.node.id { login.save(for: nil) }
                 guard let order = current, order != finished else {
                     wakeUp.wait(timeoutMilliseconds: -1)
                     continue
                 }
                 // A node learns its id when it joins.
                 awaitGate(host)
-                if order.node == host.node.replica.node { follow(FollowRun(host, order, login), wakeUp) }
+                if order.node == host.node.id { follow(FollowRun(host, order, login), wakeUp) }
                 finished = order
             }
         }

@@ -49,7 +49,8 @@ final class SourcePositions: Sendable {
         var isExact = false
         if let head = rows.first, head.count == 2, let number = UInt16(head[0]), number < Replica.countMax {
             let replica = Replica(rawValue: number)
-            isExact = replica.node == run.order.node && UInt64(head[1]) == Self.stampSum(of: replica, client)
+            let author = run.host.node.cluster.withLock { $0.pooledReplicas[replica] } ?? replica.impliedNode
+            isExact = author == run.order.node && UInt64(head[1]) == Self.stampSum(of: replica, client)
         }
         client.commit()
         isExact = isExact && rows.dropFirst().map { String($0.first ?? "") } == names

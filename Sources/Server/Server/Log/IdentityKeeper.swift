@@ -151,15 +151,16 @@ final class IdentityKeeper: @unchecked Sendable {
         }
     }
 
-    func keep(_ replica: Replica, incarnation: UInt128, isUnsure: Bool) throws(StorageError) {
+    func keep(_ own: PeerIdentity, isUnsure: Bool) throws(StorageError) {
         try change {
             kept.isUnsure = isUnsure
-            kept.incarnation = incarnation
-            $0.owner.node = UInt32(replica.node)
-            $0.owner.generation = UInt32(replica.generation)
+            kept.incarnation = own.incarnation
+            $0.owner.node = UInt32(own.node)
+            $0.owner.replica = UInt32(own.replica.rawValue)
         }
     }
 
+    var nodeID: UInt32 { lock.withLock { _ in file.identity.owner.node } }
     var formatLevel: FormatLevel { lock.withLock { _ in file.identity.formatLevel } }
 
     func keep(_ level: FormatLevel) throws(StorageError) { try change { $0.formatLevel = level } }

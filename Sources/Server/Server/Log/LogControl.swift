@@ -83,9 +83,9 @@ final class LogControl: Sendable {
         do throws(StorageError) { try keeper.keep(members) } catch { die(error) }
     }
 
-    func keep(_ replica: Replica, incarnation: UInt128, isUnsure: Bool) {
+    func keep(_ own: PeerIdentity, isUnsure: Bool) {
         do throws(StorageError) {
-            try keeper.keep(replica, incarnation: incarnation, isUnsure: isUnsure)
+            try keeper.keep(own, isUnsure: isUnsure)
         } catch {
             die(error)
         }

@@ -23,7 +23,8 @@ private struct Writing: ~Copyable {
 
 final class Store: Sendable {
     let keeper: IdentityKeeper
-    /// The node's replica according to its identity file.
+    /// The node's ids according to its identity file.
+    let nodeID: UInt8
     let replica: Replica
     let incarnation: UInt128
     /// Backlog positions before this one belong to earlier runs of the node.
@@ -49,9 +50,8 @@ final class Store: Sendable {
         self.identity = identity.identity
         self.logger = logger
         isRepairing = settings.flag(.repairFromPeers)
-        replica = Replica(
-            node: UInt8(truncatingIfNeeded: self.identity.owner.node),
-            generation: UInt8(truncatingIfNeeded: self.identity.owner.generation))
+        nodeID = UInt8(truncatingIfNeeded: self.identity.owner.node)
+        replica = Replica(exactly: self.identity.owner.replica) ?? Replica(node: nodeID)
         incarnation = self.identity.owner.incarnation
         keeper = IdentityKeeper(identity)
         let latest = max(SystemClock.wallMilliseconds, Int64(self.identity.leaseUnixMilliseconds))
@@ -71,9 +71,9 @@ final class Store: Sendable {
                 logFileName: settings.text(.logFile).split(separator: "/").last.map(String.init))
             if directory.isNew {
                 let incarnation = Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
+                let node = UInt32(max(settings.integer(.nodeID), 1))
                 let fresh = Identity(
-                    owner: LogOwner(
-                        node: UInt32(max(settings.integer(.nodeID), 1)), generation: 0, incarnation: incarnation),
+                    owner: LogOwner(node: node, replica: node, incarnation: incarnation),
                     clusterName: settings.text(.cluster))
                 var manifest = try Manifest.read(from: directory)
                 manifest.beganEmptyUnixMilliseconds = SystemClock.wallMilliseconds
@@ -137,7 +137,7 @@ final class Store: Sendable {
     /// Whether the node had peers when it last ran.
     var remembersPeers: Bool {
         KeptReplication(identity.members)?.members.contains {
-            $0.replica.node != replica.node && !$0.status.isGone
+            $0.node != nodeID && !$0.status.isGone
         } ?? false
     }
 
@@ -361,8 +361,8 @@ final class Store: Sendable {
         _ number: UInt64, start: UInt64, databases: Int, replica: Replica, _ now: Int64
     ) throws(StorageError) -> SnapshotWriter<SystemDisk> {
         var owner = identity.owner
-        owner.node = UInt32(replica.node)
-        owner.generation = UInt32(replica.generation)
+        owner.node = keeper.nodeID
+        owner.replica = UInt32(replica.rawValue)
         let header = SnapshotHeader(
             createdUnixMilliseconds: now, owner: owner, clusterName: identity.clusterName,
             databaseCount: UInt32(databases), start: start, formatLevel: keeper.formatLevel)

@@ -226,8 +226,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .noteResumePoints(let points, let onceSynced):
                     shared.log?.keeper.note(points, onceSynced: onceSynced)
                 case .keepCluster(let cluster): shared.log?.keep(cluster)
-                case .keepReplica(let replica, let incarnation, let isUnsure):
-                    shared.log?.keep(replica, incarnation: incarnation, isUnsure: isUnsure)
+                case .keepReplica(let own, let isUnsure): shared.log?.keep(own, isUnsure: isUnsure)
                 case .keepHome: shared.log?.keepHome()
                 case .syncLog: shared.log?.mailbox.post(.sync)
                 case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()

@@ -81,7 +81,7 @@ final class ProcessState: Sendable {
     ) throws(SystemError) {
         voting = try VotingControl(
             VotingControl.Host(
-                identity: { (node.replica.node, node.settings.text(.region)) },
+                identity: { (node.id, node.settings.text(.region)) },
                 conditions: { (node.cluster.keyspaces.electionMilliseconds, node[gate: .clock] != nil) },
                 retention: { SnapshotRetention.current(node, diskUsedPercent: $0).retention },
                 directory: directory,

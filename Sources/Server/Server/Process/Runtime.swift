@@ -91,7 +91,7 @@ final class Runtime {
         // OpenSSL loads its providers at the first hash, which would count against the time of the first script.
         _ = SHA256.digest(.empty)
         let memory = try MemoryThread()
-        let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber, generation: 0)
+        let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber)
         let locks = PartitionLocks(
             replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed, pages: memory.pageSource)
         let backlogMemory = HugePages.mapSparse(settings.backlogBytes)
@@ -101,7 +101,8 @@ final class Runtime {
             log: log?.buffer)
         let box = SharedBox()
         let node = Node(
-            replica: replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: locks.array,
+            id: settings.store?.nodeID, replica: replica, commands: .shared, databaseCount: Limits.storedDatabases,
+            partitions: locks.array,
             backlog: backlog,
             // After the loops': the script thread's and the runner's.
             statistics: (0..<settings.threads + 2).map { _ in
@@ -159,14 +160,14 @@ final class Runtime {
         // runs, and must neither write nor conclude that keys are missing.
         let hasPeers =
             !peerOptions.seeds.isEmpty || recovered.cluster.isLoading
-            || recovered.members.contains { $0.replica.node != shared.node.replica.node }
+            || recovered.members.contains { $0.node != shared.node.id }
         if hasPeers {
             shared.node[gate: .starting] = .recovering
             shared.node.isLoading = true
         }
         shared.log?.hasAllOwnWrites.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         shared.node.quotas.roster = QuotaRoster(
-            alone: shared.node.replica.node, isAdmitted: !hasPeers && recovered.meters == .known)
+            alone: shared.node.id, isAdmitted: !hasPeers && recovered.meters == .known)
         shared.voting.setListener { [shared] in shared.runner.distribute($0, shared) }
         try startLog()
         try startLoops()

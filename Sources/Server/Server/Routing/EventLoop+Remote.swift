@@ -265,7 +265,7 @@ extension EventLoop {
     private func sendStrongMessages() {
         var local = [ConsensusEvent]()
         var inputs = [ConsensusInput]()
-        let own = node.replica.node
+        let own = node.id
         for message in keyspaces.takeMessages() {
             if message.node == own, ReceivingThread(message.bytes) == .runner {
                 local.append(.received(message.bytes, from: LinkEnd(node: own)))

@@ -20,7 +20,7 @@ extension EventLoop {
     /// Subscribers get +switch-master. If this node was the named one, its other clients are closed, so that they ask again.
     func announceSentinelSwitch() {
         guard let (former, named) = sentinels.takeSwitch(on: node) else { return }
-        let wasNamed = former.number == node.replica.node
+        let wasNamed = former.number == node.id
         for case (let slot, let connection?) in connections.slots.enumerated() {
             if let client = connection.pointee.sentinel {
                 push(to: slot) { client.writeSwitch(from: former, to: named, &$0) }

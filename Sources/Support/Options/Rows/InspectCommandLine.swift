@@ -35,7 +35,7 @@ extension Subcommand {
             CommandFlag("to", value: "TIMESTAMP", "Stop at this timestamp."),
             CommandFlag("key", value: "GLOB", "Only records of keys that match this pattern."),
             CommandFlag(
-                "replica", value: "NODE", "Only frames written by this replica, given as NODE or NODE.GENERATION."),
+                "replica", value: "ID", "Only frames written under this replica id, which is usually the node id."),
             CommandFlag("partition", value: "N", "Only entries of this partition."),
             CommandFlag(
                 "type", words: ["clear", "set", "increment", "deadline", "patch", "flush"],

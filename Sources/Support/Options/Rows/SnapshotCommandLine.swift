@@ -88,7 +88,7 @@ extension Subcommand {
                 "force", "Replace an existing data directory. With --until: continue despite a warning."),
             CommandFlag(
                 "keep-identity",
-                "Keep the node's incarnation and generation. Safe only if the node wrote nothing after the "
+                "Keep the node's incarnation and replica id. Safe only if the node wrote nothing after the "
                     + "snapshot. Requires --force."),
             CommandFlag("dry-run", "Report what would be done, and change nothing."), partial,
         ] + into + [
@@ -97,7 +97,7 @@ extension Subcommand {
                 "With --into: confirm that the keys overwrite current data as new writes. With --data-dir: create "
                     + "a new cluster, with a new cluster id and new timestamps.")
         ] + SharedFlags.credentials,
-        description: "With --data-dir, the restored node starts under a new generation, so that it never reuses a "
+        description: "With --data-dir, the restored node starts under another replica id, so that it never reuses a "
             + "timestamp, and fetches newer writes from its peers. With --into and --as-new-writes, the keys "
             + "are sent to a running node as client writes. With --until, the source is the data directory DIR "
             + "of a running or stopped node, by default that of the --into node; see a2-undo(7).",

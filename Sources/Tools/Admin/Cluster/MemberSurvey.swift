@@ -117,7 +117,7 @@ struct MemberSurvey {
             id: Int(id), name: info["a2_name"] ?? "", region: info["a2_region"] ?? "", peerAddress: "",
             endpoint: endpoint, contact: .answers(info, peers: peers))
         var listed: [SurveyedMember] = []
-        // While a node changes its generation, both may be listed.
+        // While a node changes its replica id, both may be listed.
         for peer in peers.reversed() where peer.id != Int(id) && !listed.contains(where: { $0.id == peer.id }) {
             listed.append(
                 SurveyedMember(

@@ -17,7 +17,7 @@ enum NodeCondition: Equatable {
 /// A peer as one node sees it: a map of A2.PEERS.
 struct PeerReading: Equatable {
     var id = 0
-    var generation = 0
+    var replica = 0
     var name = ""
     var region = ""
     var address = ""
@@ -210,10 +210,10 @@ struct ClusterReading: Equatable {
 }
 
 extension PeerReading {
-    /// One entry for each node id. A2.PEERS also lists the earlier generations of a node, whose links are down for ever.
+    /// One entry for each node id. A2.PEERS also lists the earlier replica ids of a node, whose links are down for ever.
     static func current(among peers: [PeerReading]) -> [PeerReading] {
         func rank(_ peer: PeerReading) -> (Int, Int, Int) {
-            (peer.isPresent ? 1 : 0, [peer.outgoing, peer.incoming].count { $0 != "down" }, peer.generation)
+            (peer.isPresent ? 1 : 0, [peer.outgoing, peer.incoming].count { $0 != "down" }, peer.replica)
         }
         return Dictionary(peers.map { ($0.id, $0) }) { rank($0) < rank($1) ? $1 : $0 }.values.sorted { $0.id < $1.id }
     }
@@ -222,7 +222,7 @@ extension PeerReading {
         let reply = ClusterFields(entry)
         guard let id = reply.number("id"), 1...255 ~= id else { return nil }
         self.id = Int(id)
-        generation = Int(reply.number("generation") ?? 0)
+        replica = Int(reply.number("replica") ?? 0)
         name = reply.text("name")
         region = reply.text("region")
         address = reply.text("address")

@@ -105,13 +105,7 @@ extension Stamp {
 }
 
 extension Replica {
-    /// "2", or "2.1" for the next generation.
-    init?(spelled text: String) {
-        let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-        guard 1...2 ~= parts.count, let node = UInt8(parts[0]), node > 0 else { return nil }
-        guard let generation = parts.count == 2 ? UInt8(parts[1]) : 0, generation < 4 else { return nil }
-        self.init(node: node, generation: generation)
-    }
+    init?(spelled text: String) { self.init(exactly: Int(text) ?? 0) }
 }
 
 /// Builds a command from space-separated words and binary-safe arguments.

@@ -138,7 +138,7 @@ struct LogPrinter {
         filter.type = try tool.arguments.choice("type")
         if let text = tool.value("replica") {
             guard let replica = StampText.replica(text) else {
-                throw UsageError("--replica takes a node, or node.generation, not '\(text)'")
+                throw UsageError("--replica takes a replica id, not '\(text)'")
             }
             filter.replica = replica
         }

@@ -17,13 +17,15 @@ public enum StampText {
         return stamp.description == text ? stamp : nil
     }
 
-    /// "3" or "3.1": node and generation.
+    /// "259", which release 0.9 spelled "3.1".
     static func replica(_ text: String, mayBeNobody: Bool = false) -> Replica? {
-        let parts = text.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
-        guard let node = UInt8(parts[0]), node > 0 || mayBeNobody else { return nil }
-        guard parts.count == 2 else { return Replica(rawValue: UInt16(node)) }
-        guard let generation = UInt8(parts[1]), generation < 4 else { return nil }
-        return Replica(rawValue: UInt16(generation) << 8 | UInt16(node))
+        let parts = text.split(separator: ".", omittingEmptySubsequences: false)
+        guard parts.count <= 2, var number = UInt16(parts[0]) else { return nil }
+        if parts.count == 2 {
+            guard number < 256, let high = UInt8(parts[1]) else { return nil }
+            number |= UInt16(high) << 8
+        }
+        return mayBeNobody && number < Replica.countMax ? Replica(rawValue: number) : Replica(exactly: number)
     }
 
     /// Parses a value of --from or --to: a stamp or Unix milliseconds.

@@ -27,7 +27,7 @@ struct ImportedSnapshot {
     init(_ source: any ImportSource, _ rules: ImportRules, _ tool: Tool, boundBytes: Int = boundBytesDefault) throws {
         let node = try tool.arguments.integer("node-id", in: 1...255) ?? 1
         self.init(
-            source, rules, replica: Replica(node: UInt8(node), generation: 0), cluster: tool.value("cluster") ?? "a2",
+            source, rules, replica: Replica(node: UInt8(node)), cluster: tool.value("cluster") ?? "a2",
             boundBytes: boundBytes)
     }
 
@@ -48,7 +48,7 @@ struct ImportedSnapshot {
         let header = SnapshotHeader(
             createdUnixMilliseconds: rules.now,
             owner: LogOwner(
-                node: UInt32(replica.node), generation: UInt32(replica.generation),
+                node: UInt32(replica.impliedNode), replica: UInt32(replica.rawValue),
                 incarnation: Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }),
             clusterName: cluster, databaseCount: UInt32(Limits.storedDatabases), start: 0)
         let target = try BinaryTarget(path, header)

@@ -99,7 +99,7 @@ public struct SourceCheck {
         var sample = source
         sample.keysMax = Self.sampleKeys / source.shards.count
         let snapshot = ImportedSnapshot(
-            sample, ImportRules(tool), replica: Replica(node: 1, generation: 0), cluster: "")
+            sample, ImportRules(tool), replica: Replica(node: 1), cluster: "")
         var report = ImportReport()
         let bytes = try snapshot.usedBytes(&report)
         estimatedBytes = bytes / max(report.keys, 1) * max(keyCount, report.keys)

@@ -26,20 +26,20 @@ struct KeyspaceFolderSnapshot: SnapshotSource {
         description = SnapshotDescription(
             header: SnapshotHeader(
                 createdUnixMilliseconds: SystemClock.wallMilliseconds,
-                owner: LogOwner(node: 1, generation: 0, incarnation: 0), clusterName: identity?.clusterName ?? "a2",
+                owner: LogOwner(node: 1, replica: 1, incarnation: 0), clusterName: identity?.clusterName ?? "a2",
                 databaseCount: UInt32(Limits.storedDatabases), start: 0))
         try keys.add(keyspace: state)
     }
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {
-        try forEachState(origin: SnapshotOrigin(replica: Replica(node: 1, generation: 0), countsOthers: false), body)
+        try forEachState(origin: SnapshotOrigin(replica: Replica(node: 1), countsOthers: false), body)
     }
 
     func holding() -> Holding { .everything }
 
     func state(_ partition: Int) -> [UInt8] {
         let empty = StateExport.ofOneMoment(
-            .empty, Stamp(tick: 0, replica: Replica(node: 1, generation: 0)), partition: partition)
+            .empty, Stamp(tick: 0, replica: Replica(node: 1)), partition: partition)
         return keys.added(to: empty, of: partition)
     }
 }

@@ -35,7 +35,7 @@ final class NodeSnapshot: SnapshotSource {
         guard let id = info.integer("a2_node_id"), 1...255 ~= id else {
             throw ToolFailure.refused("\(connection.endpoint) does not report a node id")
         }
-        let replica = info["a2_replica"].flatMap { StampText.replica($0) } ?? Replica(node: UInt8(id), generation: 0)
+        let replica = info["a2_replica"].flatMap { StampText.replica($0) } ?? Replica(node: UInt8(id))
         let incarnation = info["a2_incarnation"].flatMap { UInt128($0, radix: 16) } ?? 0
         let peers = try connection.ask("A2.PEERS").elements ?? []
         let clusterID = info["a2_cluster_id"].flatMap { UInt128($0, radix: 16) }.flatMap { ClusterID(rawValue: $0) }
@@ -52,7 +52,7 @@ final class NodeSnapshot: SnapshotSource {
         header = SnapshotHeader(
             createdUnixMilliseconds: SystemClock.wallMilliseconds,
             owner: LogOwner(
-                node: UInt32(replica.node), generation: UInt32(replica.generation), incarnation: incarnation),
+                node: UInt32(id), replica: UInt32(replica.rawValue), incarnation: incarnation),
             clusterName: try connection.setting("cluster") ?? "", databaseCount: UInt32(Limits.storedDatabases),
             start: 0, formatLevel: try Self.formatLevel(info, of: connection.endpoint))
     }

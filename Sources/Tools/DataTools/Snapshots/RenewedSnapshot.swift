@@ -27,10 +27,10 @@ struct RenewedSnapshot: SnapshotSource {
         }
         self.source = source
         self.now = now
-        replica = Replica(node: former.node, generation: 0)
+        replica = Replica(exactly: description.header.owner.node) ?? former
         var header = description.header
         header.createdUnixMilliseconds = now
-        header.owner.generation = 0
+        header.owner.replica = UInt32(replica.rawValue)
         self.header = header
     }
 

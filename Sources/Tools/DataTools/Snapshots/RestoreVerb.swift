@@ -1,7 +1,7 @@
 /// `a2 snapshot restore`: restores a snapshot into a data directory or a running node.
 ///
 /// A node restored from an old snapshot as the same replica would reuse stamps, and its peers would silently drop those
-/// writes. So it gets a new incarnation and the next generation, and its identity records an unclean shutdown, which
+/// writes. So it gets a new incarnation and another replica id, and its identity records an unclean shutdown, which
 /// makes it first recover its own writes from peers.
 import A2Base
 import A2Execution
@@ -247,26 +247,18 @@ struct RestorePlan {
             return
         }
         let incarnation = Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
-        let node = given.map { UInt8($0) } ?? written.replica.node
-        let latest = Self.latestGeneration(of: node, survey.versions, written.replica)
-        guard let generation = latest.map({ $0 + 1 }) ?? 0 as UInt8?, generation < 4 else {
-            throw ToolFailure.refused(
-                "node \(node) has used up its four generations; give the restored node another number with --node-id")
+        let node = given.map { UInt8($0) } ?? max(UInt8(truncatingIfNeeded: old.node), 1)
+        // Of the node's two own ids, the source is less likely to have written more under the one that it used longer ago.
+        func lastUse(_ replica: Replica) -> Stamp {
+            replica == written.replica ? .distantFuture : survey.versions[replica]
         }
-        owner = LogOwner(node: UInt32(node), generation: UInt32(generation), incarnation: incarnation)
+        let choices = [Replica(node: node), Replica(restoredNode: node)]
+        let replica = (node == old.node ? choices.reversed() : choices).min { lastUse($0) < lastUse($1) } ?? choices[0]
+        owner = LogOwner(node: UInt32(node), replica: UInt32(replica.rawValue), incarnation: incarnation)
         // A different node id writes as its own replica and has no earlier writes.
         origin = SnapshotOrigin(
-            replica: node == written.replica.node ? written.replica : Replica(node: node, generation: generation),
+            replica: node == old.node ? written.replica : replica,
             countsOthers: written.countsOthers, clusterID: written.clusterID, holding: written.holding)
-    }
-
-    /// The node's latest generation in the snapshot, or nil.
-    private static func latestGeneration(of node: UInt8, _ versions: VersionVector, _ own: Replica) -> UInt8? {
-        var latest: UInt8? = own.node == node ? own.generation : nil
-        for stamp in versions.stamps where stamp.replica.node == node {
-            latest = max(latest ?? 0, stamp.replica.generation)
-        }
-        return latest
     }
 
     private var identity: Identity {
@@ -314,7 +306,7 @@ struct RestorePlan {
                 json.field("keys", keyCount)
                 json.field("digest", survey.digest.text)
                 json.field("node", Int(owner.node))
-                json.field("generation", Int(owner.generation))
+                json.field("replica", Int(owner.replica))
                 json.field("incarnation", String(owner.incarnation, radix: 16))
                 json.field("cluster", survey.header.clusterName)
                 json.field("dry-run", isDry)
@@ -322,7 +314,7 @@ struct RestorePlan {
         }
         tool.print(
             "\(path): \(isDry ? "would hold" : "holds") \(keyCount) keys of \(survey.name), for node "
-                + "\(owner.node), generation \(owner.generation), of cluster '\(survey.header.clusterName)'"
+                + "\(owner.node), replica \(owner.replica), of cluster '\(survey.header.clusterName)'"
                 + (keepsIdentity ? ", under its old identity" : ""))
     }
 }

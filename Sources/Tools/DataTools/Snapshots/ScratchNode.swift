@@ -38,7 +38,7 @@ final class ScratchNode {
         cluster = identity.clusterName
         var origin =
             snapshot.flatMap { SnapshotDescription.origin($0.footer) }
-            ?? SnapshotOrigin(replica: Replica(node: node, generation: 0), countsOthers: false)
+            ?? SnapshotOrigin(replica: Replica(node: node), countsOthers: false)
         origin.clusterID = KeptReplication(identity.members)?.cluster.id
         self.origin = origin
         memory = .allocate(byteCount: Self.strideBytes * Slots.partitionCount, alignment: 64)

@@ -12,8 +12,8 @@ public struct SnapshotDescription: Equatable {
     var footer: SnapshotFooter?
 
     var replica: Replica? {
-        guard header.owner.node > 0, header.owner.node < 256, header.owner.generation < 4 else { return nil }
-        return Replica(node: UInt8(header.owner.node), generation: UInt8(header.owner.generation))
+        guard header.owner.node > 0, header.owner.node < 256 else { return nil }
+        return Replica(exactly: header.owner.replica)
     }
 
     var clusterKey: (UInt64, UInt64) { header.clusterName.withBytes { Fingerprint.key(named: $0) } }

@@ -125,7 +125,7 @@ extension JSONWriter {
         field("created-ms", header.createdUnixMilliseconds)
         field("cluster", header.clusterName)
         field("node", Int(header.owner.node))
-        field("generation", Int(header.owner.generation))
+        field("replica", Int(header.owner.replica))
         field("incarnation", String(header.owner.incarnation, radix: 16))
         field("databases", Int(header.databaseCount))
         field("log-start", String(header.start))
@@ -164,8 +164,10 @@ extension JSONObject {
         }
         let cluster = try text("cluster")
         guard cluster.utf8.count < 1 << 16 else { throw wrong("cluster", "a name") }
+        let node = try small("node")
+        // A dump of release 0.9 has the high bits of the replica id under another name.
         let owner = LogOwner(
-            node: try small("node"), generation: try small("generation"),
+            node: node, replica: try (try? small("generation")).map { $0 << 8 | node } ?? small("replica"),
             incarnation: try unsigned("incarnation", UInt128.self, radix: 16))
         return SnapshotHeader(
             createdUnixMilliseconds: Int64(try integer("created-ms")), owner: owner, clusterName: cluster,

@@ -139,7 +139,7 @@ public struct SnapshotSurvey {
     }
 
     private var owner: String {
-        "\(header.owner.node)" + (header.owner.generation == 0 ? "" : ".\(header.owner.generation)")
+        "\(header.owner.node)" + (header.owner.replica == header.owner.node ? "" : " (replica \(header.owner.replica))")
     }
 
     private var keysByType: [(name: String, count: Int)] {
@@ -170,7 +170,7 @@ public struct SnapshotSurvey {
         json.field("format-version", Int(SnapshotHeader.version))
         json.field("cluster", header.clusterName)
         json.field("node", Int(header.owner.node))
-        json.field("generation", Int(header.owner.generation))
+        json.field("replica", Int(header.owner.replica))
         json.field("incarnation", String(header.owner.incarnation, radix: 16))
         json.field("created-ms", header.createdUnixMilliseconds)
         json.field("keys", digest.keys)

@@ -120,7 +120,7 @@ private struct KeyVersion {
     private static let changesShownMax = 3
 
     var line: String {
-        let author = stamp.map { ["node \($0.replica.node)", "\($0)"] } ?? []
+        let author = stamp.map { [$0.replica.label, "\($0)"] } ?? []
         let shown = changes.prefix(Self.changesShownMax).compactMap { cell, delta -> String? in
             // Lists and streams generate their cell names.
             if cell.type == .list { return delta.base.map { LogText.shown($0.value) } }
@@ -139,7 +139,7 @@ private struct KeyVersion {
     func write(to json: inout JSONWriter) {
         json.field("time-ms", unixMilliseconds)
         if let stamp {
-            json.field("node", Int(stamp.replica.node))
+            if !stamp.replica.isPooled { json.field("node", Int(stamp.replica.impliedNode)) }
             json.field("stamp", stamp)
         }
         json.array("events") { json in for event in events { json.value(event) } }

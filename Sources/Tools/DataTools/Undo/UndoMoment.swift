@@ -126,7 +126,7 @@ struct UndoMoment {
         }
         return UndoMoment(
             end: PastEnd(unixMilliseconds: flush.unixMilliseconds, frames: flush.frames),
-            event: flush.last.map { "a flush on node \($0.header.origin.node)" } ?? "a flush of strong keys",
+            event: flush.last.map { "a flush on \($0.header.origin.label)" } ?? "a flush of strong keys",
             databases: flush.databases, strongFrames: flush.strongFrames)
     }
 }

@@ -75,7 +75,7 @@ enum UndoVerb {
                 "writes of \(nodes) around that time arrived by state transfer, merged with later ones: keys may be missing or older. "
                 + "Use the directory of \(nodes)"
         } else if identity.leaseUnixMilliseconds < past.moment.end.unixMilliseconds,
-            KeptReplication(identity.members)?.members.contains(where: { $0.replica.node != identity.owner.node })
+            KeptReplication(identity.members)?.members.contains(where: { $0.node != identity.owner.node })
                 == true
         {
             doubt =

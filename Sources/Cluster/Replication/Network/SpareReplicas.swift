@@ -1,0 +1,196 @@
+/// Divides the pool of replica ids among the members, so that a node can take a new id while some of them are away.
+///
+/// Only an absent member may know that an id was used, so a node never guesses one. Each directory owns some ids, its
+/// *spares*. A node without any asks the richest member in reach, which removes its gift from its own disk first.
+///
+/// Ids return to the pool when their replica is free, and are lost with a directory. While every member is linked, each
+/// collects those of its own section of the pool. It asks everybody twice, because one pass can miss a gift.
+import A2Base
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2PeerWire
+
+private let retryMilliseconds: Int64 = 1000
+
+final class SpareReplicas: PeerProtocol {
+    private struct Answer {
+        let giftMark: UInt64
+        let ownedCount: Int
+    }
+
+    private enum Step {
+        case idle
+        /// `first` has the answers of the first pass, during the second.
+        case collecting(first: [Replica: Answer]?)
+        case seekingGiver
+        case awaitingGift(link: Int)
+    }
+
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.spares]
+    private var step = Step.idle
+    private var dueMilliseconds = Int64.min
+    private var number: UInt64 = 0
+    private var asked: [MemberEntry] = []
+    private var answers: [Replica: Answer] = [:]
+    /// The ids that this node is collecting, and that no answer has listed.
+    private var wanted: Set<Replica> = []
+    private var giftMark: UInt64
+    /// The nodes that have had a gift since all members were last linked. One that keeps losing its disk gets single ids.
+    private var supplied: Set<UInt8> = []
+    private var isNeeded = false
+
+    init(_ network: PeerNetwork, recovered: RecoveredState) {
+        self.network = network
+        giftMark = network.formation.ticket
+        // The original of a copy may have used them.
+        if !recovered.isCopy || faults.contains(.usesSparesOfCopy) { network.spares = recovered.cluster.spares }
+        if network.spares != recovered.cluster.spares {
+            var kept = recovered.cluster
+            kept.spares = []
+            network.actions.append(.keepCluster(kept))
+        }
+    }
+
+    private var spares: [Replica] {
+        get { network.spares }
+        set {
+            guard newValue != network.spares else { return }
+            network.spares = newValue
+            network.keepCluster()
+        }
+    }
+
+    private var others: [MemberEntry] { network.members.present.filter { $0.node != nodeID } }
+
+    private func isAvailable(_ id: Replica) -> Bool { network.members.current(id)?.isFree ?? true }
+
+    /// Removes the lowest suitable spare, so that few ids ever enter the version vectors. Nil until a member gives some.
+    func take(where isSuitable: (Replica) -> Bool) -> Replica? {
+        let candidates = others.isEmpty && spares.isEmpty || faults.contains(.guessesReplicaID) ? Replica.pool : spares
+        let id = candidates.first { isAvailable($0) && isSuitable($0) }
+        if id == nil, !isNeeded, case .idle = step { dueMilliseconds = .min }
+        isNeeded = id == nil
+        spares.removeAll { $0 == id }
+        return id
+    }
+
+    /// Call when a node without a directory stops.
+    func handBack() {
+        guard !spares.isEmpty, let link = network.upstreams.first(where: { _ in true }) else { return }
+        link.send(.spares(.gift(exchange(&spares, with: []))))
+    }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch (event, step) {
+        case (.enteredCluster, _) where network.formation.hasFounded: spares = Replica.pool
+        case (.linkClosed(let link, _), .awaitingGift(let number)) where link.number == number: stop()
+        case (.linkEstablished, .idle): dueMilliseconds = .min
+        case (.startedOver, _): stop()
+        default: break
+        }
+    }
+
+    private func stop() {
+        step = .idle
+        wanted = []
+    }
+
+    // MARK: Asking
+
+    func tick(_ now: Moment) {
+        let isDue = now.monotonicMilliseconds >= dueMilliseconds
+        switch step {
+        case .idle: if isDue, network.formation.isMember, network.membership.isStaying { start(now) }
+        case .collecting(let first):
+            if answers.count == asked.count { finishPass(after: first, now) } else if isDue { stop() }
+        case .seekingGiver: if answers.count == asked.count || isDue { requestGift() }
+        case .awaitingGift: break
+        }
+    }
+
+    /// The ids that this node owns when the pool is divided evenly.
+    private var section: ArraySlice<Replica> {
+        let nodes = Set(others.map(\.node))
+        let rank = nodes.count { $0 < nodeID }
+        func start(_ rank: Int) -> Int { rank * Replica.pool.count / (nodes.count + 1) }
+        return Replica.pool[start(rank)..<start(rank + 1)]
+    }
+
+    private func start(_ now: Moment) {
+        dueMilliseconds = now.monotonicMilliseconds + retryMilliseconds
+        let linked = others.filter { network.downstream(from: $0.replica) != nil }
+        guard !linked.isEmpty else { return }
+        if linked.count == others.count {
+            supplied = []
+            wanted = Set(section).subtracting(spares).filter(isAvailable)
+            if !wanted.isEmpty { return ask(linked, .collecting(first: nil), now) }
+        }
+        if node.writeGate == nil { isNeeded = false }
+        if isNeeded { ask(linked, .seekingGiver, now) }
+    }
+
+    private func ask(_ members: [MemberEntry], _ next: Step, _ now: Moment) {
+        step = next
+        number += 1
+        asked = members
+        answers = [:]
+        let roundTripMilliseconds = members.compactMap { network.detector.roundTrip(with: $0.replica)?.milliseconds }
+            .max()
+        dueMilliseconds = now.monotonicMilliseconds + retryMilliseconds + 2 * (roundTripMilliseconds ?? 0)
+        let question = SpareMessage.question(number: number, wanted: wanted.sorted())
+        for member in members { network.downstream(from: member.replica)?.send(.spares(question)) }
+    }
+
+    private func finishPass(after first: [Replica: Answer]?, _ now: Moment) {
+        guard let first else { return ask(asked, .collecting(first: answers), now) }
+        let isSameCluster = others.elementsEqual(asked) { $0.replica == $1.replica && $0.incarnation == $1.incarnation }
+        if isSameCluster, first.allSatisfy({ answers[$0.key]?.giftMark == $0.value.giftMark }) {
+            spares = wanted.union(spares).filter(isAvailable).sorted()
+        }
+        stop()
+    }
+
+    private func requestGift() {
+        func wealth(_ member: MemberEntry) -> Int { answers[member.replica]?.ownedCount ?? 0 }
+        guard let richest = asked.max(by: { wealth($0) < wealth($1) }), wealth(richest) > 0,
+            let link = network.downstream(from: richest.replica)
+        else { return stop() }
+        step = .awaitingGift(link: link.number)
+        link.send(.spares(.request))
+    }
+
+    // MARK: Answering
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        guard case .spares(let message) = message, let peer = link.peer else { return network.reject(message, link) }
+        switch message {
+        case .question(let number, let theirs):
+            // A gift on its way would be in no answer.
+            if case .awaitingGift = step { return }
+            spares.removeAll(where: Set(theirs).subtracting(section).contains)
+            link.tell(network.members)
+            link.send(.spares(.answer(number: number, giftMark: giftMark, owned: wanted.union(spares).sorted())))
+        case .answer(let number, let giftMark, let owned):
+            guard number == self.number, asked.contains(where: { $0.replica == peer.replica }) else { return }
+            answers[peer.replica] = Answer(giftMark: giftMark, ownedCount: owned.count)
+            wanted.subtract(owned)
+        case .request: give(to: peer.node, link)
+        case .gift(let ids):
+            giftMark &+= 1
+            supplied.remove(peer.node)
+            spares = Set(spares + ids).sorted()
+            if case .awaitingGift(let number) = step, number != link.number { return }
+            stop()
+        }
+    }
+
+    private func give(to node: UInt8, _ link: PeerLink) {
+        probe("a member gives away spare replica ids")
+        let gift = Array(spares.prefix(supplied.insert(node).inserted ? (spares.count + 1) / 2 : 1))
+        network.spares.removeFirst(gift.count)
+        if !faults.contains(.keepsGivenSpares) { network.keepCluster() }
+        link.send(.spares(.gift(gift)))
+    }
+}
