@@ -14,6 +14,8 @@ public final class LogBuffer: Sendable {
     private let durable = Atomic<UInt64>(0)
     /// Nothing is answered or sent before it is durable: `fsync always`.
     public let isSynchronous = Atomic<Bool>(false)
+    /// Peers are sent, and get acknowledgements of, only durable writes, because a member is away. Clients do not wait.
+    public let syncsBeforeSending = Atomic<Bool>(false)
     private let withheld = Atomic<UInt64>(0)
     private let lease = Atomic<Int64>(.max)
     /// See `ClockGuard.trustedOffsetMillisecondsMax`. The lease does not follow a wall clock beyond it.
@@ -87,7 +89,11 @@ public final class LogBuffer: Sendable {
         return position > durablePosition ? position : nil
     }
 
-    public var tellsOnlyDurable: Bool { isSynchronous.load(ordering: .relaxed) || withheldPosition != nil }
+    public var tellsOnlyDurable: Bool { syncsEachBatch || withheldPosition != nil }
+
+    public var syncsEachBatch: Bool {
+        isSynchronous.load(ordering: .relaxed) || syncsBeforeSending.load(ordering: .relaxed)
+    }
 
     /// Bytes that wait to be written, where the backlog ends at `end`.
     public func pendingBytes(end: UInt64) -> Int {

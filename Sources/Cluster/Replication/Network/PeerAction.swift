@@ -28,6 +28,8 @@ public enum PeerAction: Sendable {
     case keepHome
     /// Sync the log because frames are waiting for it, under any fsync policy.
     case syncLog
+    /// While true, set `LogBuffer.syncsBeforeSending`, so that a crash costs the node neither its replica id nor its votes.
+    case noteMemberAway(Bool)
     /// The log will have all quota meters if it is closed cleanly.
     case noteMetersBooked
     /// For the thread that uses the direct links.

@@ -10,6 +10,10 @@ extension PeerNetwork {
         guard health.startRound(now) else { return }
         let others = members.present.map(\.replica).filter { $0 != replica }
         if others != detector.watched { detector.watch(others, now) }
+        let isMemberAway = others.contains { peer($0)?.upstream == nil || peer($0)?.downstream == nil }
+        if exchange(&health.isMemberAway, with: isMemberAway) != isMemberAway {
+            actions.append(.noteMemberAway(isMemberAway))
+        }
         let interval = HeartbeatPace.intervalMilliseconds(isBusy: false, memberCount: others.count + 1, settings)
         if interval > settings.timing.heartbeatIdleMilliseconds, health.isSignDue(settings, now) {
             for link in links where link.isEstablished && link.unsentByteCount == 0 { link.send(.alive) }
@@ -104,6 +108,8 @@ extension PeerNetwork {
 
 /// When the failure detector runs, and since when members have been dead.
 struct HealthWatch {
+    /// Some member lacks a link with this node; nil before the first round.
+    var isMemberAway: Bool?
     private var nextMilliseconds: Int64 = 0
     private var nextSignMilliseconds: Int64 = 0
     private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []

@@ -175,7 +175,7 @@ public final class PeerNetwork {
         link.sendPiece(of: channel, tellableEnd: faults.contains(.tellsUnsynced) ? .max : tellableEnd)
     }
 
-    /// How much of the backlog peers may learn of, in any form. With `fsync always`, only the durable part.
+    /// How much of the backlog peers may learn of, in any form. With `fsync always` or an absent member, only the durable part.
     var tellableEnd: UInt64 {
         guard let log = node.backlog.log, log.tellsOnlyDurable else {
             return node.backlog.end

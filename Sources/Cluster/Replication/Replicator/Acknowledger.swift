@@ -25,8 +25,10 @@ struct Acknowledger {
         link.receiving.owesAcknowledgement = false
         let applied = link.receiving.appliedPosition
         link.receiving.acknowledgedDurable = durablePosition(link, applied)
+        let syncsFirst = node.backlog.log?.syncsBeforeSending.load(ordering: .relaxed) == true
         var acknowledgement = Acknowledgement(
-            appliedPosition: applied, durablePosition: link.receiving.acknowledgedDurable,
+            appliedPosition: syncsFirst ? link.receiving.acknowledgedDurable : applied,
+            durablePosition: link.receiving.acknowledgedDurable,
             echoedUnixMilliseconds: link.receiving.echoUnixMilliseconds, frameCount: link.receiving.framesApplied)
         acknowledgement.holdingNumber = link.receiving.question.sentNumber
         link.send(.acknowledgement(acknowledgement))

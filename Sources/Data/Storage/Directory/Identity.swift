@@ -18,7 +18,7 @@ public struct Identity: Equatable, Sendable {
         case mayHaveLost = 0
         /// A clean stop, with the log ending at `logPosition`.
         case clean = 1
-        /// A crash that lost nothing that peers or clients had seen.
+        /// A crash that lost nothing that peers had seen.
         case lostNothing = 2
     }
 

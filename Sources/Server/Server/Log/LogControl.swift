@@ -31,6 +31,12 @@ final class LogControl: Sendable {
         var isEnd: Bool { if case .end = self { true } else { false } }
     }
 
+    /// Why peers see only durable writes.
+    private struct SyncReasons {
+        var isAlways = false
+        var isMemberAway = false
+    }
+
     let notifier: BacklogNotifier
     let mailbox: Mailbox<Request>
     let buffer: LogBuffer
@@ -49,10 +55,10 @@ final class LogControl: Sendable {
     /// The log position up to which everything is durable. Published before the backlog's.
     let durableEnd = Atomic<UInt64>(0)
     let isRunning = Atomic<Bool>(false)
-    /// The settings say `fsync always`. The buffer follows at once, or once the identity no longer promises it.
-    /// Its lock also orders the changes of `buffer.isSynchronous`.
-    private let isAlways = Guarded(false)
-    /// Since this backlog position, peers and clients have seen only durable writes; .max while that is not so.
+    /// The buffer follows a new reason at once, and the end of one when the identity no longer relies on it. This lock
+    /// orders those changes.
+    private let syncReasons = Guarded(SyncReasons())
+    /// Since this backlog position, peers have seen only durable writes; .max while that is not so.
     private let synchronousFrom = Atomic<UInt64>(.max)
     /// Whether this node has all the writes that it ever made under its replica id, or is still recovering them.
     let hasAllOwnWrites = Atomic<Bool>(true)
@@ -125,12 +131,27 @@ final class LogControl: Sendable {
     /// Call at startup and on every change: once a client has seen that the policy is `always`, its next write must get
     /// it.
     func follow(_ policy: FsyncPolicy) {
-        isAlways.withLock {
-            $0 = policy == .always
-            if $0 { buffer.isSynchronous.store(true, ordering: .relaxed) }
+        syncReasons.withLock {
+            $0.isAlways = policy == .always
+            if $0.isAlways { buffer.isSynchronous.store(true, ordering: .relaxed) }
         }
         isEndingStale.store(true, ordering: .releasing)
         syncsLazily.store(policy == .no, ordering: .relaxed)
+        notifier.wakeUp.signal()
+    }
+
+    /// After a crash, the node could not ask an absent member which of its writes that one has. So it keeps them all.
+    func note(isMemberAway: Bool) {
+        syncReasons.withLock {
+            $0.isMemberAway = isMemberAway
+            if isMemberAway, !ServerFaults.sendsUnsyncedWhileMarked.isInjected {
+                buffer.syncsBeforeSending.store(true, ordering: .relaxed)
+            }
+            if !isMemberAway, ServerFaults.sendsBeforeUnmarking.isInjected {
+                buffer.syncsBeforeSending.store(false, ordering: .relaxed)
+            }
+        }
+        isEndingStale.store(true, ordering: .releasing)
         notifier.wakeUp.signal()
     }
 
@@ -150,24 +171,27 @@ final class LogControl: Sendable {
             latest = max(latest, shared.node.partitions[partition].pointee.momentMilliseconds)
             shared.locks.release(partition)
         }
-        let wasAlways = isAlways.withLock { $0 }
+        let recorded = syncReasons.withLock { $0 }
         if hasSeenAll, !ServerFaults.leaseFollowsAnyClock.isInjected {
             try keeper.lowerLease(of: buffer, latestMilliseconds: latest)
         }
         try keeper.renewLease(
             of: buffer, latestMilliseconds: latest, logPosition: logPosition,
-            ending: ending(wasAlways, shared.node.backlog))
-        // A client may have set `always` while the identity was being written.
-        isAlways.withLock { if !$0, !wasAlways { buffer.isSynchronous.store(false, ordering: .relaxed) } }
+            ending: ending(syncsFirst: recorded.isAlways || recorded.isMemberAway, shared.node.backlog))
+        // A reason may have returned while the identity was being written.
+        syncReasons.withLock {
+            if !$0.isAlways, !recorded.isAlways { buffer.isSynchronous.store(false, ordering: .relaxed) }
+            if !$0.isMemberAway, !recorded.isMemberAway { buffer.syncsBeforeSending.store(false, ordering: .relaxed) }
+        }
         return hasSeenAll
     }
 
-    /// How a crash would be recorded from now on. Writes acknowledged before `always` was set must be durable too.
-    private func ending(_ isAlways: Bool, _ backlog: Backlog) -> Identity.Ending {
-        if !isAlways {
+    /// How a crash would be recorded from now on. The writes that peers saw before the node began to sync first must be durable too.
+    private func ending(syncsFirst: Bool, _ backlog: Backlog) -> Identity.Ending {
+        if !syncsFirst {
             synchronousFrom.store(.max, ordering: .relaxed)
         } else if synchronousFrom.load(ordering: .relaxed) == .max {
-            synchronousFrom.store(backlog.end, ordering: .relaxed)
+            synchronousFrom.store(ServerFaults.marksBeforeSyncing.isInjected ? 0 : backlog.end, ordering: .relaxed)
         }
         let isWhole =
             buffer.durablePosition >= synchronousFrom.load(ordering: .relaxed)

@@ -31,7 +31,7 @@ extension LogPump {
         let start = SystemClock.monotonicNanoseconds
         let now = Int64(start / 1_000_000)
         let isDue =
-            atOnce || control.buffer.isSynchronous.load(ordering: .relaxed)
+            atOnce || control.buffer.syncsEachBatch
             || now - lastSyncMilliseconds >= syncPauseMilliseconds
         guard isDue else { return }
         try writer.sync()

@@ -118,8 +118,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             let wanted = machine.turn(now)
             needsTurn = false
             if phase == .handingOver, machine.hasHandedOver(now) { sayGoodbye() }
-            shared.log?.note(hasAllOwnWrites: machine.hasAllOwnWrites)
             obey()
+            shared.log?.note(hasAllOwnWrites: machine.hasAllOwnWrites)
             flushAll()
             while let reply = requestReplies.popLast() { reply.complete(failure: nil) }
             ringForLog()
@@ -229,6 +229,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .keepReplica(let own, let isUnsure): shared.log?.keep(own, isUnsure: isUnsure)
                 case .keepHome: shared.log?.keepHome()
                 case .syncLog: shared.log?.mailbox.post(.sync)
+                case .noteMemberAway(let isAway): shared.log?.note(isMemberAway: isAway)
                 case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()
                 case .direct(.peers(let peers)):
                     shared.voting.mailbox.post(.peers(peers))

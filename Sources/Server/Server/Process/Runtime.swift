@@ -185,6 +185,7 @@ final class Runtime {
         let pump = LogPump(shared, log, store)
         self.pump = pump
         log.follow(FsyncPolicy(shared.node.settings))
+        log.note(isMemberAway: store.remembersPeers)
         // Persist a lease first, so that no stamp can be issued again after a crash.
         do throws(StorageError) {
             _ = try log.renewLease(shared, logPosition: 0)
