@@ -30,6 +30,8 @@ extension PeerNetwork {
             var believed = VersionsReport(applied: [], partitions: report.partitions)
             believed.holdingNumber = report.holdingNumber
             return .versions(believed)
+        case .floors: return .floors(Floors())
+        case .statePhase(let request, let phase, _): return .statePhase(request: request, phase, floor: .zero)
         case .members(let entries):
             return .members(
                 entries.map { entry in

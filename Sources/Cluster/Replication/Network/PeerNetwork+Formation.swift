@@ -17,6 +17,10 @@ extension PeerNetwork {
         // A2.LEAVE has handed over all writes, so the node may drop its data. The last member has no peer to rejoin.
         if own?.status == .left, own?.shares.isOff == true, !members.present.isEmpty { phase = .departed(id) }
         formation = ClusterFormation(phase, settings, ticket: formation.ticket)
+        // The original of a copy may have used its spares, and a damaged log may lack writes below the floors.
+        if !recovered.isCopy || faults.contains(.usesSparesOfCopy) { spares = recovered.cluster.spares }
+        if recovered.meters != .lostWithLog { holdings.durableFloors = recovered.cluster.floors }
+        if spares != recovered.cluster.spares || holdings.durableFloors != recovered.cluster.floors { keepCluster() }
     }
 
     /// Schedules a waiting node's polls of the other nodes.
@@ -51,6 +55,7 @@ extension PeerNetwork {
         members = MemberTable()
         nodeIDs = NodeIDAssignment()
         spares = []
+        holdings.durableFloors = Floors()
         incarnation = newNonce()
         storedMembersVersion = 0
         storedResumePoints = []
@@ -68,6 +73,7 @@ extension PeerNetwork {
     func keepCluster() {
         var kept = KeptCluster(id: formation.clusterID, isLoading: !formation.isMember, promises: nodeIDs.promises)
         kept.spares = spares
+        kept.floors = holdings.durableFloors
         actions.append(.keepCluster(kept))
     }
 

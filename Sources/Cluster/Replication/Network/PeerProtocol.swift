@@ -79,6 +79,7 @@ enum PeerEvent {
     case streamApplied(PeerLink)
     /// The fences are about to be raised.
     case heartbeatDue
+    case versionsReported(VersionsReport, PeerLink)
     case heartbeatReceived(Heartbeat, PeerLink)
     /// All writes that the peer made before this heartbeat are applied.
     case heartbeatApplied(Heartbeat, PeerLink)

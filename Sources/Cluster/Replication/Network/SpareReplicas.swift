@@ -6,7 +6,6 @@
 /// Ids return to the pool when their replica is free, and are lost with a directory. While every member is linked, each
 /// collects those of its own section of the pool. It asks everybody twice, because one pass can miss a gift.
 import A2Base
-import A2Execution
 import A2Membership
 import A2NodeState
 import A2PeerWire
@@ -41,16 +40,9 @@ final class SpareReplicas: PeerProtocol {
     private var supplied: Set<UInt8> = []
     private var isNeeded = false
 
-    init(_ network: PeerNetwork, recovered: RecoveredState) {
+    init(_ network: PeerNetwork) {
         self.network = network
         giftMark = network.formation.ticket
-        // The original of a copy may have used them.
-        if !recovered.isCopy || faults.contains(.usesSparesOfCopy) { network.spares = recovered.cluster.spares }
-        if network.spares != recovered.cluster.spares {
-            var kept = recovered.cluster
-            kept.spares = []
-            network.actions.append(.keepCluster(kept))
-        }
     }
 
     private var spares: [Replica] {

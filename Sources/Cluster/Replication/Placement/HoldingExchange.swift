@@ -74,12 +74,6 @@ struct HoldingExchange {
         return sharing.isEmpty && !links.isEmpty ? [links[network.random.below(links.count)]] : sharing
     }
 
-    /// The partitions for which a link's peer can give a base.
-    func bases(on link: PeerLink) -> PartitionSet {
-        guard let theirs = link.receiving.question.theirs else { return PartitionSet() }
-        return network.faults.contains(.takesAnyBase) ? theirs.takingClients : theirs.complete
-    }
-
     func publish(waits: [MoveWait]) {
         var view = HoldingView()
         view.own = network.holdings.own

@@ -16,8 +16,11 @@ struct MemberHoldings {
     var isSpread = false
     /// Once the cluster was spread, the node announces its holding until it stops.
     var isAnnouncing = false
-    /// The filling partitions that have joined the state of a complete holder.
+    /// The filling partitions that have joined a state with every write up to the cut.
     var based = PartitionSet()
+    /// See `FloorKeeper`.
+    var floors = Floors()
+    var durableFloors = Floors()
     /// The partitions of which a state was sent since `Moves` last looked.
     var passedOn = PartitionSet()
     /// The disk is a copy or has lost entries, so it may lack partitions in which this replica has written.
@@ -40,8 +43,34 @@ struct HoldingQuestion {
     var sentNumber: UInt64 = 0
     /// The peer's holding, in order with its stream; nil if it has sent none, and so holds everything.
     var theirs: Holding?
-    /// The peer's phase of the partition whose state is arriving.
-    var statePhase: HoldingPhase?
+    /// The peer's copy of the partition whose state is arriving.
+    var stateSource: (phase: HoldingPhase, floor: Stamp)?
+    var floors = Floors()
+    var newCopies = NewCopies()
     /// The peer has sent a fence, so it has recovered its own writes and reported them.
     var hasFence = false
+}
+
+/// The serving partitions that have all earlier writes of a link's upstream, and so count for its WAIT and quorums.
+struct NewCopies {
+    private(set) var caughtUp = PartitionSet()
+    /// These have caught up in memory, and count once the log is durable up to the position.
+    private var unsynced = PartitionSet()
+    private var position: UInt64 = 0
+
+    func isNews(_ serving: PartitionSet) -> Bool { unsynced.isEmpty && !serving.isSubset(of: caughtUp) }
+
+    mutating func noteCaughtUp(_ serving: PartitionSet, at position: UInt64) {
+        unsynced = serving
+        self.position = position
+    }
+
+    /// Returns whether more partitions count now.
+    mutating func advance(serving: PartitionSet, durablePosition: UInt64) -> Bool {
+        caughtUp = caughtUp.intersection(serving)
+        unsynced = unsynced.intersection(serving)
+        guard !unsynced.isEmpty, durablePosition >= position else { return false }
+        caughtUp.formUnion(exchange(&unsynced, with: PartitionSet()))
+        return true
+    }
 }

@@ -1,6 +1,6 @@
 /// Decides the next phase of every partition that is not where the plan wants it.
 ///
-/// Taking: a partition is filling until it has the state of a complete holder, its base. That covers the node's cut,
+/// Taking: a partition is filling until it has its base: a holder's state that covers the node's cut,
 /// which does not advance meanwhile. It is confirmed once every member has reported its version vector, and all those
 /// writes are here. No base is needed for that, so a partition whose holders were all expelled begins again, empty.
 ///
@@ -77,7 +77,7 @@ struct MoveReview<Locking: PartitionLocking> {
         if network.node.memory.isFarOverLimit { room = 0 }
         // A partition without a base keeps its place until a holder returns, so those with one go first.
         let sourced = network.downstreams.reduce(PartitionSet()) {
-            $0.union(HoldingExchange(network: network).bases(on: $1))
+            $0.union(replicator.bases(on: $1))
         }
         for partition in missing.intersection(sourced).array + missing.subtracting(sourced).array {
             if lacksMemory {

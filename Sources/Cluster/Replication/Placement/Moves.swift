@@ -326,7 +326,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     // MARK: Fetching
 
-    /// Asks a complete holder, if possible one of this region that has little to send.
+    /// Asks a holder that can give a base, if possible one of this region that has little to send.
     private func requestBases(_ now: Moment) {
         for partition in holdings.filling.subtracting(holdings.based).array {
             if let number = baseLinks[partition], replicator.repair.isNeeded(partition: partition, link: number) {
@@ -335,7 +335,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             func cost(_ link: PeerLink) -> (Int, Int) {
                 (link.peer?.region == settings.region ? 0 : 1, replicator.repair.count(link: link.number))
             }
-            let sources = network.downstreams.filter { self.exchange.bases(on: $0).contains(partition) }
+            let sources = network.downstreams.filter { self.replicator.bases(on: $0).contains(partition) }
             guard let source = sources.min(by: { cost($0) < cost($1) }) else {
                 // Without a base, the origins of held frames supply what precedes them.
                 if !replicator.repair.isNeeded(partition: partition) {

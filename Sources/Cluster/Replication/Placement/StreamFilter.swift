@@ -7,10 +7,11 @@ import A2PeerWire
 struct StreamFilter {
     private(set) var number: UInt64 = 0
     private(set) var confirmed = PartitionSet.all
+    private(set) var takingClients = PartitionSet.all
     private(set) var wanted = PartitionSet.all
     private(set) var isActive = false
-    /// The holding that the peer's acknowledgements were last counted for.
-    var acknowledgedNumber: UInt64?
+    /// The partitions that the peer's acknowledgements were last counted for.
+    var counted: PartitionSet?
     /// A link that is sent few frames is sent few positions too: after a heartbeat, or if a client waits for one.
     var sentPosition: UInt64 = 0
     var isPositionDue = false
@@ -32,6 +33,7 @@ struct StreamFilter {
         positions = []
         self.number = number
         confirmed = holding.confirmed
+        takingClients = holding.takingClients
         wanted = holding.held
         isActive = wanted != .all
     }

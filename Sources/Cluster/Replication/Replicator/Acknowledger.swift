@@ -14,9 +14,27 @@ struct Acknowledger {
 
     private var node: Node { network.node }
 
-    mutating func tick() {
+    mutating func tick(hasHoles: (PeerLink) -> Bool) {
         acknowledgeDurable()
-        for link in network.downstreams { acknowledge(link) }
+        for link in network.downstreams {
+            if network.holdings.isAnnouncing { reviewNewCopies(link, hasHoles) }
+            acknowledge(link)
+        }
+    }
+
+    private var serving: PartitionSet { network.holdings.own.partitions(in: .serving) }
+
+    /// The applied position has passed over the frames of a filling partition, and over those from before its holding.
+    private func reviewNewCopies(_ link: PeerLink, _ hasHoles: (PeerLink) -> Bool) {
+        if link.receiving.question.newCopies.isNews(serving), link.receiving.comparison.coversHolding, !hasHoles(link) {
+            link.receiving.question.newCopies.noteCaughtUp(serving, at: node.backlog.end)
+            if node.backlog.log != nil { network.actions.append(.syncLog) }
+        }
+        if link.receiving.question.newCopies.advance(
+            serving: serving, durablePosition: node.backlog.log?.durablePosition ?? .max)
+        {
+            link.receiving.owesAcknowledgement = true
+        }
     }
 
     /// Sends the peer the position up to which its backlog has been applied here.
@@ -31,6 +49,7 @@ struct Acknowledger {
             durablePosition: link.receiving.acknowledgedDurable,
             echoedUnixMilliseconds: link.receiving.echoUnixMilliseconds, frameCount: link.receiving.framesApplied)
         acknowledgement.holdingNumber = link.receiving.question.sentNumber
+        acknowledgement.lagging = serving.subtracting(link.receiving.question.newCopies.caughtUp)
         link.send(.acknowledgement(acknowledgement))
         link.receiving.echoUnixMilliseconds = 0
     }
@@ -91,10 +110,8 @@ struct Acknowledger {
 
     private func count(_ acknowledgement: Acknowledgement, of peer: UInt8, _ link: PeerLink) {
         let marks = node.cluster.acknowledgements
-        if link.sending.filter.acknowledgedNumber != acknowledgement.holdingNumber {
-            link.sending.filter.acknowledgedNumber = acknowledgement.holdingNumber
-            marks.restrict(node: peer, to: link.sending.filter.confirmed)
-        }
+        let counted = link.sending.filter.takingClients.subtracting(acknowledgement.lagging)
+        if exchange(&link.sending.filter.counted, with: counted) != counted { marks.restrict(node: peer, to: counted) }
         marks.note(.applied, node: peer, upTo: link.sending.acknowledged)
         marks.note(.durable, node: peer, upTo: acknowledgement.durablePosition)
     }

@@ -42,6 +42,7 @@ extension Replicator {
                     partition: entry.partition, link: link.number, wanted: entry.versions, isOfOrigin: isOfOrigin,
                     dueMilliseconds: due))
         }
+        network.notify(.versionsReported(report, link))
         // From now on all its writes arrive in its stream.
         link.receiving.isResumed = true
         finishComparison(link, now)
@@ -109,8 +110,8 @@ extension Replicator {
         }
     }
 
-    func receive(_ phase: HoldingPhase, request: UInt64, _ link: PeerLink, _ now: Moment) {
-        if phase.isHeld { return link.receiving.question.statePhase = phase }
+    func receive(_ phase: HoldingPhase, floor: Stamp, request: UInt64, _ link: PeerLink, _ now: Moment) {
+        if phase.isHeld { return link.receiving.question.stateSource = (phase, floor) }
         probe("a requested partition has been dropped")
         repair.cancel(request: request, link: link.number)
         finishComparison(link, now)
@@ -134,7 +135,7 @@ extension Replicator {
         link.receiving.stagedBase?.load(body, executor.context.pointee)
         guard isLast else { return }
         let ownBefore = executor.versions(partition)[replica]
-        let senderPhase = link.receiving.question.statePhase.take() ?? .absent
+        let source = link.receiving.question.stateSource.take()
         let outcome = executor.join(
             partition, state: exchange(&link.state.pointee, with: ByteBuffer()),
             staged: link.receiving.stagedBase.take(), limit: network.latestFollowed(now),
@@ -150,11 +151,7 @@ extension Replicator {
             return
         case .joined(let keysChanged):
             if executor.versions(partition)[replica] > ownBefore { recovery.noteComeBack() }
-            if senderPhase.isComplete || faults.contains(.takesAnyBase) && senderPhase.takesClients,
-                network.holdings.filling.contains(partition)
-            {
-                network.holdings.based.insert(partition)
-            }
+            if let source { noteBase(partition, phase: source.phase, floor: source.floor) }
             network.counters.statesJoined &+= 1
             network.counters.keysRepaired &+= UInt64(keysChanged)
             if let peer = link.peer { network.change(peer.replica) { $0.keysRepaired &+= UInt64(keysChanged) } }
@@ -172,6 +169,26 @@ extension Replicator {
         requestGaps(partition, answeredBy: link, now)
         finishComparison(link, now)
         for other in network.downstreams { noteProgress(other, now) }
+    }
+
+    /// A complete copy has every write up to any node's cut.
+    private func isBase(_ phase: HoldingPhase, floor: Stamp) -> Bool {
+        phase.isComplete || phase == .serving && (floor >= stability.cut || faults.contains(.takesAnyBase))
+    }
+
+    /// The partitions for which a link's peer can give a base.
+    func bases(on link: PeerLink) -> PartitionSet {
+        guard let theirs = link.receiving.question.theirs else { return PartitionSet() }
+        let floors = link.receiving.question.floors
+        let serving = theirs.partitions(in: .serving).array.filter { isBase(.serving, floor: floors[$0, .serving]) }
+        return theirs.complete.union(PartitionSet(serving))
+    }
+
+    private func noteBase(_ partition: Int, phase: HoldingPhase, floor: Stamp) {
+        guard network.holdings.filling.contains(partition), isBase(phase, floor: floor) else { return }
+        if phase == .serving { probe("a substitute gives a base") }
+        network.holdings.based.insert(partition)
+        network.holdings.floors.raise(partition, to: max(floor, stability.cut))
     }
 
     /// For frames still held after a state join: if the preceding frame is missing, requests the origin's state.

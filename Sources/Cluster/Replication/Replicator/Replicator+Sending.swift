@@ -249,6 +249,7 @@ extension Replicator {
                 partitions.append(PartitionVersions(partition: partition, versions: versions))
             }
         }
+        if network.holdings.isAnnouncing { link.send(.floors(network.holdings.floors)) }
         let mark = link.output.pointee.count
         let isComplete = network.formation.isMember && !network.membership.isOut
         var report = VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)

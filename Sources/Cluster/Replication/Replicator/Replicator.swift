@@ -49,7 +49,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         self.executor = executor
         held = HeldFrames()
         recovery = WriteRecovery(recovered)
-        spares = SpareReplicas(network, recovered: recovered)
+        spares = SpareReplicas(network)
         acknowledger = Acknowledger(network)
         network.describeData = { [unowned self] in describeData(&$0) }
         network.hasData = { [unowned self] in !self.executor.isUnused }
@@ -116,7 +116,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         checkLoading(now)
         advanceRecovery(now)
         leaveWhenAcknowledged()
-        acknowledger.tick()
+        acknowledger.tick(hasHoles: hasHoles)
         sharedPass.run(network)
     }
 
@@ -141,7 +141,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         case (.versionsRequest, true): sendVersions(link)
         case (.stateRequest(let request, let partition, let body), true):
             StateService(network).receive(request: request, partition: partition, body: body, link)
-        case (.statePhase(let request, let phase), false): receive(phase, request: request, link, now)
+        case (.statePhase(let request, let phase, let floor), false):
+            receive(phase, floor: floor, request: request, link, now)
         case (.heartbeat(let heartbeat), true) where faults.contains(.heartbeatOutOfBand):
             if let peer = link.peer, let other = network.downstream(from: peer.replica) {
                 receive(heartbeat, other, now)

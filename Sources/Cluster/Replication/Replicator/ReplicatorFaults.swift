@@ -57,7 +57,7 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let neverPauses = ReplicatorFaults(rawValue: 1 << 32)
     /// An unconfirmed partition adopts the node's cuts and fences.
     public static let adoptsUnconfirmed = ReplicatorFaults(rawValue: 1 << 33)
-    /// The state of a holder that is not confirmed counts as a base.
+    /// The state of a serving holder counts as a base, whatever its floor.
     public static let takesAnyBase = ReplicatorFaults(rawValue: 1 << 34)
     /// A partition is confirmed without the answers of unreachable members.
     public static let skipsAbsentMembers = ReplicatorFaults(rawValue: 1 << 35)
@@ -90,6 +90,12 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     /// A node that has lost its disk answers for a quorum before it has caught up.
     public static let answersAfterLoss = ReplicatorFaults(rawValue: 1 << 62)
 
+    /// The floor of a confirmed copy is only its node's cut.
+    public static let takesCutForFloor = ReplicatorFaults(rawValue: 1 << 18)
+    /// A serving copy has the floor of its node's confirmed ones.
+    public static let givesServingCopiesOwnFloor = ReplicatorFaults(rawValue: 1 << 19)
+    /// A serving copy does not adopt the floors of the holders that it has caught up with.
+    public static let keepsFloorOfBase = ReplicatorFaults(rawValue: 1 << 20)
     /// A node takes a replica id that no member in reach knows to be used.
     public static let guessesReplicaID = ReplicatorFaults(rawValue: 1 << 15)
     /// A gift of spare ids stays on the giver's disk.

@@ -38,6 +38,8 @@ public struct Stability: Sendable {
         self.settleCut = max(self.settleCut, settleCut)
     }
 
+    public var highestAnnouncedCut: Stamp { members.reduce(cut) { max($0, $1.announcedCut) } }
+
     public var counted: [Replica] { members.map(\.replica) }
 
     /// Sets the counted replicas, and keeps the progress of those that remain.
@@ -91,7 +93,7 @@ public struct Stability: Sendable {
     private func index(of replica: Replica) -> Int? { members.index(of: replica) { $0.replica } }
 
     /// One pass over both lists, which ascend by replica.
-    private func lowest(of applied: VersionVector) -> Stamp {
+    public func lowest(of applied: VersionVector) -> Stamp {
         var lowest = Stamp.distantFuture
         var rest = applied.stamps[...]
         for member in members {

@@ -33,7 +33,8 @@ struct StateService {
             let phase = network.holdings.own[partition]
             // The partition's drop is about to be durable, and nothing may be passed on any more.
             if phase.isHeld, !network.holdings.receives(partition) { return false }
-            output.pointee.append(.statePhase(request: request, phase))
+            output.pointee.append(
+                .statePhase(request: request, phase, floor: network.holdings.floors[partition, phase]))
             guard phase.isHeld else {
                 link.sending.exports.removeFirst()
                 return true

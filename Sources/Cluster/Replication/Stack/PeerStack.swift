@@ -21,6 +21,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let reads: ReadRelay<Locking>
     private let quorums: QuorumExchange<Locking>
     private let freshness: FreshnessCheck<Locking>
+    private let floors: FloorKeeper<Locking>
     private let planFollower: PlanFollower
     private let formatLevels: FormatLevelKeeper
     private let reporter: ClusterReporter<Locking>
@@ -42,6 +43,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         reporter = ClusterReporter(replicator)
         quorums = QuorumExchange(replicator)
         freshness = FreshnessCheck(replicator)
+        floors = FloorKeeper(replicator)
         planFollower = PlanFollower(network)
         formatLevels = FormatLevelKeeper(network)
         network.register(formatLevels)
@@ -51,6 +53,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(moves)
         network.register(replicator)
         network.register(replicator.spares)
+        network.register(floors)
         network.register(antiEntropy)
         network.register(quotas)
         network.register(pubSub)

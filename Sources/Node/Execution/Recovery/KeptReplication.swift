@@ -10,6 +10,7 @@
 ///     home       u64: the identity file's location when it was written, see `Disk.home`; 0: unknown
 ///     cluster    id(16), 0 for none, then the promised node ids, encoded as in an introduction
 ///     spares     varint count, then replica(2) each; absent at format level 1
+///     floors     see `Floors`; absent at format level 1
 ///
 /// Empty input means a node without a cluster. Other versions are rejected.
 import A2Backlog
@@ -24,6 +25,7 @@ public struct KeptCluster: Equatable, Sendable {
     public var promises: [NodeIDHolder]
     /// The replica ids that only this directory may use or give away.
     public var spares: [Replica] = []
+    public var floors = Floors()
 
     public init(id: ClusterID? = nil, isLoading: Bool = false, promises: [NodeIDHolder] = []) {
         self.id = id
@@ -83,6 +85,7 @@ public struct KeptReplication: Equatable, Sendable {
         bytes.append(littleEndian: cluster.id?.rawValue ?? 0)
         bytes.append(holders: cluster.promises)
         bytes.append(cluster.spares)
+        cluster.floors.encode(to: &bytes)
         return bytes.array
     }
 
@@ -102,8 +105,9 @@ public struct KeptReplication: Equatable, Sendable {
             guard let promises = reader.holders() else { return false }
             cluster = KeptCluster(id: id, isLoading: flags & 2 != 0, promises: promises)
             if !reader.isAtEnd {
-                guard let spares = reader.pooledReplicas() else { return false }
+                guard let spares = reader.pooledReplicas(), let floors = Floors(&reader) else { return false }
                 cluster.spares = spares
+                cluster.floors = floors
             }
             hasBookedMeters = flags & 4 != 0
             incarnation = known == 0 ? nil : known

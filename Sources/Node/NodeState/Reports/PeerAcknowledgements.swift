@@ -31,7 +31,7 @@ public final class PeerAcknowledgements: Sendable {
     /// the position, so that it acknowledges it.
     public var awaitedPosition: UInt64 { awaited.load(ordering: .relaxed) }
 
-    /// The node's next positions count only for these partitions, which it has confirmed.
+    /// The node's next positions count only for these partitions.
     public func restrict(node: UInt8, to partitions: PartitionSet) {
         marks[Int(node)].partitions.withLock { $0 = partitions }
     }
@@ -90,7 +90,7 @@ public final class PeerAcknowledgements: Sendable {
         _ = notes.load(ordering: .sequentiallyConsistent)
     }
 
-    /// Whether the node has confirmed the partition, and has everything of it before `position`.
+    /// Whether the node serves the partition, and has everything of it before `position`.
     public func has(_ kind: Kind, node: UInt8, upTo position: UInt64, in partition: Int) -> Bool {
         prepareReading(upTo: position)
         return partitions(kind, marks[Int(node)], upTo: position).contains(partition)

@@ -40,8 +40,10 @@ public enum LinkMessage: Equatable {
     case quotas([QuotaMessage])
     /// Keys that the sender's clients have read, as `ReadReports` encodes them.
     case reads(ByteView)
-    /// In a spread cluster it precedes a state: the sender's phase of that partition. If that is absent, none follows.
-    case statePhase(request: UInt64, HoldingPhase)
+    /// In a spread cluster it precedes a state: the sender's phase and floor of that partition. None follows if it is absent.
+    case statePhase(request: UInt64, HoldingPhase, floor: Stamp)
+    /// In a spread cluster they precede each version report, and follow each change of a serving partition's floor.
+    case floors(Floors)
 
     // From the downstream.
     case acknowledgement(Acknowledgement)
@@ -83,6 +85,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case quorumQuestion = 50
     case quorumAnswer
     case spares = 56
+    case floors
 }
 
 /// A queue for messages that are larger than a piece, or that must not overtake such a message.
@@ -297,8 +300,10 @@ public struct Acknowledgement: Equatable, Sendable {
     public var echoedUnixMilliseconds: Int64
     /// Frames applied on this link so far.
     public var frameCount: UInt64
-    /// The positions count for the partitions that are confirmed in this holding of the link; 0 before the first.
+    /// The positions count for the partitions that take clients in this holding of the link; 0 before the first.
     public var holdingNumber: UInt64 = 0
+    /// The exceptions: new copies that may still lack earlier writes of the upstream.
+    public var lagging = PartitionSet()
 
     public init(
         appliedPosition: UInt64, durablePosition: UInt64, echoedUnixMilliseconds: Int64, frameCount: UInt64

@@ -161,7 +161,10 @@ extension LinkMessage {
             return .state(request: request, partition: partition, isLast: isLast, body: reader.rest())
         case .statePhase:
             let request = reader.varint()
-            return HoldingPhase(rawValue: reader.byte()).map { .statePhase(request: request, $0) }
+            return HoldingPhase(rawValue: reader.byte()).map {
+                .statePhase(request: request, $0, floor: reader.stamp())
+            }
+        case .floors: return Floors(&reader).map { .floors($0) }
         case .digestRequest: return reader.digestRequest().map { .digestRequest($0) }
         case .digestReply:
             let request = reader.varint()
@@ -382,8 +385,11 @@ extension ByteReader {
             appliedPosition: varint(), durablePosition: varint(), echoedUnixMilliseconds: zigzag(), frameCount: varint()
         )
         acknowledgement.holdingNumber = varint()
+        acknowledgement.lagging = partitions()
         return acknowledgement
     }
+
+    mutating func partitions() -> PartitionSet { PartitionSet(lengthPrefixed().raw.lazy.map(Int.init)) }
 
     fileprivate mutating func peerReport() -> PeerReport? {
         guard let replica = replica() else { return nil }

@@ -117,12 +117,7 @@ extension ByteBuffer {
         case .publish(let channel, let payload):
             append(channel)
             append(payload)
-        case .acknowledgement(let acknowledgement):
-            append(varint: acknowledgement.appliedPosition)
-            append(varint: acknowledgement.durablePosition)
-            append(zigzag: acknowledgement.echoedUnixMilliseconds)
-            append(varint: acknowledgement.frameCount)
-            append(varint: acknowledgement.holdingNumber)
+        case .acknowledgement(let acknowledgement): append(acknowledgement)
         case .holding(let number, let holding):
             append(varint: number)
             holding.encode(to: &self)
@@ -151,6 +146,20 @@ extension ByteBuffer {
         default: appendRepair(message)
         }
         endMessage(mark)
+    }
+
+    private mutating func append(_ acknowledgement: Acknowledgement) {
+        append(varint: acknowledgement.appliedPosition)
+        append(varint: acknowledgement.durablePosition)
+        append(zigzag: acknowledgement.echoedUnixMilliseconds)
+        append(varint: acknowledgement.frameCount)
+        append(varint: acknowledgement.holdingNumber)
+        append(acknowledgement.lagging)
+    }
+
+    mutating func append(_ partitions: PartitionSet) {
+        append(varint: partitions.count)
+        partitions.forEach { append(UInt8($0)) }
     }
 
     private mutating func append(_ fences: [AppliedFence]) {
@@ -206,9 +215,11 @@ extension ByteBuffer {
             append(varint: request)
             append(varint: partition)
             append(body)
-        case .statePhase(let request, let phase):
+        case .statePhase(let request, let phase, let floor):
             append(varint: request)
             append(phase.rawValue)
+            append(littleEndian: floor.rawValue)
+        case .floors(let floors): floors.encode(to: &self)
         case .digestRequest(let digest): appendBody(of: digest)
         case .digestReply(let request, let body), .keyStates(let request, let body):
             append(varint: request)
@@ -401,6 +412,7 @@ extension LinkMessage {
         case .quorumQuestion: .quorumQuestion
         case .quorumAnswer: .quorumAnswer
         case .spares: .spares
+        case .floors: .floors
         }
     }
 }

@@ -1,0 +1,92 @@
+/// Maintains the *floor* of each copy: the stamp up to which it has every write.
+///
+/// While a member is away no new copy is confirmed. A serving copy is nevertheless a base for the next one if its floor
+/// reaches that node's cut. The node's fences do not speak for such a copy, so it inherits the floor of its base, and of
+/// each holder that it later catches up with.
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+
+final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.floors]
+    private let replicator: Replicator<Locking>
+    /// By partition, a higher floor that holds here once the copy has these versions.
+    private var offers: [Int: (floor: Stamp, versions: VersionVector)] = [:]
+    private var announced: [Int: Stamp] = [:]
+    private var durable: DurableProgress<Floors>
+
+    init(_ replicator: Replicator<Locking>) {
+        self.replicator = replicator
+        network = replicator.network
+        network.holdings.floors = network.holdings.durableFloors
+        durable = DurableProgress(network.holdings.floors)
+    }
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        guard case .floors(let floors) = message, !link.isUpstream else { return network.reject(message, link) }
+        link.receiving.question.floors = floors
+    }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .heartbeatDue where network.holdings.isAnnouncing:
+            raise()
+            announce()
+            persist()
+        case .versionsReported(let report, let link) where !faults.contains(.keepsFloorOfBase): noteOffers(report, link)
+        case .startedOver:
+            offers = [:]
+            durable = DurableProgress(Floors())
+        default: break
+        }
+    }
+
+    private func noteOffers(_ report: VersionsReport, _ link: PeerLink) {
+        guard link.receiving.comparison.coversHolding, let theirs = link.receiving.question.theirs else { return }
+        network.holdings.own.partitions(in: .serving).forEach { partition in
+            let floor = link.receiving.question.floors[partition, theirs[partition]]
+            guard floor > network.holdings.floors[partition, .serving] else { return }
+            offers[partition] = (
+                floor, report.partitions.first { $0.partition == partition }?.versions ?? VersionVector()
+            )
+        }
+    }
+
+    private func raise() {
+        let stability = replicator.stability
+        guard !stability.counted.isEmpty else { return }
+        var floors = network.holdings.floors
+        // The members' cuts stop at different stamps when one of them dies, so this node's own cut would be too low.
+        let reached = max(stability.lowest(of: replicator.fences), stability.highestAnnouncedCut)
+        floors.complete = max(floors.complete, faults.contains(.takesCutForFloor) ? stability.cut : reached)
+        let serving = network.holdings.own.partitions(in: .serving)
+        offers = offers.filter { serving.contains($0.key) }
+        for (partition, offer) in offers.sorted(by: { $0.key < $1.key })
+        where replicator.executor.versions(partition).covers(offer.versions) {
+            floors.raise(partition, to: offer.floor)
+            offers[partition] = nil
+        }
+        if faults.contains(.givesServingCopiesOwnFloor) { serving.forEach { floors.raise($0, to: floors.complete) } }
+        floors.serving = floors.serving.filter { serving.contains($0.key) || network.holdings.based.contains($0.key) }
+        network.holdings.floors = floors
+    }
+
+    private func announce() {
+        let floors = network.holdings.floors
+        guard exchange(&announced, with: floors.serving) != floors.serving else { return }
+        for link in network.upstreams { link.send(.floors(floors)) }
+    }
+
+    /// Floors matter only while a member is away, and then they rarely change. A lower one is always safe.
+    private func persist() {
+        guard let log = node.backlog.log, network.health.isMemberAway == true else { return }
+        durable.note(network.holdings.floors, at: node.backlog.end)
+        durable.advance(to: log.durablePosition)
+        if exchange(&network.holdings.durableFloors, with: durable.latest) != durable.latest { network.keepCluster() }
+    }
+}
