@@ -63,9 +63,7 @@ extension MemberTable {
     public mutating func raiseShares(where isMeant: (MemberEntry) -> Bool, _ raise: (inout ShareRecord) -> Void)
         -> Bool
     {
-        var rows = entries.filter(isMeant)
-        for index in rows.indices { raise(&rows[index].shares) }
-        return merge(rows)
+        self.raise(where: isMeant) { raise(&$0.shares) }
     }
 }
 

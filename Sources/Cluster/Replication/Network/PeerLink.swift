@@ -45,6 +45,8 @@ final class PeerLink {
     var wasPausedForLog = false
     /// The version of the member table last sent to the peer.
     private var tableTold: UInt64 = 0
+    /// The rows of a table whose last message has not arrived.
+    var arrivingMembers: [MemberEntry] = []
     /// The connection did not take all of the output when it was last tried.
     var waitsForRoom = false
     /// A member has notified the peer of its removal.
@@ -86,7 +88,10 @@ final class PeerLink {
 
     /// Sends the changes to the member table since the last time.
     func tell(_ members: MemberTable) {
-        for rows in members.changes(since: tableTold) { send(.members(rows)) }
+        guard tableTold != members.version else { return }
+        let lists = members.changes(since: tableTold)
+        for rows in lists.dropLast() { send(.firstMembers(rows)) }
+        if let rows = lists.last { send(.members(rows)) }
         tableTold = members.version
     }
 }

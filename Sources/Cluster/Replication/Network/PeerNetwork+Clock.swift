@@ -32,13 +32,9 @@ extension PeerNetwork {
             return .versions(believed)
         case .floors: return .floors(Floors())
         case .statePhase(let request, let phase, _): return .statePhase(request: request, phase, floor: .zero)
-        case .members(let entries):
-            return .members(
-                entries.map { entry in
-                    var entry = entry
-                    entry.cut = min(entry.cut, limit)
-                    return entry
-                })
+        case .members(var entries), .firstMembers(var entries):
+            for index in entries.indices { entries[index].cut = min(entries[index].cut, limit) }
+            return message.kind == .members ? .members(entries) : .firstMembers(entries)
         default: return message
         }
     }

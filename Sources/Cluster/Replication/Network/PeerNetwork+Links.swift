@@ -285,7 +285,12 @@ extension PeerNetwork {
 
     private func take(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
         switch message {
-        case .members(let entries): receive(entries, link, now)
+        case .members(let entries): receive(exchange(&link.arrivingMembers, with: []) + entries, link, now)
+        case .firstMembers(let entries):
+            link.arrivingMembers += entries
+            if link.arrivingMembers.count > Replica.countMax * MemberTable.rowsPerReplicaMax {
+                fail(link, "too many members")
+            }
         case .alive: break
         case .probe(let sequence, let about):
             if let report = detector.report(on: about, now) {

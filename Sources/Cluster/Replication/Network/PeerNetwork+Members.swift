@@ -61,6 +61,11 @@ extension PeerNetwork {
     @discardableResult
     private func statePlacement() -> Bool { members.state(statedPlacement, of: replica, incarnation: incarnation) }
 
+    /// Whether the member has been dead for `replace-after`, and has not returned.
+    func isOverdue(_ member: MemberEntry) -> Bool {
+        member.overdue.isSet && member.node != nodeID && downstream(from: member.replica) == nil
+    }
+
     func tellTable() {
         notify(.statusChanged)
         // `FormatLevelKeeper` is about to close the links whose peers cannot read a new level.
@@ -75,6 +80,11 @@ extension PeerNetwork {
             return fail(link, "format level \(level), and this a2 reads up to level \(settings.readableLevel)")
         }
         let before = members.version
+        var entries = entries
+        for index in entries.indices
+        where faults.contains(.ignoresRelayedClaims) && entries[index].node != link.peer?.node {
+            entries[index].claims = Claims()
+        }
         guard members.merge(withoutRemovalNotices(entries, link, now)) else { return }
         for replica in entries.map(\.replica) where replica != self.replica {
             if let entry = members.current(replica), !entry.status.isGone { addTarget(entry.address) }
@@ -124,6 +134,10 @@ extension PeerNetwork {
     func keepMembers() {
         guard storedMembersVersion != members.version else { return }
         storedMembersVersion = members.version
-        actions.append(.keepMembers(members.entries))
+        var entries = members.entries
+        for index in entries.indices where faults.contains(.forgetsClaimsOfPeers) && entries[index].node != nodeID {
+            entries[index].claims = Claims()
+        }
+        actions.append(.keepMembers(entries))
     }
 }

@@ -183,6 +183,14 @@ public final class PeerNetwork {
         return min(log.durablePosition, node.backlog.end)
     }
 
+    /// Sends a message that reveals the latest writes, once peers may learn of them.
+    func sendRevealing(_ message: LinkMessage, on link: PeerLink) {
+        let mark = link.output.pointee.count
+        link.output.pointee.append(message)
+        link.stream.tellsUpTo = node.backlog.end
+        link.keepInOrder(from: mark, hasToWait: link.stream.tellsUpTo > tellableEnd)
+    }
+
     // MARK: peers
 
     /// The established links that this node dialled, and those that it accepted. A loop skips links that close meanwhile.

@@ -127,7 +127,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         questions[peer] = Question(
             round: lastRound, link: link.number,
             deadlineMilliseconds: now.monotonicMilliseconds + lagMillisecondsMax + roundTripMilliseconds)
-        link.send(.quorumQuestion(round: lastRound, partitions: partitions.array))
+        link.send(.quorumQuestion(round: lastRound, partitions: partitions))
     }
 
     /// Ignores the writes that this node refuses, or one faulty member would keep it behind for ever.

@@ -28,7 +28,7 @@ struct MoveReview<Locking: PartitionLocking> {
     /// By partition, the nodes of this region that should hold it; empty without a plan.
     private let plan: [[UInt8]]
     /// The other members, each with its link to this node.
-    private let members: [(node: UInt8, link: PeerLink?)]
+    private let members: [(node: UInt8, claims: Claims, link: PeerLink?)]
     private(set) var next: Holding
     private(set) var waits: [MoveWait] = []
 
@@ -41,7 +41,7 @@ struct MoveReview<Locking: PartitionLocking> {
         self.plan = plan
         next = network.holdings.own
         members = network.members.present.filter { $0.replica != network.replica }.map {
-            ($0.node, network.downstream(from: $0.replica))
+            ($0.node, $0.claims, network.downstream(from: $0.replica))
         }
     }
 
@@ -157,9 +157,12 @@ struct MoveReview<Locking: PartitionLocking> {
         wait(partition, .settling, members.filter { $0.link == nil }.map(\.node))
     }
 
-    /// A holder that is out of reach does not count, so that this node serves the partition meanwhile.
+    /// A holder that is out of reach or has no vote does not count, so that this node serves the partition meanwhile.
     private func isStaying(_ partition: Int, on node: UInt8) -> Bool {
-        let phase = members.first { $0.node == node }?.link?.receiving.question.theirs?[partition]
+        guard let holder = members.first(where: { $0.node == node }), holder.claims[partition].state == .voting else {
+            return false
+        }
+        let phase = holder.link?.receiving.question.theirs?[partition]
         return phase == .confirmed || phase == .leaving && faults.contains(.countsLeavingHolders)
     }
 

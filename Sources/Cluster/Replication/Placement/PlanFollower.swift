@@ -110,7 +110,7 @@ final class PlanFollower: PeerProtocol {
     }
 
     /// A node that hears no majority of its region begins no substitution: it is more likely to be cut off itself, and
-    /// would try to hold everything.
+    /// would try to hold everything. Members that have substitutes already do not count.
     private func overdueMembers(_ now: Moment) -> Set<UInt8> {
         let rows = network.members.present.filter { $0.region == settings.region }
         let living = Set(rows.filter { network.detector.condition(of: $0.replica) != .dead }.map(\.node))
@@ -118,8 +118,12 @@ final class PlanFollower: PeerProtocol {
         deadSinceMilliseconds = Dictionary(
             uniqueKeysWithValues: dead.map { ($0, deadSinceMilliseconds[$0] ?? now.monotonicMilliseconds) })
         let limit = settings.timing.replaceAfterMilliseconds
-        guard limit > 0 else { return [] }
-        let overdue = Set(deadSinceMilliseconds.filter { now.monotonicMilliseconds - $0.value >= limit }.keys)
-        return living.count > dead.count ? overdue : overdue.intersection(replaced)
+        let known = Set(rows.filter(network.isOverdue).map(\.node))
+        let mayBegin = limit > 0 && living.subtracting(known).count > dead.subtracting(known).count
+        let due = deadSinceMilliseconds.filter { mayBegin && now.monotonicMilliseconds - $0.value >= limit }
+        var changed = rows.filter { $0.overdue.isSet ? $0.node == nodeID : due[$0.node] != nil }
+        for index in changed.indices { changed[index].overdue.isSet.toggle() }
+        if network.members.merge(changed) { network.tellTable() }
+        return limit > 0 ? known.union(due.keys) : []
     }
 }

@@ -54,6 +54,7 @@ public struct QuorumRequest: Sendable {
     public let goal: Goal
     public let scope: QuorumScope
     public let timeoutMilliseconds: Int64
+    public var consistency = Consistency.quorum
 
     public init(_ goal: Goal, _ scope: QuorumScope, timeoutMilliseconds: Int64) {
         self.goal = goal
@@ -68,6 +69,8 @@ public struct QuorumOutcome: Sendable {
     /// The partitions in which it was reached for reads, and for writes.
     public var readable = PartitionSet()
     public var writable = PartitionSet()
+    /// After a refusal, the members that were missing, for the error text.
+    public var awaited: [String] = []
 
     public init(isReached: Bool) { self.isReached = isReached }
 

@@ -1,67 +1,72 @@
-/// One question to the holders of some partitions, shared by all commands that were waiting when it was first sent.
+/// A question for the version vectors of some partitions, and its answers. `VersionPolls` sends and repeats it.
 import A2Base
+import A2CRDT
 import A2Membership
 import A2PeerWire
 
 final class QuorumRound {
-    struct Holder {
-        let node: UInt8
-        /// The holder may have lost acknowledged writes with its disk, so only the answer of a complete copy counts.
-        let isReplacement: Bool
-        var phase: HoldingPhase?
-        /// The version vector of its answer, while this node lacks some of those writes.
-        var lead: VersionVector?
-        var answeredMilliseconds: Int64 = 0
-        var hasAskedForState = false
-
-        /// The phase to count; nil for a silent holder.
-        var counted: HoldingPhase? { lead != nil || isReplacement && phase?.isComplete != true ? nil : phase }
+    enum Purpose {
+        /// Before commands: asks the members that have a claim, or those that serve the partition.
+        case quorum, reachable
+        /// Before a claim changes: asks the whole region.
+        case review
+        /// Waits until the voters have a result on their disks.
+        case writeBack
     }
 
-    let number: UInt64
-    var waiting: [WaitingCommand]
-    /// The region's other holders, by partition.
-    var holders: [Int: [Holder]] = [:]
+    struct Answer {
+        let phase: HoldingPhase
+        let isIntact: Bool
+        /// Its version vector, while this node lacks some of those writes.
+        var lead: VersionVector?
+        let receivedMilliseconds: Int64
+        var hasAskedForState = false
+    }
+
+    /// The part of a round for one partition.
+    struct Poll {
+        var electorate: Electorate
+        let asked: [Replica]
+        /// Answers to earlier questions may be older than the poll.
+        let firstNumber: UInt64
+        let startMilliseconds: Int64
+        /// An answer counts only if it covers this.
+        var result = VersionVector()
+        /// Looked up, never iterated.
+        var answers: [Replica: Answer] = [:]
+
+        func hasCaughtUp(with member: Replica) -> Bool { answers[member].map { $0.lead == nil } ?? false }
+    }
+
+    let purpose: Purpose
+    var polls: [Int: Poll] = [:]
+    var regionVersion: UInt64?
     var nextQuestionMilliseconds = Int64.min
 
-    init(number: UInt64, waiting: [WaitingCommand]) {
-        self.number = number
-        self.waiting = waiting
-    }
+    init(_ purpose: Purpose) { self.purpose = purpose }
 
-    /// For each node, the partitions in which its next answer could count for more than its last.
-    var questions: [(node: UInt8, partitions: [Int])] {
-        var open: [UInt8: [Int]] = [:]
-        for partition in holders.keys.sorted() {
-            for holder in holders[partition] ?? [] where holder.phase != .confirmed {
-                open[holder.node, default: []].append(partition)
+    /// For each member, the partitions in which its next answer could count for more than its last.
+    var questions: [(key: Replica, value: PartitionSet)] {
+        var open: [Replica: PartitionSet] = [:]
+        for (partition, poll) in polls {
+            for member in poll.asked where poll.answers[member]?.isIntact != true {
+                open[member, default: PartitionSet()].insert(partition)
             }
         }
-        return open.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+        return open.sorted { $0.key < $1.key }
     }
 
-    func take(_ copy: QuorumAnswer.Copy, from node: UInt8, _ now: Moment) {
-        let partition = copy.contents.partition
-        guard let index = holders[partition]?.firstIndex(where: { $0.node == node }),
-            var holder = holders[partition]?[index],
-            holder.phase != copy.phase, holder.phase != .confirmed
-        else { return }
-        holder.phase = copy.phase
-        holder.lead = copy.contents.versions
-        holder.answeredMilliseconds = now.monotonicMilliseconds
-        holder.hasAskedForState = false
-        holders[partition]?[index] = holder
+    func take(_ answer: QuorumAnswer, from member: Replica, _ now: Moment) {
+        guard !polls.isEmpty, answer.isDurable || purpose != .writeBack else { return }
+        for copy in answer.copies {
+            let versions = copy.contents.versions
+            guard let poll = polls[copy.contents.partition], answer.round >= poll.firstNumber,
+                versions.covers(poll.result),
+                poll.answers[member].map({ !$0.isIntact && answer.isIntact }) ?? poll.asked.contains(member)
+            else { continue }
+            polls[copy.contents.partition]?.answers[member] = Answer(
+                phase: copy.phase, isIntact: answer.isIntact, lead: purpose == .writeBack ? nil : versions,
+                receivedMilliseconds: now.monotonicMilliseconds)
+        }
     }
-}
-
-struct WaitingCommand {
-    let partitions: [Int]
-    /// See `QuorumRequest.Goal.catchUp`.
-    var upcoming: [Int] = []
-    let writes: Bool
-    let startMilliseconds: Int64
-    let deadlineMilliseconds: Int64
-    let deliver: (QuorumOutcome) -> Void
-
-    func refuse() { deliver(QuorumOutcome(isReached: false)) }
 }

@@ -40,6 +40,9 @@ struct Acknowledger {
     /// Sends the peer the position up to which its backlog has been applied here.
     private func acknowledge(_ link: PeerLink) {
         guard link.receiving.owesAcknowledgement else { return }
+        // The writer must know every claim that this node knows. An acknowledgement would overtake a waiting table.
+        link.tell(network.members)
+        guard link.stream.isEmpty else { return }
         link.receiving.owesAcknowledgement = false
         let applied = link.receiving.appliedPosition
         link.receiving.acknowledgedDurable = durablePosition(link, applied)

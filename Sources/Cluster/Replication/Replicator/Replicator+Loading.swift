@@ -80,7 +80,7 @@ extension Replicator {
             + "found a new, empty cluster"
     }
 
-    private func isDurable(_ position: UInt64) -> Bool {
+    func isDurable(_ position: UInt64) -> Bool {
         node.backlog.log.map { $0.durablePosition >= position } ?? true
     }
 

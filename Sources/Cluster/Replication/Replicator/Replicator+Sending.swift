@@ -250,12 +250,9 @@ extension Replicator {
             }
         }
         if network.holdings.isAnnouncing { link.send(.floors(network.holdings.floors)) }
-        let mark = link.output.pointee.count
         let isComplete = network.formation.isMember && !network.membership.isOut
         var report = VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)
         report.holdingNumber = link.sending.filter.number
-        link.output.pointee.append(.versions(report))
-        link.stream.tellsUpTo = node.backlog.end
-        link.keepInOrder(from: mark, hasToWait: link.stream.tellsUpTo > network.tellableEnd)
+        network.sendRevealing(.versions(report), on: link)
     }
 }

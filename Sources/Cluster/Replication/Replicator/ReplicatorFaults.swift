@@ -83,11 +83,25 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let takesEarlierFences = ReplicatorFaults(rawValue: 1 << 45)
     /// A holder that returns is a home at once.
     public static let servesBeforeCatchingUp = ReplicatorFaults(rawValue: 1 << 46)
-    /// A quorum write counts holders that are not confirmed yet.
-    public static let countsUnconfirmedCopies = ReplicatorFaults(rawValue: 1 << 60)
+    /// A node learns a member's claims only from that member.
+    public static let ignoresRelayedClaims = ReplicatorFaults(rawValue: 1 << 21)
+    /// The member table is stored without the claims of other members.
+    public static let forgetsClaimsOfPeers = ReplicatorFaults(rawValue: 1 << 22)
+    /// A quorum read keeps its answers when the claims change.
+    public static let keepsOutdatedAnswers = ReplicatorFaults(rawValue: 1 << 23)
+    /// A new copy votes at once.
+    public static let votesWithoutReading = ReplicatorFaults(rawValue: 1 << 24)
+    /// A new copy votes although a silent holder could read without hearing of it.
+    public static let votesBesideLoneReader = ReplicatorFaults(rawValue: 1 << 25)
+    /// A holder's acknowledgement counts although its vote has ended, and it has earned no new one.
+    public static let countsEndedVotes = ReplicatorFaults(rawValue: 1 << 26)
+    /// An ended claim does not count as silent.
+    public static let ignoresEndedClaims = ReplicatorFaults(rawValue: 1 << 27)
+    /// An ended claim is released while its last writes are on one voter only.
+    public static let releasesWithoutWriteBack = ReplicatorFaults(rawValue: 1 << 28)
     /// A quorum command does not wait for the writes that its answers have.
     public static let skipsReadRepair = ReplicatorFaults(rawValue: 1 << 61)
-    /// A node that has lost its disk answers for a quorum before it has caught up.
+    /// A node that has lost its log's tail keeps its votes.
     public static let answersAfterLoss = ReplicatorFaults(rawValue: 1 << 62)
 
     /// The floor of a confirmed copy is only its node's cut.

@@ -19,6 +19,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
     private let reads: ReadRelay<Locking>
+    private let claims: ClaimKeeper<Locking>
     private let quorums: QuorumExchange<Locking>
     private let freshness: FreshnessCheck<Locking>
     private let floors: FloorKeeper<Locking>
@@ -41,7 +42,9 @@ public final class PeerStack<Locking: PartitionLocking> {
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
         reads = ReadRelay(replicator)
         reporter = ClusterReporter(replicator)
-        quorums = QuorumExchange(replicator)
+        let polls = VersionPolls(replicator)
+        claims = ClaimKeeper(replicator, polls, recovered: recovered)
+        quorums = QuorumExchange(polls)
         freshness = FreshnessCheck(replicator)
         floors = FloorKeeper(replicator)
         planFollower = PlanFollower(network)
@@ -58,6 +61,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(quotas)
         network.register(pubSub)
         network.register(reads)
+        network.register(polls)
+        network.register(claims)
         network.register(quorums)
         network.register(reporter)
     }
@@ -94,10 +99,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.keepResumePoints(now)
         reporter.publishIfDue(now)
         #if DEBUG
-            if Invariants.isObserved {
-                moves.checkInvariants()
-                quorums.checkInvariants()
-            }
+            if Invariants.isObserved { moves.checkInvariants() }
         #endif
         let next = min(network.tendDirectLinks(now), network.nextTickMilliseconds(now))
         return hasMore ? now.monotonicMilliseconds : max(next, now.monotonicMilliseconds)

@@ -7,9 +7,9 @@ import A2RESP
 let placementCommands: [Command] = [
     Command(
         name: "A2.CONSISTENCY", arity: -1, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
-        arguments: "[LOCAL | QUORUM]",
+        arguments: "[LOCAL | QUORUM | REACHABLE]",
         summary:
-            "Shows or chooses how many copies this connection's commands involve: only the one that runs them, or a majority of those in the region. A quorum read sees every quorum write that finished before it in the region, but two concurrent SET NX can both succeed.",
+            "Shows or chooses how many copies this connection's commands involve: only the one that runs them, a majority of those in the region, or all of those that are alive. A quorum read sees every quorum write that finished before it in the region, but two concurrent SET NX can both succeed.",
         since: "0.9.0", group: "a2", categories: "@connection", handler: consistency),
     Command(
         name: "A2.FORWARD", arity: 1, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
@@ -34,9 +34,11 @@ private func consistency(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count > 1 else {
         return call.reply.bulk((call.session.consistency ?? Consistency(call.node.settings)).name)
     }
-    let isQuorum = call.arguments.isWord(1, "quorum")
-    guard call.arguments.count == 2, isQuorum || call.arguments.isWord(1, "local") else { throw .syntax }
-    call.session.consistency = isQuorum ? .quorum : .local
+    let name = call.arguments[1].string.lowercased()
+    guard call.arguments.count == 2, let chosen = Consistency.allCases.first(where: { $0.name == name }) else {
+        throw .syntax
+    }
+    call.session.consistency = chosen
     call.session.refreshNeedsSlowPath()
     call.reply.ok()
 }

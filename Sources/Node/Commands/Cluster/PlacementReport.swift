@@ -91,6 +91,7 @@ struct PlacementReport {
             "a2_partitions_home": partitions.count { home($0) == own.id },
             "a2_partitions_short": isSpread ? partitions.count { liveCopies($0) < copies } : 0,
             "a2_partitions_unavailable": partitions.count(where: isUnavailable), "a2_moves": misplaced,
+            "a2_votes_pending": cluster.claimsPending, "a2_spare_replica_ids": cluster.spareReplicaCount,
             "a2_moves_without_memory": waits.count { $0.reason == .memory },
             "a2_drops_waiting": partitions.count { holding[$0].isHeld && !planned($0).contains(own.id) },
         ]

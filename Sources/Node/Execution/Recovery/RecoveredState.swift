@@ -21,6 +21,8 @@ public struct RecoveredState: Sendable {
     public var isCopy: Bool
     public var meters: Meters
     public var formatLevel = FormatLevel.base
+    /// Release 0.9 was the last to run on the directory.
+    public var isConverted = false
 
     /// How much is known about the tokens that the previous process spent.
     public enum Meters: Sendable {

@@ -129,6 +129,8 @@ public struct ClusterReport: Sendable {
     public var divergedKeys: UInt64 = 0
     public var digestRounds: UInt64 = 0
     public var spareReplicaCount = 0
+    /// The partitions in which this node is earning its vote, or releasing the claim of a lost copy.
+    public var claimsPending = 0
     public var refusals: UInt64 = 0
     /// Questions that preceded commands with the consistency `quorum`, and the states that their answers led to.
     public var quorumRounds: UInt64 = 0

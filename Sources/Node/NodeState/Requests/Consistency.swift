@@ -6,14 +6,19 @@ public enum Consistency: UInt8, Sendable, CaseIterable {
     case local
     /// A majority of those in the region; see `QuorumExchange`.
     case quorum
+    /// All of those in the region whose nodes are alive, however few.
+    case reachable
 
     /// The level of connections that have not chosen one.
-    public init(_ settings: Settings) { self = settings.text(.consistency) == Self.quorum.name ? .quorum : .local }
+    public init(_ settings: Settings) {
+        self = Self.allCases.first { $0.name == settings.text(.consistency) } ?? .local
+    }
 
     public var name: String {
         switch self {
         case .local: "local"
         case .quorum: "quorum"
+        case .reachable: "reachable"
         }
     }
 }

@@ -53,6 +53,8 @@ public enum LinkMessage: Equatable {
     case piece(of: LinkChannel, ByteView)
     /// Changes to the sender's member table; the whole table the first time.
     case members([MemberEntry])
+    /// Rows that did not fit into the next `members`, and are merged together with it.
+    case firstMembers([MemberEntry])
     /// The sender's holding. A downstream numbers them on each link from 1, and the upstream filters its stream by them.
     case holding(number: UInt64, Holding)
     /// A sign of life between the heartbeats of a large cluster.
@@ -67,7 +69,8 @@ public enum LinkMessage: Equatable {
     case keyStates(request: UInt64, body: ByteView)
     case probe(sequence: UInt64, about: Replica)
     case probeReply(sequence: UInt64, report: PeerReport)
-    case quorumQuestion(round: UInt64, partitions: [Int])
+    /// `awaitsDisk`: the answer may show only writes that the node would have, or know to be lost, after a crash.
+    case quorumQuestion(round: UInt64, partitions: PartitionSet, awaitsDisk: Bool = false)
     case quorumAnswer(QuorumAnswer)
     case spares(SpareMessage)
 }
@@ -85,7 +88,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case quorumQuestion = 50
     case quorumAnswer
     case spares = 56
-    case floors
+    case floors, firstMembers
 }
 
 /// A queue for messages that are larger than a piece, or that must not overtake such a message.

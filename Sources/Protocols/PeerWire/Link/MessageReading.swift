@@ -76,8 +76,10 @@ extension LinkMessage {
         case .holding:
             let number = reader.varint()
             return Holding(&reader).map { .holding(number: number, $0) }
-        case .members:
-            return reader.list(atMost: MemberTable.rowsPerMessageMax) { $0.memberEntry() }.map { .members($0) }
+        case .members, .firstMembers:
+            return reader.list(atMost: MemberTable.rowsPerMessageMax) { $0.memberEntry() }.map {
+                kind == .members ? .members($0) : .firstMembers($0)
+            }
         case .interest:
             return reader.list(atMost: InterestChange.perMessageMax) { $0.interestChange() }.map { .interest($0) }
         case .publish:
@@ -97,8 +99,8 @@ extension LinkMessage {
             return reader.peerReport().map { .probeReply(sequence: sequence, report: $0) }
         case .quorumQuestion:
             let round = reader.varint()
-            return reader.list(atMost: Slots.partitionCount) { $0.partition() }
-                .map { .quorumQuestion(round: round, partitions: $0) }
+            let partitions = reader.partitions()
+            return reader.flag().map { .quorumQuestion(round: round, partitions: partitions, awaitsDisk: $0) }
         case .quorumAnswer: return QuorumAnswer(&reader).map { .quorumAnswer($0) }
         case .spares: return SpareMessage(&reader).map { .spares($0) }
         default: return repair(kind, &reader)
@@ -192,7 +194,7 @@ extension LinkMessage {
 extension ByteReader {
     fileprivate mutating func rest() -> ByteView { view(remaining) }
 
-    fileprivate mutating func flag() -> Bool? {
+    mutating func flag() -> Bool? {
         let byte = byte()
         return byte <= 1 ? byte == 1 : nil
     }
@@ -332,7 +334,7 @@ extension ByteReader {
         let epoch = varint()
         let cut = stamp()
         let flags = byte()
-        guard flags < 128, flags & (8 | 16) != 16 else { return nil }
+        guard flags & (8 | 16) != 16 else { return nil }
         var entry = MemberEntry(
             replica: replica, incarnation: incarnation, name: name, region: region, address: address, status: status,
             epoch: epoch, cut: cut, isForced: flags & 1 != 0, isClosed: flags & 2 != 0,
@@ -340,6 +342,13 @@ extension ByteReader {
         if flags & 64 != 0 {
             guard let node = nodeID(), node != entry.node, replica.isPooled else { return nil }
             entry.node = node
+        }
+        if flags & 128 != 0 {
+            guard let claims = Claims(lengthPrefixed()) else { return nil }
+            entry.claims = claims
+            entry.overdue.switchCount = varint()
+            entry.retired.switchCount = varint()
+            guard entry.hasAdditions else { return nil }
         }
         entry.shares = ShareRecord(&self)
         if flags & 32 != 0 {

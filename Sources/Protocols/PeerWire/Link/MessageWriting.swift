@@ -121,7 +121,7 @@ extension ByteBuffer {
         case .holding(let number, let holding):
             append(varint: number)
             holding.encode(to: &self)
-        case .members(let entries):
+        case .members(let entries), .firstMembers(let entries):
             append(varint: entries.count)
             for entry in entries { append(entry) }
         case .versionsRequest, .alive: break
@@ -137,10 +137,10 @@ extension ByteBuffer {
         case .probeReply(let sequence, let report):
             append(varint: sequence)
             append(report)
-        case .quorumQuestion(let round, let partitions):
+        case .quorumQuestion(let round, let partitions, let awaitsDisk):
             append(varint: round)
-            append(varint: partitions.count)
-            for partition in partitions { append(varint: partition) }
+            append(partitions)
+            append(UInt8(awaitsDisk ? 1 : 0))
         case .quorumAnswer(let answer): answer.encode(to: &self)
         case .spares(let message): message.encode(to: &self)
         default: appendRepair(message)
@@ -314,8 +314,13 @@ extension ByteBuffer {
         let hasFormats = entry.formats != FormatRecord()
         let hasNode = entry.node != entry.replica.impliedNode
         let parts = UInt8(hasPlacement ? 8 : 0) | UInt8(hasFormats ? 32 : 0) | UInt8(hasNode ? 64 : 0)
-        append(flags | parts | UInt8(entry.placement.isLeaving ? 16 : 0))
+        append(flags | parts | UInt8(entry.placement.isLeaving ? 16 : 0) | UInt8(entry.hasAdditions ? 128 : 0))
         if hasNode { append(entry.node) }
+        if entry.hasAdditions {
+            entry.claims.encode(to: &self)
+            append(varint: entry.overdue.switchCount)
+            append(varint: entry.retired.switchCount)
+        }
         entry.shares.encode(to: &self)
         if hasFormats {
             append(entry.formats.written.rawValue)
@@ -412,6 +417,7 @@ extension LinkMessage {
         case .quorumQuestion: .quorumQuestion
         case .quorumAnswer: .quorumAnswer
         case .spares: .spares
+        case .firstMembers: .firstMembers
         case .floors: .floors
         }
     }

@@ -44,6 +44,18 @@ public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
     }
 }
 
+/// A flag that any member may switch. Of two versions, the one that was switched more often wins.
+public struct MergedFlag: Equatable, Sendable {
+    var switchCount: UInt64 = 0
+
+    public var isSet: Bool {
+        get { switchCount % 2 == 1 }
+        set { if newValue != isSet { switchCount = MemberTable.next(switchCount) } }
+    }
+
+    mutating func formJoin(_ other: MergedFlag) { switchCount = max(switchCount, other.switchCount) }
+}
+
 public struct MemberEntry: Equatable, Sendable {
     public var replica: Replica
     public var node: UInt8
@@ -69,6 +81,11 @@ public struct MemberEntry: Equatable, Sendable {
     public var placement = PlacementOptions()
     /// Grows with every statement of `placement` by the node.
     public var placementVersion: UInt64 = 0
+    public var claims = Claims()
+    /// The member has been dead for `replace-after`, so its partitions get substitutes.
+    public var overdue = MergedFlag()
+    /// Once the member has departed, no node may join under its name.
+    public var retired = MergedFlag()
 
     public init(
         replica: Replica, incarnation: UInt128, name: String, region: String, address: PeerAddress,
@@ -104,6 +121,9 @@ public struct MemberEntry: Equatable, Sendable {
     /// The node's peers and its clients reach it on the same host.
     public var clientAddress: PeerAddress? { try? PeerAddress(host: address.host, port: Int(clientPort)) }
 
+    /// Whether the row has fields that format level 1 lacks.
+    var hasAdditions: Bool { claims != Claims() || overdue != MergedFlag() || retired != MergedFlag() }
+
     /// Orders two incarnations of a replica.
     func isOlder(than other: MemberEntry) -> Bool { (epoch, incarnation) < (other.epoch, other.incarnation) }
 
@@ -124,6 +144,9 @@ public struct MemberEntry: Equatable, Sendable {
         isFree = isFree || other.isFree
         shares.formJoin(other.shares)
         formats.formJoin(other.formats)
+        claims.formJoin(other.claims)
+        overdue.formJoin(other.overdue)
+        retired.formJoin(other.retired)
         if placementVersion == other.placementVersion
             ? placement.precedes(other.placement) : placementVersion < other.placementVersion
         {

@@ -142,11 +142,11 @@ public struct MemberTable: Equatable, Sendable {
         if let present = entry(of: identity.replica, incarnation: identity.incarnation) {
             guard !present.status.isGone else { return false }
             var changed = othersOfTheNode(identity)
-            var entry = MemberEntry(identity, status: present.status, epoch: present.epoch)
-            entry.shares = present.shares
-            entry.formats = present.formats
-            entry.placement = present.placement
-            entry.placementVersion = present.placementVersion
+            var entry = present
+            entry.name = identity.name
+            entry.region = identity.region
+            entry.address = identity.address
+            entry.clientPort = identity.clientPort
             if entry != present {
                 entry.epoch = Self.next(present.epoch)
                 changed.append(entry)
@@ -183,6 +183,14 @@ public struct MemberTable: Equatable, Sendable {
             changed[changed.count - 1].status = .left
         }
         return changed
+    }
+
+    /// Merges a later version of the selected rows. Returns whether any changed.
+    @discardableResult
+    public mutating func raise(where isMeant: (MemberEntry) -> Bool, _ raise: (inout MemberEntry) -> Void) -> Bool {
+        var rows = entries.filter(isMeant)
+        for index in rows.indices { raise(&rows[index]) }
+        return merge(rows)
     }
 
     /// Makes a joiner a member, once every member counts it. See `MemberTable.missingAcknowledgements`.

@@ -14,7 +14,7 @@ extension EventLoop {
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
-            || holdsWrites || limits.consistency == .quorum || !reservations.isEmpty
+            || holdsWrites || limits.consistency != .local || !reservations.isEmpty
     }
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
@@ -37,7 +37,7 @@ extension EventLoop {
             warnings.notePassword(from: connection)
         }
         var route = route(command, arguments, connection)
-        if session.pointee.consistency ?? limits.consistency == .quorum {
+        if session.pointee.consistency ?? limits.consistency != .local {
             guard let decided = followQuorum(route, command: command, arguments: arguments, connection: connection)
             else { return false }
             route = decided
@@ -93,6 +93,7 @@ extension EventLoop {
     ) -> Route? {
         let quorum = connection.pointee.quorum ?? QuorumClient(connection, scheduler: scheduler, shared: shared)
         connection.pointee.quorum = quorum
+        quorum.consistency = connection.session.pointee.consistency ?? limits.consistency
         return quorum.follow(
             route, command: command, arguments: arguments, timeoutMilliseconds: limits.quorumTimeoutMilliseconds)
     }

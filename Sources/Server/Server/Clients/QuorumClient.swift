@@ -1,4 +1,4 @@
-/// Holds a client with the consistency `quorum` twice: before a command until the node has caught up, and after a
+/// Holds a client with the consistency `quorum` or `reachable` twice: before a command until the node has caught up, and after a
 /// write until a majority has it. `QuorumExchange` decides both on the peer thread.
 ///
 /// A pipeline shares these waits. A catch-up also serves the commands that had arrived when it began, and their writes
@@ -38,6 +38,8 @@ final class QuorumClient {
     private let scheduler: Scheduler
     private let shared: ProcessState
     private var timeoutMilliseconds: Int64 = 0
+    /// A catch-up does not serve the commands of another consistency.
+    var consistency = Consistency.quorum { didSet { if consistency != oldValue { lastCommand = 0 } } }
     private var stage = Stage.idle
     /// The latest catch-up, and the `Connection.commandCount` after the last command that it serves.
     private var caughtUp = QuorumOutcome(isReached: false)
@@ -103,7 +105,7 @@ final class QuorumClient {
 
     private func admit(_ scope: QuorumScope) -> Route? {
         switch stage {
-        case .refused: return .reject(.noQuorumOfCopies)
+        case .refused: return .reject(.noQuorumOfCopies(awaiting: caughtUp.awaited))
         case .admitted(scope): break
         case _ where isServed(scope): stage = .admitted(scope)
         default:
@@ -206,7 +208,8 @@ final class QuorumClient {
     // MARK: The peer thread
 
     private func submit(_ goal: QuorumRequest.Goal, _ scope: QuorumScope) {
-        let request = QuorumRequest(goal, scope, timeoutMilliseconds: timeoutMilliseconds)
+        var request = QuorumRequest(goal, scope, timeoutMilliseconds: timeoutMilliseconds)
+        request.consistency = consistency
         shared.peers.mailbox.post(.quorum(request, connection.session.pointee.place))
     }
 
@@ -242,8 +245,14 @@ final class QuorumClient {
 }
 
 extension CommandError {
-    fileprivate static let noQuorumOfCopies = CommandError.fixed(
-        "NOQUORUM Too few copies of the key answered in time; nothing was changed. See A2.PEERS and A2.PLACEMENT")
+    fileprivate static func noQuorumOfCopies(awaiting members: [String]) -> CommandError {
+        let advice =
+            members.isEmpty
+            ? "See A2.PEERS and A2.PLACEMENT"
+            : "Check \(members.joined(separator: ", ")); for a lost node, run a2 cluster replace or a2 cluster remove"
+        return .built("NOQUORUM Too few copies of the key answered in time; nothing was changed. " + advice)
+    }
+
     fileprivate static let unconfirmedByCopies = CommandError.fixed(
-        "UNCERTAIN The write ran, but a majority of the copies did not acknowledge it in time; it may or may not last")
+        "UNCERTAIN The write ran, but too few copies acknowledged it in time; it may or may not last")
 }

@@ -173,6 +173,7 @@ final class Store: Sendable {
         report(found.start, log: found.log, load: load, shared: shared)
         var recovered = try past(load, found.log)
         recovered.formatLevel = keeper.formatLevel
+        recovered.isConverted = identity.formatLevel < .base
         return recovered
     }
 

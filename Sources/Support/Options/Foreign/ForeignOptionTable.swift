@@ -244,9 +244,9 @@ public enum ForeignOptionTable {
                 "REPLICATION_FACTOR",
                 .maps(
                     meaning:
-                        "Sets copies, and consistency to quorum: a write is answered once a majority of its copies "
-                        + "has it, and a read consults enough of them to see it."
-                ) { [(.copies, $0), (.consistency, "quorum")] }),
+                        "Sets copies, and consistency to reachable: a write is answered once every live copy "
+                        + "has it, and a read consults them all."
+                ) { [(.copies, $0), (.consistency, "reachable")] }),
             Row(
                 "KV_GRPC_TARGET GOSSIP_HTTP PROMETHEUS_URL LOKI_URL CORS_ALLOWED_ORIGIN",
                 ignored: "it belongs to the gateway, which is a separate program"),

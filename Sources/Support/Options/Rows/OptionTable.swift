@@ -258,11 +258,11 @@ public enum OptionTable {
             summary:
                 "Answer MOVED instead of forwarding a command to its key's node. Only Redis Cluster clients follow it."),
         OptionRow(
-            .consistency, section: "placement", kind: .choice(["local", "quorum"]), defaultText: "local",
+            .consistency, section: "placement", kind: .choice(["local", "quorum", "reachable"]), defaultText: "local",
             changeable: true,
             summary:
-                "Whether a command involves only the node that runs it, or a majority of the copies in its region. "
-                + "A2.CONSISTENCY overrides it for a connection."),
+                "Whether a command involves only the node that runs it, a majority of the copies in its region, or all of those "
+                + "that are alive. A2.CONSISTENCY overrides it for a connection."),
     ]
 
     private static let securityRows = [

@@ -1,0 +1,236 @@
+/// Gives new copies their votes and takes those of lost ones away, with no help from other regions and no trust in clocks.
+///
+///     released → open → voting → released            a copy is made, and later dropped
+///                       voting → ended → released    its member has departed, or has been dead for `replace-after`
+///                       voting → reopened → voting   its node has crashed, and may have lost writes
+///
+/// A copy earns its vote by a quorum read, which also makes its claim known to every later quorum. An ended claim counts
+/// as silent until a voter has read the partition and a majority has the result. Answers of the whole region can stand
+/// in for either read, which is how a partition gets its first voters.
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Execution
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+
+final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
+    private struct Row: Hashable {
+        let replica: Replica
+        let incarnation: UInt128
+    }
+
+    let network: PeerNetwork
+    let kinds: [MessageKind] = []
+    private let replicator: Replicator<Locking>
+    private let polls: VersionPolls<Locking>
+    private let reading: QuorumRound
+    private let writingBack: QuorumRound
+    /// By partition, the reads that have succeeded. Each counts once the log is durable up to its position.
+    private var results: [Int: (electorate: Electorate, position: UInt64)] = [:]
+    /// The partitions that were absent since the last review. A vote does not pass to the next copy.
+    private var dropped = PartitionSet()
+    /// The changes of the running review.
+    private var changed: [Row: [Claim]] = [:]
+    /// Release 0.9 had no claims, and every confirmed copy voted.
+    private var hasImplicitVotes: Bool
+    /// The version of the member table at which nothing was left to do.
+    private var idleTableVersion: UInt64?
+    private var nextReviewMilliseconds = Int64.min
+
+    /// A later poll gets new answers, in case one has writes that were lost since.
+    private static var pollMillisecondsMax: Int64 { 15_000 }
+
+    init(_ replicator: Replicator<Locking>, _ polls: VersionPolls<Locking>, recovered: RecoveredState) {
+        network = replicator.network
+        self.replicator = replicator
+        self.polls = polls
+        reading = polls.open(.review)
+        writingBack = polls.open(.writeBack)
+        hasImplicitVotes = recovered.isConverted && recovered.isWhole
+        polls.distrustsClaims = ownRow.map { !recovered.isWhole || $0.region != settings.region } ?? false
+    }
+
+    private var ownRow: MemberEntry? { network.members.entry(of: replica, incarnation: network.incarnation) }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .holdingsChanged:
+            idleTableVersion = nil
+            dropped.formUnion(network.holdings.own.held.complement)
+        case .planChanged, .enteredCluster: idleTableVersion = nil
+        case .duplicateDetected where replicator.recovery.isAsking: polls.distrustsClaims = true
+        default: break
+        }
+    }
+
+    private var hasWork: Bool {
+        idleTableVersion != network.members.version && network.formation.isMember && !replicator.recovery.isAsking
+    }
+
+    func nextTickMilliseconds(_ now: Moment) -> Int64 { hasWork ? nextReviewMilliseconds : .max }
+
+    func tick(_ now: Moment) {
+        guard hasWork, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
+        // Every member stores and passes on each change, so a large cluster makes fewer.
+        nextReviewMilliseconds = now.monotonicMilliseconds + 30 * Int64(network.detector.watched.count + 1)
+        guard let own = ownRow, !own.status.isGone else { return idleTableVersion = network.members.version }
+        followHolding(own)
+        publish()
+        let pending = PartitionSet((0..<Slots.partitionCount).filter(needsRead))
+        for round in [reading, writingBack] {
+            round.polls = round.polls.filter {
+                pending.contains($0.key)
+                    && now.monotonicMilliseconds - $0.value.startMilliseconds < Self.pollMillisecondsMax
+            }
+            polls.advance(round, now)
+        }
+        results = results.filter { pending.contains($0.key) && $0.value.electorate == polls.electorate(of: $0.key) }
+        pending.forEach { advance($0, now) }
+        for round in [reading, writingBack] where round.nextQuestionMilliseconds == .min { polls.advance(round, now) }
+        if results.values.contains(where: { !replicator.isDurable($0.position) }) { network.actions.append(.syncLog) }
+        publish()
+        let overdueCount = endOverdueClaims()
+        network.counters.claimsPending = pending.count
+        if pending.isEmpty, overdueCount == 0 { idleTableVersion = network.members.version }
+        publish()
+    }
+
+    private func change(_ row: Row, _ partition: Int, to state: Claim.State) {
+        if changed[row] == nil {
+            changed[row] = network.members.entry(of: row.replica, incarnation: row.incarnation)?.claims.all
+        }
+        changed[row]?[partition].advance(to: state)
+    }
+
+    private func publish() {
+        guard !changed.isEmpty else { return }
+        func claims(_ entry: MemberEntry) -> [Claim]? {
+            changed[Row(replica: entry.replica, incarnation: entry.incarnation)]
+        }
+        network.members.raise(where: { claims($0) != nil }) { $0.claims = claims($0).map(Claims.init) ?? $0.claims }
+        changed = [:]
+        network.tellTable()
+    }
+
+    // MARK: This node's claims
+
+    private var ownKey: Row { Row(replica: replica, incarnation: network.incarnation) }
+
+    private func followHolding(_ own: MemberEntry) {
+        let hasLostWrites = exchange(&polls.distrustsClaims, with: false) && !faults.contains(.answersAfterLoss)
+        defer { dropped = PartitionSet() }
+        let votesAtOnce = exchange(&hasImplicitVotes, with: false)
+        for partition in 0..<Slots.partitionCount {
+            let phase = network.holdings.own[partition]
+            let state = own.claims[partition].state
+            let isWanted = phase.hasData && (partition != Holding.sharedPartition || votesOnSharedPartition(state))
+            switch state {
+            case .released where isWanted:
+                let votes = votesAtOnce && phase.isComplete || faults.contains(.votesWithoutReading)
+                change(ownKey, partition, to: votes ? .voting : .open)
+            case .voting where hasLostWrites, .resigned where hasLostWrites:
+                change(ownKey, partition, to: isWanted ? .reopened : .ended)
+            // A partition is dropped only when its other holders have everything that this node had.
+            case .voting where !phase.hasData || dropped.contains(partition):
+                change(ownKey, partition, to: isWanted ? .open : .released)
+            case .voting where !isWanted: change(ownKey, partition, to: .resigned)
+            case .open where !isWanted: change(ownKey, partition, to: .released)
+            case .reopened where !isWanted: change(ownKey, partition, to: .ended)
+            case .ended where isWanted, .resigned where isWanted: change(ownKey, partition, to: .reopened)
+            default: break
+            }
+        }
+    }
+
+    /// Every node holds the shared partition, and a majority of all nodes would not outlast the losses that the other
+    /// partitions do. So it has the voters of the next partition.
+    private func votesOnSharedPartition(_ state: Claim.State) -> Bool {
+        guard let planned = network.plan?.holders(of: Holding.sharedPartition + 1), !planned.contains(nodeID) else {
+            return true
+        }
+        let voters = polls.electorate(of: Holding.sharedPartition).voters.map(\.node)
+        return state == .voting && !planned.allSatisfy(voters.contains)
+    }
+
+    private func ownState(in electorate: Electorate) -> Claim.State {
+        electorate.seats.first { $0.isPresent && $0.replica == replica }?.state ?? .released
+    }
+
+    private func needsRead(_ partition: Int) -> Bool {
+        guard network.holdings.own[partition].hasData else { return false }
+        let electorate = polls.electorate(of: partition)
+        switch ownState(in: electorate) {
+        case .open, .reopened: return true
+        case .voting: return electorate.seats.contains(where: \.awaitsRelease)
+        case .released, .resigned, .ended: return false
+        }
+    }
+
+    // MARK: Earning and releasing
+
+    private func advance(_ partition: Int, _ now: Moment) {
+        let electorate = polls.electorate(of: partition)
+        let isEarning = ownState(in: electorate) != .voting
+        if results[partition] == nil {
+            if reading.polls[partition] == nil { polls.startPoll(of: partition, in: reading, now) }
+            guard let poll = reading.polls[partition], hasRead(poll, of: partition, isEarning: isEarning) else {
+                return
+            }
+            reading.polls[partition] = nil
+            writingBack.polls[partition] = nil
+            results[partition] = (electorate, node.backlog.end)
+        }
+        guard let result = results[partition], replicator.isDurable(result.position) else { return }
+        if isEarning { return change(ownKey, partition, to: .voting) }
+        if writingBack.polls[partition] == nil {
+            polls.startPoll(of: partition, in: writingBack, now)
+            writingBack.polls[partition]?.result = replicator.executor.versions(partition)
+        }
+        guard let poll = writingBack.polls[partition],
+            polls.tally(poll, of: partition).voterCount >= min(electorate.majority, possibleVoterCount(electorate))
+                || faults.contains(.releasesWithoutWriteBack)
+        else { return }
+        probe("an ended claim is released")
+        for seat in electorate.seats where seat.awaitsRelease {
+            change(Row(replica: seat.replica, incarnation: seat.incarnation), partition, to: .released)
+        }
+    }
+
+    /// A region that has shrunk may have fewer holders left than a majority of the former ones.
+    private func possibleVoterCount(_ electorate: Electorate) -> Int {
+        let holders = electorate.seats.count { $0.isPresent && $0.state != .resigned }
+        return max(network.plan?.copies ?? electorate.members.count, holders)
+    }
+
+    private func hasRead(_ poll: QuorumRound.Poll, of partition: Int, isEarning: Bool) -> Bool {
+        if poll.asked.allSatisfy(poll.hasCaughtUp) { return true }
+        guard poll.electorate.admits(polls.tally(poll, of: partition), writes: false) else { return false }
+        return !isEarning || poll.electorate.mayAddVoter { $0 == replica || poll.hasCaughtUp(with: $0) }
+    }
+
+    /// Ending a claim is always safe, but it waits for enough other voters, so that a member that returns is of use at once
+    /// where it is needed. Returns the number of claims that still wait.
+    private func endOverdueClaims() -> Int {
+        var waitingCount = 0
+        for row in network.members.present where row.region == settings.region && network.isOverdue(row) {
+            for partition in network.holdings.own.takingClients.array
+            where ![.released, .ended].contains(row.claims[partition].state) {
+                let electorate = polls.electorate(of: partition)
+                guard
+                    electorate.voters.count(where: {
+                        $0.replica == replica || network.downstream(from: $0.replica) != nil
+                    }) >= electorate.copies
+                else {
+                    waitingCount += 1
+                    continue
+                }
+                probe("a dead holder's claim ends")
+                change(Row(replica: row.replica, incarnation: row.incarnation), partition, to: .ended)
+            }
+        }
+        return waitingCount
+    }
+}
