@@ -190,7 +190,10 @@ public struct ClusterFormation: Sendable {
     private var reservedNodeIDs: [UInt8] { answers.filter { $0.phase == .waiting }.compactMap(\.nodeID) }
 
     /// The member whose cluster this node will join. An unused cluster ranks last, because it yields to any other.
-    public var sponsor: Introduction? { answers.first { $0.phase == .member } ?? answers.first { $0.phase == .unused } }
+    public var sponsor: Introduction? {
+        if answers.contains(where: { $0.phase == .excluding }) { return nil }
+        return answers.first { $0.phase == .member } ?? answers.first { $0.phase == .unused }
+    }
 
     private var choice: NodeIDChoice? {
         guard let sponsor else { return nil }
@@ -222,7 +225,7 @@ public struct ClusterFormation: Sendable {
             let names = members.map { "node \($0.nodeID) (\($0.name))" }.joined(separator: ", ")
             return "every member must approve a new node id, and these have not: \(names). "
                 + "Start them, expel them (A2.EXPEL), or give this node a --node-id"
-        case .exhausted: return "all 255 node ids have been used. Give this node the --node-id of one that is gone"
+        case .exhausted: return "all 255 node ids are in use. Give this node the --node-id of one that is gone"
         case .granted: return "it is about to join"
         case nil:
             let missing = addresses.filter { contacts[$0]?.answer?.phase != .waiting }

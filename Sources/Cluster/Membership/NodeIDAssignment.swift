@@ -2,24 +2,36 @@
 ///
 /// A member promises an id to one name only, and a new id needs the promise of every member. The joiner asks the member
 /// with the lowest id first, so that two joiners do not each collect half of the promises. A name that is in the member
-/// table gets its id back without a promise.
+/// table gets its id back without a promise, until the cluster has finished with it.
 import A2Base
 import A2PeerWire
 
 /// The member's side: its promises. They are persisted before they are sent to the joiner.
 public struct NodeIDAssignment: Sendable {
     public private(set) var promises: [NodeIDHolder]
+    /// The nodes that a strong keyspace lists.
+    public var voters: Set<UInt8> = []
 
     public init(promises: [NodeIDHolder] = []) { self.promises = promises }
 
     /// One holder for each id in use, ascending. A row of the table overrides a promise.
     public func holders(_ table: MemberTable) -> [NodeIDHolder] {
-        let rows = table.present + table.currents.filter(\.status.isGone).reversed()
+        // An expelled node may spend its share of the quotas until it is retired.
+        let unfinished = table.currents.filter {
+            $0.status.isGone && (!$0.isFree || $0.shares.retiredMilliseconds == 0 || voters.contains($0.node))
+        }
+        let rows = table.present + unfinished.reversed()
         let claims = rows.map {
             NodeIDHolder($0.node, name: $0.name, $0.status.isGone ? .former : .member($0.address))
         }
         var seen: Set<UInt8> = []
         return (claims + promises).filter { seen.insert($0.nodeID).inserted }.sorted { $0.nodeID < $1.nodeID }
+    }
+
+    /// Call when a node has joined. Returns whether it had a promise.
+    public mutating func fulfil(_ nodeID: UInt8) -> Bool {
+        defer { promises.removeAll { $0.nodeID == nodeID } }
+        return promises.contains { $0.nodeID == nodeID }
     }
 
     /// Returns whether the promise is new.

@@ -1,5 +1,6 @@
 /// The network's part in founding and joining a cluster: introductions between nodes that do not share one.
 import A2Base
+import A2Consensus
 import A2Execution
 import A2Membership
 import A2NodeState
@@ -90,21 +91,25 @@ extension PeerNetwork {
         return own
     }
 
-    func introduce(_ link: PeerLink) {
+    /// `name` is that of the other end, if it has sent one.
+    func introduce(_ link: PeerLink, to name: String? = nil) {
         guard !exchange(&link.hasIntroduced, with: true) else { return }
         var own = introduction(to: link.target.map { targets[$0].address })
+        if let name, own.phase == .member, members.isRetired(name: name) { own.phase = .excluding }
         own.protocols = spokenProtocols
         link.send(.introduction(own))
     }
 
     func receive(_ theirs: Introduction, _ link: PeerLink, _ now: Moment) {
         link.isIntroduced = true
+        if theirs.phase == .excluding || theirs.phase == .member { isRetired = theirs.phase == .excluding }
+        nodeIDs.voters = Set(node.process.keyspaceStatuses().flatMap { $0.configuration.voters.map(\.node) })
         if !formation.isWaiting, theirs.phase == .waiting, let id = theirs.wantedNodeID ?? theirs.nodeID,
-            nodeIDs.promise(id, to: theirs.identity.name, members)
+            !members.isRetired(name: theirs.identity.name), nodeIDs.promise(id, to: theirs.identity.name, members)
         {
             keepCluster()
         }
-        introduce(link)
+        introduce(link, to: theirs.identity.name)
         close(link)
         if !formation.isWaiting, theirs.ticket != formation.ticket { compareClusters(theirs, link, now) }
         guard formation.isWaiting else { return }

@@ -201,6 +201,7 @@ extension PeerNetwork {
         announce(peer.identity, now)
         // Persist the peer now: a node whose disk lists no peer asks none after a crash.
         keepMembers()
+        if nodeIDs.fulfil(peer.identity.node) { keepCluster() }
         if link.isUpstream {
             link.tell(members)
         } else {

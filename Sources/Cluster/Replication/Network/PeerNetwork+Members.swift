@@ -130,6 +130,10 @@ extension PeerNetwork {
         notify(.membersChanged)
     }
 
+    func setRetired(_ isRetired: Bool, where isMeant: (MemberEntry) -> Bool) {
+        if members.raise(where: isMeant, { $0.retired.isSet = isRetired }) { tellTable() }
+    }
+
     /// Persists the member table if it has changed.
     func keepMembers() {
         guard storedMembersVersion != members.version else { return }

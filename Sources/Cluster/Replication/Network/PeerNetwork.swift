@@ -52,6 +52,8 @@ public final class PeerNetwork {
     var incarnation: UInt128
     /// Another cluster that lists this node as a member, while this node's cluster has no other.
     var claimant: ClusterID?
+    /// The last member that answered has refused this node's name.
+    var isRetired = false
 
     var detector: FailureDetector
     var health = HealthWatch()

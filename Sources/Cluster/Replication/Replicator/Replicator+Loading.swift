@@ -68,6 +68,10 @@ extension Replicator {
     /// Why the node is not a member yet; empty for a member.
     var obstacle: String {
         if network.formation.isMember { return "" }
+        if network.isRetired {
+            return "it was removed from the cluster. To let it join again, run 'a2 cluster add \(settings.name)' or "
+                + "'A2.ADMIT \(settings.name)' on a member"
+        }
         if network.formation.isWaiting { return network.formation.obstacle }
         let addresses = network.targets.filter { !$0.isSelf && !network.isDeserted($0) }.map(\.address.description)
             .joined(separator: ", ")
@@ -107,7 +111,7 @@ extension Replicator {
 
     private func join(_ cluster: ClusterID, as id: UInt8, _ promises: [NodeIDHolder], _ now: Moment) {
         network.formation.join(cluster)
-        network.nodeIDs = NodeIDAssignment(promises: promises)
+        network.nodeIDs = NodeIDAssignment(promises: promises.filter { $0.nodeID != id })
         // A clean stop while waiting says nothing about the writes of an earlier directory with this id.
         recovery.doubtDisk()
         node.id = id

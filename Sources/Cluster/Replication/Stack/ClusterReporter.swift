@@ -54,9 +54,10 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             $0 != nodeID
         }
         report.spareReplicaCount = network.spares.count
+        report.retiredNames = network.members.retiredNames
         report.framesHeldBytes = replicator.held.byteCount
         report.peersOnLog = network.links.count { $0.sending.fromLog != nil }
-        report.name = Self.shown(name: settings.name, of: nodeID, at: settings.advertise)
+        report.name = MemberEntry(network.identity).shownName
         report.placement = network.statedPlacement
         report.isDraining = network.membership.isDraining
         report.readableLevel = settings.readableLevel
@@ -101,15 +102,10 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         for link in network.links where link.isEstablished { announceEntrance(on: link) }
     }
 
-    /// A node without --name is known to its cluster by its peer address, which a user would take for the client address.
-    private static func shown(name: String, of nodeID: UInt8, at address: PeerAddress) -> String {
-        name == address.description ? "node-\(nodeID)" : name
-    }
-
     private func status(_ entry: MemberEntry, _ now: Moment) -> ClusterReport.Peer {
         var status = ClusterReport.Peer(replica: entry.replica)
         status.node = entry.node
-        status.name = Self.shown(name: entry.name, of: entry.node, at: entry.address)
+        status.name = entry.shownName
         status.region = entry.region
         status.placement = entry.placement
         status.formats = entry.formats

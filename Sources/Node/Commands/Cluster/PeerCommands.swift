@@ -13,6 +13,10 @@ private let steeringFlags: CommandFlags = [.admin, .noScript, .noMulti, .loading
 
 let peerCommands: [Command] = [
     Command(
+        name: "A2.ADMIT", arity: 2, flags: steeringFlags, arguments: "name",
+        summary: "Lets a node with a retired name join the cluster again. a2 cluster add does this.",
+        since: "0.10.0", group: "a2", conflict: "the members learn of it as they are reached", handler: admit),
+    Command(
         name: "A2.EXPEL", arity: -2, flags: steeringFlags, arguments: "node-id [FORCE] [DEAD]",
         summary:
             "Permanently removes a node from the cluster. Do not expel a node that will return. FORCE does not wait for the other members; DEAD declares the node stopped, which releases its quota shares at once.",
@@ -41,6 +45,11 @@ let peerCommands: [Command] = [
         summary: "Shows each peer's identity, membership, link state, replication lag and unacknowledged writes.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N peers.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: peers),
+    Command(
+        name: "A2.RETIRE", arity: 2, flags: steeringFlags, arguments: "node-id",
+        summary:
+            "Retires a member's name: once it has left or was expelled, no node with that name can join until A2.ADMIT. a2 cluster remove does this.",
+        since: "0.10.0", group: "a2", conflict: "the members learn of it as they are reached", handler: retire),
     Command(
         name: "A2.SYNC", arity: -1, flags: steeringFlags, arguments: "[node-id]",
         summary: "Starts anti-entropy with one peer or with all: compares checksums and repairs the keys that differ.",
@@ -206,6 +215,20 @@ private func expel(_ call: inout Invocation) throws(CommandError) {
                 + "FORCE to give up their keys")
     }
     call.ask(.expel(node: node, isForced: isForced, isDead: isDead))
+}
+
+@Sendable
+private func retire(_ call: inout Invocation) throws(CommandError) {
+    call.ask(.retire(node: try call.nodeNumber(1) == call.node.id ? call.node.id : call.peer(1)))
+}
+
+@Sendable
+private func admit(_ call: inout Invocation) throws(CommandError) {
+    let name = call.arguments[1].string
+    guard call.node.cluster.withLock({ $0.retiredNames.contains(name) }) else {
+        throw .fixed("ERR no such retired name")
+    }
+    call.ask(.admit(name: name))
 }
 
 @Sendable

@@ -12,6 +12,8 @@ public enum PeerRequest: Sendable, Equatable {
     case expel(node: UInt8, isForced: Bool, isDead: Bool = false)
     /// Leave the cluster permanently.
     case leave
+    /// A2.RETIRE and A2.ADMIT.
+    case retire(node: UInt8), admit(name: String)
     /// CONFIG SET has changed the options that decide where partitions live.
     case place(PlacementOptions, replaceAfterMilliseconds: Int64)
     /// A2.INIT: create a cluster, unless an existing member answers.
@@ -27,7 +29,7 @@ public enum PeerRequest: Sendable, Equatable {
     /// crash.
     public var repliesWhenDone: Bool {
         switch self {
-        case .leave, .expel, .raiseFormatLevel: true
+        case .leave, .expel, .retire, .admit, .raiseFormatLevel: true
         case .sync, .link, .place, .initialize, .handOver, .goodbye: false
         }
     }

@@ -129,6 +129,8 @@ public struct ClusterReport: Sendable {
     public var divergedKeys: UInt64 = 0
     public var digestRounds: UInt64 = 0
     public var spareReplicaCount = 0
+    /// The names that A2.ADMIT accepts.
+    public var retiredNames: [String] = []
     /// The partitions in which this node is earning its vote, or releasing the claim of a lost copy.
     public var claimsPending = 0
     public var refusals: UInt64 = 0

@@ -43,6 +43,9 @@ public struct HandshakeFacts: Sendable {
     /// The checks that run once the peer has proved that it belongs to the cluster.
     func check(_ theirs: PeerIdentity, _ claims: HandshakeClaims) throws(Refusal) {
         try checkGone(theirs)
+        if claims.isJoining, table.isRetired(name: theirs.name) {
+            throw Refusal(.idTaken, "\(theirs.label) was removed from the cluster: 'a2 cluster add' lets it join again")
+        }
         if claims.isJoining, claims.hasAssignedID { try checkHolder(theirs) }
         for other in connected { try Self.checkDuplicate(theirs, other) }
         if claims.isJoining, claims.isDurable { try checkSoleCopies(theirs) }

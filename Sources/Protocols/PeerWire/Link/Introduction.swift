@@ -38,6 +38,8 @@ public struct Introduction: Equatable, Sendable {
         case unused
         /// The node has left, was expelled, or is listed by another cluster. No node may join through it.
         case refused
+        /// The node is a member, and the receiver's name was removed from its cluster.
+        case excluding
 
         public var admitsJoiners: Bool { self == .member || self == .unused }
     }
@@ -71,7 +73,7 @@ public struct NodeIDHolder: Equatable, Sendable {
     public enum Claim: Equatable, Sendable {
         case promised
         case member(PeerAddress)
-        /// The node has left or was expelled. Its id stays reserved for its name.
+        /// The node has left or was expelled. Its id stays reserved for its name until its removal is complete.
         case former
     }
 

@@ -192,7 +192,7 @@ public enum RefusalCode: UInt8, Sendable, CaseIterable {
     case elsewhere
     /// The node has written under the replica id of one of its earlier runs.
     case nameUsed
-    /// The joiner's assigned id belongs to another name.
+    /// The joiner's assigned id belongs to another name, or its name is retired.
     case idTaken
 }
 

@@ -118,6 +118,9 @@ public struct MemberEntry: Equatable, Sendable {
     /// The node's number and, if it has one, its name, for messages.
     public var label: String { name.isEmpty ? "node \(node)" : "node \(node) (\(name))" }
 
+    /// A node without --name is known to its cluster by its peer address, which a user would take for the client address.
+    public var shownName: String { name == address.description ? "node-\(node)" : name }
+
     /// The node's peers and its clients reach it on the same host.
     public var clientAddress: PeerAddress? { try? PeerAddress(host: address.host, port: Int(clientPort)) }
 

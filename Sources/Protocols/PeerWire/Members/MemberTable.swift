@@ -245,6 +245,16 @@ public struct MemberTable: Equatable, Sendable {
         return merge([entry])
     }
 
+    public var retiredNames: [String] {
+        names.flatMap { $0.rows.lazy.filter(\.entry.retired.isSet).flatMap { [$0.entry.name, $0.entry.shownName] } }
+    }
+
+    /// Whether no node may join under this name.
+    public func isRetired(name: String) -> Bool {
+        let rows = entries.filter { $0.name == name }
+        return rows.contains(where: \.retired.isSet) && rows.allSatisfy(\.status.isGone)
+    }
+
     /// Whether another incarnation may reuse the replica id.
     public func isFree(_ replica: Replica) -> Bool { current(replica)?.isFree == true }
 

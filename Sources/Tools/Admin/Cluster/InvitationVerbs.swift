@@ -28,6 +28,8 @@ enum InvitationVerbs {
                 throw UsageError("--zone: \(error)")
             }
         }
+        // This fails for a name that was never removed.
+        _ = try NodeAccess.connect(host.endpoint, tool: "cluster").call("A2.ADMIT", name)
         return try invite(name, identity: identity, host: host, survey: survey, tool: tool)
     }
 
@@ -39,9 +41,6 @@ enum InvitationVerbs {
         tool.note(
             "\(old.name) has answered neither peers nor clients\(survey.silence(of: old)). Writes that it has sent to no "
                 + "other member are lost once its successor joins. Do not start the old node again.")
-        if let other = survey.unreachable.first(where: { $0.id != old.id }) {
-            tool.warn("\(other.name) is unreachable too. If it will return, wait for it: it may reject the successor.")
-        }
         var identity = ["region": old.region, "node-id": "\(old.id)"]
         // With the same zone and weight, the successor is given the same partitions.
         if survey.first.isSpread,
@@ -120,7 +119,7 @@ private struct InvitingNode {
     private static func notSetUp(_ lack: String) -> ToolFailure {
         .refused(
             "this machine has \(lack). Run this on a member that 'a2 cluster init' or 'join' has set up; for other "
-                + "clusters see a2-replication(7)")
+                + "clusters see a2-replication(7), and A2.ADMIT for a removed node")
     }
 
     func secrets() throws -> ClusterSecrets {

@@ -25,9 +25,12 @@ enum RemoveVerb {
             }
         } else if drains {
             tool.print("\(member.name) has handed over its writes, left the cluster and shut down.")
-            tool.print("Delete its configuration: if it is started again, it joins as a new node.")
         } else {
             tool.print("\(member.name) was expelled.")
+        }
+        if !tool.isJSON {
+            tool.print("No node of that name can join until 'a2 cluster add \(member.name)'.")
+            tool.print("Its machine still has the password and the peer secret: change them if you do not trust it.")
         }
         return ExitStatus.success
     }
@@ -57,6 +60,7 @@ enum RemoveVerb {
             "\(member.name) is running and has \(member.clientCount ?? 0) clients. \(moving) will reject their writes, hand its "
                 + "own over, leave the cluster and shut down. No write is lost.", question: "Remove it?")
         let leaving = try connect(member)
+        _ = try leaving.ask("A2.RETIRE", "\(member.id)")
         _ = try leaving.ask("A2.LEAVE")
         if member.isSpread { try waitUntilDrained(member, leaving, tool) }
         try waitUntilGone(member, at: witness)
@@ -125,6 +129,7 @@ enum RemoveVerb {
         // The question may have been open for a long time.
         let witness = try surveyOnceGivenUp(member, MemberSurvey(survey.first.endpoint ?? Endpoint()), tool).first
         let options = (tool.has("force") ? ["FORCE"] : []) + (tool.has("stopped") ? ["DEAD"] : [])
+        _ = try connect(witness).ask("A2.RETIRE", "\(member.id)")
         _ = try connect(witness).ask((["A2.EXPEL", "\(member.id)"] + options).map { Array($0.utf8) })
         try waitUntilGone(member, at: witness)
     }
