@@ -28,6 +28,8 @@ public struct ClockGuard: Sendable {
     /// Clients would not wait longer than this for writes to be accepted again.
     private static let longMilliseconds: Int64 = 600_000
 
+    private static let lagMillisecondsMax: Int64 = 5000
+
     public let limitMilliseconds: Int64
     /// Ascending by replica.
     private var samples: [Sample] = []
@@ -136,6 +138,14 @@ public struct ClockGuard: Sendable {
         jumpedAtMilliseconds = nil
         // Follow a backward step at once, but a gain only at the slew rate, so that several small steps add up.
         baselineMilliseconds = min(offset, Self.sum(baselineMilliseconds, passed / Self.slewDivisor))
+    }
+
+    /// Whether most peers' clocks are so far ahead that keys with a short TTL, written here, would have expired there.
+    /// A single peer is not enough while others agree with this node.
+    public func isSlow(_ now: Moment) -> Bool {
+        let offset = Self.offset(now)
+        return 2 * samples.count { Self.difference($0.offsetMilliseconds, offset) > Self.lagMillisecondsMax }
+            > samples.count
     }
 
     /// The local clock's lead over the median of the peers; the upper median for an even count.

@@ -31,6 +31,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private var isReviewDeferred = false
     private var nextRelayMilliseconds = Int64.min
     private var isViewOutdated = false
+    private var hasSlowClock = false
     /// For the simulator: it takes the place of the plan.
     var forcedPlan: [[UInt8]]? { didSet { adoptPlan() } }
 
@@ -121,6 +122,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     private func review(_ now: Moment) {
         nextReviewMilliseconds = now.monotonicMilliseconds + Self.reviewMilliseconds
+        hasSlowClock = network.clockGuard?.isSlow(now) == true
         if updateFlags() {
             isViewOutdated = true
             exchange.announce(asks: false)
@@ -136,6 +138,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         let former = holdings.own
         holdings.own.takesWrites = replicator.executor.takesWrites
         holdings.own.isBehind = network.counters.freshness != .current
+        holdings.own.hasSlowClock = hasSlowClock
+        holdings.logged.hasSlowClock = hasSlowClock
         holdings.logged.takesWrites = holdings.own.takesWrites
         holdings.logged.isBehind = holdings.own.isBehind
         return holdings.own != former

@@ -14,6 +14,7 @@ public struct RoutingView: Equatable {
         public var takesWrites = true
         /// See `FreshnessCheck`.
         public var isBehind = false
+        public var hasSlowClock = false
         /// 0 in this region; elsewhere it rises with the round trip to the region.
         public var distance = 0
 
@@ -23,10 +24,13 @@ public struct RoutingView: Equatable {
             takingClients = holding.takingClients
             takesWrites = holding.takesWrites
             isBehind = holding.isBehind
+            hasSlowClock = holding.hasSlowClock
         }
 
         /// Orders holders by their fitness to be a home; 0 is best. Stale answers are worse than rejected writes.
-        var trouble: Int { (isResponsive ? 0 : 4) + (isBehind ? 2 : 0) + (takesWrites ? 0 : 1) }
+        var trouble: Int {
+            (isResponsive ? 0 : 8) + (isBehind ? 4 : 0) + (takesWrites ? 0 : 2) + (hasSlowClock ? 1 : 0)
+        }
     }
 
     public var own: UInt8
@@ -85,7 +89,7 @@ public struct RoutingView: Equatable {
     }
 
     /// For each partition the first planned holder that takes clients, else another of the region, else one of the
-    /// nearest region; 0 if there is none. A holder that is silent, is behind or rejects writes comes after all others.
+    /// nearest region; 0 if there is none. A holder that is silent, is behind, rejects writes or has a slow clock comes after all others.
     /// One that is behind is not chosen while the link to a better holder may be about to open.
     func homes(isLinked: (UInt8) -> Bool) -> [UInt8] {
         guard isSpread else { return Array(repeating: own, count: Slots.partitionCount) }

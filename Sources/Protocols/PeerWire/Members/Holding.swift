@@ -1,7 +1,7 @@
 /// The partitions that a node holds, and their phases. A node alone decides this, and announces it on every link.
 ///
 ///     holding = flags(1) phases(128)     two partitions in each byte, the even one in its low bits
-///     flags   = 1: takes writes, 2: is behind
+///     flags   = 1: takes writes, 2: is behind, 4: has a slow clock
 import A2Base
 
 public struct Holding: Equatable, Sendable {
@@ -14,6 +14,8 @@ public struct Holding: Equatable, Sendable {
     public var takesWrites = true
     /// The node has been away, and has not caught up with the other holders yet.
     public var isBehind = false
+    /// See `ClockGuard.isSlow`.
+    public var hasSlowClock = false
 
     /// Every node holds this one. It has the tag {a2}, and so the users, scripts and functions.
     public static let sharedPartition = 184
@@ -58,7 +60,7 @@ public struct Holding: Equatable, Sendable {
     public var isEverything: Bool { confirmed == .all }
 
     public func encode(to out: inout ByteBuffer) {
-        out.append(UInt8(takesWrites ? 1 : 0) | UInt8(isBehind ? 2 : 0))
+        out.append(UInt8(takesWrites ? 1 : 0) | UInt8(isBehind ? 2 : 0) | UInt8(hasSlowClock ? 4 : 0))
         for even in stride(from: 0, to: Slots.partitionCount, by: 2) {
             out.append(self[even].rawValue | self[even + 1].rawValue << 4)
         }
@@ -69,6 +71,7 @@ public struct Holding: Equatable, Sendable {
         let flags = reader.byte()
         takesWrites = flags & 1 != 0
         isBehind = flags & 2 != 0
+        hasSlowClock = flags & 4 != 0
         for even in stride(from: 0, to: Slots.partitionCount, by: 2) {
             let byte = reader.byte()
             guard let low = HoldingPhase(rawValue: byte & 15), let high = HoldingPhase(rawValue: byte >> 4) else {
@@ -77,7 +80,7 @@ public struct Holding: Equatable, Sendable {
             add(even, low)
             add(even + 1, high)
         }
-        guard reader.isValid, flags < 4, self[Self.sharedPartition] == .confirmed else { return nil }
+        guard reader.isValid, flags < 8, self[Self.sharedPartition] == .confirmed else { return nil }
     }
 
     private mutating func add(_ partition: Int, _ phase: HoldingPhase) {
