@@ -12,8 +12,8 @@ extension EndToEnd {
             let mesh = try Mesh.durable(2)
             try mesh.waitUntilEqual()
             let repaired = try mesh.info(1, "a2_keys_repaired")
-            try mesh.link(0, 1, "DOWN")
-            try mesh.link(1, 0, "DOWN")
+            try mesh.link(0, 1, "BLOCK")
+            try mesh.link(1, 0, "BLOCK")
             try mesh.write(0)
             try mesh.link(0, 1, "UP")
             try mesh.link(1, 0, "UP")
@@ -36,8 +36,8 @@ extension EndToEnd {
             try mesh.waitUntilEqual()
             let repaired = try mesh.info(2, "a2_keys_repaired")
             for other in 0..<2 {
-                try mesh.link(2, other, "DOWN")
-                try mesh.link(other, 2, "DOWN")
+                try mesh.link(2, other, "BLOCK")
+                try mesh.link(other, 2, "BLOCK")
             }
             for number in 0..<2 { try mesh.write(number, rounds: 1600, valueBytes: 3000) }
             try mesh.write(2, rounds: 400)
@@ -114,8 +114,8 @@ extension EndToEnd {
         func droppedLog() throws {
             let mesh = try Mesh.durable(2)
             try mesh.waitUntilEqual()
-            try mesh.link(0, 1, "DOWN")
-            try mesh.link(1, 0, "DOWN")
+            try mesh.link(0, 1, "BLOCK")
+            try mesh.link(1, 0, "BLOCK")
             let client = try mesh.connect(0)
             try mesh.write(0)
             #expect(try client.call("SAVE") == .ok)

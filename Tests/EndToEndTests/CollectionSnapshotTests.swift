@@ -28,7 +28,7 @@ extension EndToEnd {
                 #expect(status.contains(field))
             }
 
-            _ = try first.call("A2.LINK", "2", "DOWN")
+            _ = try first.call("A2.LINK", "2", "BLOCK")
             #expect(
                 try poll(forSeconds: 40) {
                     guard case .array(let peers) = try first.call("A2.PEERS"), case .array(let fields)? = peers.first

@@ -45,7 +45,7 @@ extension EndToEnd {
             }
             for (number, row) in rows.enumerated() { for command in row.before { _ = try call(number, 0, command) } }
             try mesh.waitUntilEqual()
-            try setLinks(mesh, "DOWN")
+            try setLinks(mesh, "BLOCK")
             var rest = rows.map { ArraySlice($0.steps) }
             while rest.contains(where: { !$0.isEmpty }) {
                 // Every node's next step, up to the next sync.
@@ -64,7 +64,7 @@ extension EndToEnd {
                 }
                 try setLinks(mesh, "UP")
                 try mesh.waitUntilEqual()
-                if rest.contains(where: { !$0.isEmpty }) { try setLinks(mesh, "DOWN") }
+                if rest.contains(where: { !$0.isEmpty }) { try setLinks(mesh, "BLOCK") }
                 rest = rest.map { $0.first == "sync" ? $0.dropFirst() : $0 }
             }
             for node in 0..<size {
@@ -92,7 +92,7 @@ extension EndToEnd {
             let second = try mesh.connect(1)
             #expect(try first.call("SET", "k", "v", "PX", "1500") == .ok)
             try mesh.waitUntilEqual()
-            try setLinks(mesh, "DOWN")
+            try setLinks(mesh, "BLOCK")
             #expect(try second.call("PEXPIREAT", "k", "4000000000000") == .integer(1))
             #expect(try poll(forSeconds: 40) { try first.call("EXISTS", "k") == .integer(0) })
             #expect(try second.call("GET", "k").string == "v")

@@ -116,8 +116,8 @@ extension EndToEnd {
                         let number = round % 3
                         let client = try RESPClient(port: ports[number])
                         let other = (number + 1) % 3 + 1
-                        guard try client.call("A2.LINK", "\(other)", "DOWN") == .ok else {
-                            throw TestSupportError("A2.LINK DOWN")
+                        guard try client.call("A2.LINK", "\(other)", "BLOCK") == .ok else {
+                            throw TestSupportError("A2.LINK BLOCK")
                         }
                         _ = try client.call("DEBUG", "SLEEP", "0.15")
                         guard try client.call("A2.LINK", "\(other)", "UP") == .ok else {

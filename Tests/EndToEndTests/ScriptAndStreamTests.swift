@@ -14,7 +14,7 @@ extension EndToEnd {
             let failures = try GroupOrLibraryConflict.failures(nodes: nodes) { node, command in
                 try clients[node].call(command).leaves
             } setLinks: { areUp in
-                for other in 2...nodes { try clients[0].texts("A2.LINK \(other) \(areUp ? "UP" : "DOWN")") }
+                for other in 2...nodes { try clients[0].texts("A2.LINK \(other) \(areUp ? "UP" : "BLOCK")") }
                 if areUp { return try mesh.waitUntilEqual() }
                 try #require(try poll(forSeconds: 40) { try !clients[0].texts("A2.PEERS").contains("up") })
             }

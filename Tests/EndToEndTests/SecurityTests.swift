@@ -21,7 +21,7 @@ extension EndToEnd {
             let failures = try UserConflicts.failures(nodes: nodes) { node, command in
                 try mesh.connect(node).call(command).leaves
             } setLinks: { areUp in
-                for other in 2...nodes { try first.texts("A2.LINK \(other) \(areUp ? "UP" : "DOWN")") }
+                for other in 2...nodes { try first.texts("A2.LINK \(other) \(areUp ? "UP" : "BLOCK")") }
                 if areUp { return try mesh.waitUntilEqual() }
                 try #require(try poll(forSeconds: 40) { try !first.texts("A2.PEERS").contains("up") })
             }

@@ -59,7 +59,7 @@ extension EndToEnd {
             try #require(try majority.run("A2.KEYSPACE CREATE s PREFIX s:") == .ok)
             try #require(try majority.run("SET s:order old") == .ok && isolated.run("A2.READ LOCAL") == .ok)
             try #require(try poll(forSeconds: 40) { try isolated.run("GET s:order").string == "old" })
-            for other in 0..<2 { try mesh.link(2, other, "DOWN") }
+            for other in 0..<2 { try mesh.link(2, other, "BLOCK") }
             try #require(try isolated.run("A2.KEYSPACE RECOVER s FORCE") == .ok)
             try #require(try majority.run("SET s:order acknowledged") == .ok)
             for other in 0..<2 { try mesh.link(2, other, "UP") }

@@ -88,7 +88,7 @@ extension EndToEnd {
             #expect(try clients[0].call("A2.DIGEST") == digest)
 
             // The undo cannot see these, and has the later stamps.
-            for other in 0..<2 { try mesh.link(2, other, "DOWN") }
+            for other in 0..<2 { try mesh.link(2, other, "BLOCK") }
             try clients[2].run(all: (100..<200).map { "SET key:\($0) new" })
             let directory = try TemporaryDirectory()
             let running = try ChildProcess(
@@ -160,7 +160,7 @@ extension EndToEnd {
             try client.run(all: ["SET {b}lost 1", "FLUSHALL", "SET {b}kept 1"])
             try mesh.waitUntilEqual()
             // The second node gets the next writes from the third, as states.
-            try client.run(all: ["A2.LINK 2 DOWN", "SET {a}lost 1", "FLUSHALL", "SET {a}after 1"])
+            try client.run(all: ["A2.LINK 2 BLOCK", "SET {a}lost 1", "FLUSHALL", "SET {a}after 1"])
             try mesh.waitUntilEqual()
             try client.run(all: ["A2.LINK 2 UP"])
             try tool("snapshot restore --until flush --into \(mesh.address(1))", status: 1)

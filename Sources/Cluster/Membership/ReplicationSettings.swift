@@ -74,6 +74,8 @@ public struct ReplicationTiming: Equatable, Sendable {
     public var clockLeadMilliseconds: Int64 = 60_000
     /// A link that is silent for this long is closed.
     public var linkSilenceMilliseconds: Int64 = 5000
+    /// A link is tunnelled once it has been broken for this long while another member hears its peer; 0: never.
+    public var tunnelMilliseconds: Int64 = 1000
     /// How long a stopping process waits for its peers' acknowledgements, like Redis' shutdown-timeout.
     public var handOverMilliseconds: Int64 = 10_000
     /// A member that has been dead for this long is expelled; 0: never.

@@ -50,15 +50,11 @@ import Testing
             .change(.owner(3), configurationIndex: number(), ticket: .max),
             .change(.voters([1, 2]), configurationIndex: 0, ticket: 1), .changeRefused(ticket: 2, reason: "why"),
         ]
-        let contents: [RelayedMessage.Content] = [
-            .inquiry, .offer, .message(number: number(), .voting(keyspace, .owner(report))), .closed,
-        ]
         return [
             .ping(sentMilliseconds: Int64(number())), .pong(sentMilliseconds: Int64(number())), .addressed([]),
             .addressed([3]),
         ]
             + messages.map { .voting(keyspace, $0) }
-            + contents.map { .relayed(RelayedMessage(source: 3, target: 1, link: 9, content: $0)) }
     }
 
     private func encoded(_ message: DirectMessage) -> [UInt8] {
@@ -99,7 +95,6 @@ import Testing
             .voting(
                 Self.keyspace, .accept(Accept(ballot: ballot, previous: .start, items: items, commit: 3, round: 4))),
             .voting(Self.keyspace, .snapshotPiece(ballot, piece)), .addressed([1]),
-            .relayed(RelayedMessage(source: 1, target: 2, link: 3, content: .message(number: 4, .addressed(large)))),
         ]
         var sender = MessageSender()
         var received = [DirectMessage]()

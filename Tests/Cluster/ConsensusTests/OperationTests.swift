@@ -13,27 +13,6 @@ import Testing
         #expect(try cluster.write(at: 2) < 2500)
     }
 
-    @Test("A node that has lost only its link to the owner is served through another", arguments: [2, 4] as [UInt8])
-    func relay(node: UInt8) throws {
-        var plan = ToyCluster.plan([2, 2, 1])
-        plan.namedNodes = [1, 2, 3]
-        let cluster = try ToyCluster(plan)
-        #expect(try cluster.change(.owner(1), at: 1) == "")
-        let ballot = try cluster.status(at: 1).ballot
-        cluster.world.cut(1, node)
-        #expect(try cluster.write(at: node) < 4500)
-        #expect(try cluster.write(at: node) < 200)
-        // Only one relay remains, and then the next.
-        for relay in [3, 5] as [UInt8] {
-            cluster.world.isolate([])
-            for other in 1...5 as ClosedRange<UInt8> where other != node && other != relay {
-                cluster.world.cut(node, other)
-            }
-            try cluster.write(at: node)
-        }
-        #expect(try cluster.status(at: 1).ballot == ballot && cluster.application.entryCount(cluster.keyspace) == 4)
-    }
-
     @Test("A voter knows of a commit when its client does, so that it can answer LOCAL reads without the owner")
     func commitBeforeReply() throws {
         let cluster = try ToyCluster(ToyCluster.plan([1, 1, 1]))

@@ -31,7 +31,7 @@ extension EndToEnd {
             try write()
             try replica.connect().texts("REPLICAOF " + mesh.address(0).replacing(":", with: " "))
             for round in 0..<followRounds {
-                if round % 5 == 1 { try mesh.link(0, 1, "DOWN") }
+                if round % 5 == 1 { try mesh.link(0, 1, "BLOCK") }
                 try write()
                 switch round % 5 {
                 case 1: try mesh.link(0, 1, "UP")

@@ -358,7 +358,7 @@ def two_regions():
     converge()
     assert "of its cluster" in a(f"MIGRATE 127.0.0.1 {nodes[1].port} lock 0 40000 REPLACE")
     for number in 2, 3:
-        a(f"A2.LINK {number} DOWN")
+        a(f"A2.LINK {number} BLOCK")
     until(lambda: "b'up'" not in str(a("A2.PEERS")))
     assert "No other node" in a("SHUTDOWN SAFE")
     assert a("SET lock a IFEQ x") == b("SET lock b IFEQ x") == b"OK"

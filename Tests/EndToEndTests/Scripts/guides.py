@@ -30,7 +30,7 @@ EVENTS = {
     r"a cluster of (.+) is running": lambda names: cluster(*re.split(", | and ", names)),
     r"the machine (\w+) is lost": lambda name: machine(name).kill(),
     r"the process on (\w+) has ended": lambda name: until(lambda: not machine(name).processes()),
-    r"the links of (\w+) fail": lambda name: set_links(name, "DOWN"),
+    r"the links of (\w+) fail": lambda name: set_links(name, "BLOCK"),
     r"a Redis server is running as (\S+)": start_old_redis,
     r"the old server has the password and certificate of the cluster": trust_cluster,
     r"the network is repaired": lambda: [set_links(name, "UP") for name in list(machines)],

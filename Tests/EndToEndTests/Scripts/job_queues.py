@@ -86,7 +86,7 @@ class Regions(Cluster):
         for fault in itertools.cycle(['kill', 'pause', 'cut']):
             self.call(1, 'A2.KEYSPACE', 'OWNER', self.call(1, 'A2.KEYSPACE', 'OF', 'key'), 3)
             if is_over.wait(8): return
-            if fault == 'cut': self.set_links(3, 'DOWN')
+            if fault == 'cut': self.set_links(3, 'BLOCK')
             else: self.numbered[3].process.send_signal(signal.SIGKILL if fault == 'kill' else signal.SIGSTOP)
             injected.append(fault)
             time.sleep(4)

@@ -134,7 +134,7 @@ def metrics():
     texts = a2("generate alerts").stdout + json.dumps(json.loads(a2("generate dashboard").stdout))
     missing = set(re.findall(r"\b(?:a2|redis)_\w+", texts)) - {name.split("{")[0] for name in samples()}
     assert not missing, missing
-    first.call("A2.LINK 2 DOWN")
+    first.call("A2.LINK 2 BLOCK")
     until(lambda: samples()['a2_peer_up{peer="2"}'] == "0" and float(samples()['a2_replication_lag_seconds{peer="2"}']) > 1.5)
     assert ask(first, "/ready")[0] == 200
     first.call("CONFIG SET ready-lag-seconds 1")
@@ -204,7 +204,7 @@ def partial_flush():
     for node, other in zip(nodes, nodes[::-1]):
         until(lambda: node.call(f"SET {other.number}:key v") == b"OK")
     for node, other in zip(nodes, nodes[::-1]):
-        assert node.call(f"A2.LINK {other.number} DOWN") == node.call("CONFIG SET strong-timeout 300") == b"OK"
+        assert node.call(f"A2.LINK {other.number} BLOCK") == node.call("CONFIG SET strong-timeout 300") == b"OK"
     # Both nodes flush the keyspaces in the same order, so one of them begins with the keyspace that it can reach.
     for command in "FLUSHALL", "FLUSHDB":
         def stops_halfway(node):

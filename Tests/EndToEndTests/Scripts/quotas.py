@@ -45,7 +45,7 @@ def faults():
     buyers = [threading.Thread(target=buy, args=(node,), daemon=True) for node in nodes]
     for buyer in buyers:
         buyer.start()
-    for state in "DOWN", "UP":
+    for state in "BLOCK", "UP":
         for number in 1, 2:
             nodes[2].call(f"A2.LINK {number} {state}")
         go_on()

@@ -104,14 +104,14 @@ def record():
         perform(first, [f"A2.LINK 2 {state}"]), perform(second, [f"A2.LINK 1 {state}"])
         until(lambda: all((b"a2_peers_up:1" in node.call("INFO a2")) == (state == "UP") for node in (first, second)))
 
-    set_links("DOWN")
+    set_links("BLOCK")
     perform(first, ROUNDS[0][0], tag), perform(second, ROUNDS[0][1], tag)
     set_links("UP"), agree()
     perform(second, ["SAVE"])
     until(lambda: second.call("LPOP strong:jobs") == b"a")
     perform(second, ["HSET strong:hash f 1"])
     expected = {"tag": tag, "strong": answers(second, STRONG_READS, tag)}
-    set_links("DOWN")
+    set_links("BLOCK")
     perform(first, ROUNDS[1][0], tag), perform(second, ROUNDS[1][1], tag)
     expected["stored"] = answers(second, READS, tag)
     stop(second)

@@ -172,7 +172,7 @@ def revocation():
         first.call(f"ACL SETUSER u{number} on >pass ~* +@all")
     second = Node(f"--peer 127.0.0.1:{first.peer_port} --peer-secret-file one --fsync always", 2)
     deleted, remade, kept = (second.user(f"u{number}") for number in range(3))
-    first.call("A2.LINK 2 DOWN")
+    first.call("A2.LINK 2 BLOCK")
     for line in "ACL DELUSER u0 u1", "ACL SETUSER u1 on >other +@all", "FLUSHALL", "A2.LINK 2 UP":
         first.call(line)
     assert deleted.read() == remade.read() == "closed" and kept("PING") == b"PONG"

@@ -43,11 +43,11 @@ def tokens():
 def expulsion():
     eu, us, ap = cluster("eu", "us", "ap")
     status = lambda: json.loads(eu.run("a2 cluster status --json")[1])
-    eu("a2 console A2.LINK us DOWN")
+    eu("a2 console A2.LINK us BLOCK")
     until(lambda: [each["text"].split(" is down")[0] for each in status()["problems"]] == ["The link between eu and us"])
     eu("a2 console A2.LINK us UP")
     assert "is running" in eu("a2 cluster replace ap", 1) and "--yes" in eu("a2 cluster remove ap", 1)
-    set_links("ap", "DOWN"), eu("a2 console A2.LINK ap DOWN")
+    set_links("ap", "BLOCK"), eu("a2 console A2.LINK ap BLOCK")
     until(lambda: [node["state"] for node in status()["nodes"]] == ["up", "up", "isolated"])
     for verb in "remove ap --yes --force", "replace ap":
         assert "still answers clients" in eu("a2 cluster " + verb, 1)

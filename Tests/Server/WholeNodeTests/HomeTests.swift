@@ -140,7 +140,7 @@ import Testing
 
     @Test("A holder that was isolated is no home once it has met its peers again") func isolatedHolder() {
         simulate(layout) { cluster in
-            for id in [1, 2] { cluster.ask(cluster[3], "A2.LINK \(id) DOWN") }
+            for id in [1, 2] { cluster.ask(cluster[3], "A2.LINK \(id) BLOCK") }
             cluster.pass(milliseconds: 1000)
             let keys = writeWithoutThirdNode(cluster)
             for id in [1, 2] { cluster.ask(cluster[3], "A2.LINK \(id) UP") }

@@ -74,7 +74,7 @@ import Testing
         }
         func danger(_ line: String) -> String? { Caution.danger(words(line), isCluster: true) }
         for line in [
-            "flushall", "FLUSHDB async", "SHUTDOWN", "DEBUG SLEEP 1", "A2.EXPEL 3", "A2.LEAVE", "A2.LINK 1 DOWN",
+            "flushall", "FLUSHDB async", "SHUTDOWN", "DEBUG SLEEP 1", "A2.EXPEL 3", "A2.LEAVE", "A2.LINK 1 BLOCK",
             "A2.LINK 1 DELAY 5", "A2.DEBUG CORRUPT k",
         ] { #expect(danger(line) != nil && Caution.changesServer(words(line)), "\(line)") }
         for line in ["GET a", "CONFIG GET a", "DEBUG HELP", "KEYS *", "A2.LINK HELP", "A2.DEBUG HELP"] {

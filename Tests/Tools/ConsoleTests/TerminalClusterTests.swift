@@ -20,7 +20,7 @@ import Testing
         try terminal.type(":top --interval 200ms --timeout 60s\r")
         try terminal.wait(for: "all well, all equal", seconds: 120)
 
-        for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "DOWN") }
+        for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "BLOCK") }
         try terminal.wait(for: "! node-3 is cut off from node-1 and node-2", seconds: 120)
         for index in 0..<20 { _ = try trio.call(0, "SET", "late:\(index)", "x") }
         try terminal.type("7/disabled\r")
@@ -92,7 +92,7 @@ import Testing
         try stage.terminal.wait(for: "1 diverged")
         _ = try trio.call(1, "A2.SYNC")
         try stage.terminal.wait(for: "3 nodes, equal")
-        for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "DOWN") }
+        for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "BLOCK") }
         try stage.terminal.wait(for: "node-3 cut off")
         // The status gives way to what is typed, and comes back.
         try stage.terminal.type("GET ")

@@ -39,7 +39,7 @@ import Testing
             [Endpoint(host: "127.0.0.1", port: UInt16(trio.nodes[0].port))],
             limits: ClusterLimits(connectMilliseconds: 60_000, silenceMilliseconds: 60_000))
         #expect(open.read().isWhole)
-        for other in ["1", "2"] { _ = try holders[1].call("A2.LINK", other, "DOWN") }
+        for other in ["1", "2"] { _ = try holders[1].call("A2.LINK", other, "BLOCK") }
         // The node still serves clients, so it must not be called down.
         #expect(poll(forSeconds: 60) { open.read().nodes.map(\.stateWord) == ["up", "up", "unreachable"] })
         for other in ["1", "2"] { _ = try holders[1].call("A2.LINK", other, "UP") }
@@ -90,7 +90,7 @@ import Testing
         _ = try trio.call(2, "A2.LINK", "1", "DELAY", "3600000")
         #expect(poll(forSeconds: 60) { trio.nodes[2].log.contains("A2.LINK delays") })
         try client.send(raw: Array("A2.RELAY 3 1 DBSIZE\r\n".utf8))
-        _ = try trio.call(0, "A2.LINK", "3", "DOWN")
+        _ = try trio.call(0, "A2.LINK", "3", "BLOCK")
         #expect(try client.receive().string?.contains("link with node 3") == true)
     }
 }

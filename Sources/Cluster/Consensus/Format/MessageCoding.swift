@@ -7,7 +7,7 @@ import A2Base
 
 enum DirectMessageKind: UInt8 {
     case ping = 1
-    case pong, addressed, relayed
+    case pong, addressed
     case probe = 16
     case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
     case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
@@ -37,10 +37,6 @@ extension DirectMessage {
             out.append(littleEndian: keyspace.rawValue)
             let kind = out.append(message)
             out.patch(littleEndian: kind.rawValue, at: kindOffset)
-        case .relayed(let relayed):
-            out.append([Kind.relayed.rawValue, relayed.source, relayed.target])
-            out.append(littleEndian: relayed.link)
-            relayed.content.append(to: &out)
         }
     }
 
@@ -52,43 +48,9 @@ extension DirectMessage {
             case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
             case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
             case .addressed: .addressed(reader.view(reader.remaining).array)
-            case .relayed: .relayed(try RelayedMessage(reading: &reader))
             case let kind?: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
             }
         guard reader.isValid, reader.isAtEnd else { throw Malformed() }
-    }
-}
-
-extension RelayedMessage.Content {
-    fileprivate func append(to out: inout ByteBuffer) {
-        switch self {
-        case .inquiry: out.append(UInt8(0))
-        case .offer: out.append(UInt8(1))
-        case .closed: out.append(UInt8(2))
-        case .message(let number, let message):
-            out.append(UInt8(3))
-            out.append(varint: number)
-            message.appendBody(to: &out)
-        }
-    }
-}
-
-extension RelayedMessage {
-    fileprivate init(reading reader: inout ByteReader) throws(DirectMessage.Malformed) {
-        source = reader.byte()
-        target = reader.byte()
-        link = reader.littleEndian(UInt64.self)
-        switch reader.byte() {
-        case 0: content = .inquiry
-        case 1: content = .offer
-        case 2: content = .closed
-        case 3:
-            let number = reader.boundedNumber()
-            let body = reader.view(reader.remaining)
-            guard body.raw.first != Kind.relayed.rawValue else { throw DirectMessage.Malformed() }
-            content = .message(number: number, try DirectMessage(body: body))
-        default: throw DirectMessage.Malformed()
-        }
     }
 }
 
@@ -217,7 +179,7 @@ extension ByteBuffer {
 extension ByteReader {
     fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
         switch kind {
-        case .probe, .ping, .pong, .addressed, .relayed: .probe
+        case .probe, .ping, .pong, .addressed: .probe
         case .probeReply: .probeReply(voterID(), promised: ballot())
         case .prepare: .prepare(ballot())
         case .promise:
@@ -293,7 +255,6 @@ extension DirectMessage {
         case .voting(_, .accept(let accept)): accept.items.last?.payload
         case .voting(_, .entries(_, _, let items)): items.last?.payload
         case .voting(_, .snapshotPiece(_, let piece)): piece.chunks.last
-        case .relayed(let relayed): if case .message(_, let message) = relayed.content { message.tail } else { nil }
         default: nil
         }
     }
@@ -309,10 +270,6 @@ extension DirectMessage {
         case .voting(let keyspace, .snapshotPiece(let ballot, var piece)):
             piece.chunks[piece.chunks.count - 1] = tail
             return .voting(keyspace, .snapshotPiece(ballot, piece))
-        case .relayed(var relayed):
-            guard case .message(let number, let message) = relayed.content else { return self }
-            relayed.content = .message(number: number, message.with(tail: tail))
-            return .relayed(relayed)
         default: return .addressed(tail)
         }
     }

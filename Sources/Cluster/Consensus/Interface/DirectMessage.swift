@@ -7,25 +7,6 @@ public enum DirectMessage: Equatable, Sendable {
     /// A request or a reply, opaque to the protocol.
     case addressed([UInt8])
     case voting(KeyspaceID, VotingMessage)
-    indirect case relayed(RelayedMessage)
-}
-
-/// A message between two nodes without a direct link, which a third passes on. See `RelayedLinks`.
-public struct RelayedMessage: Equatable, Sendable {
-    public enum Content: Equatable, Sendable {
-        /// Asks whether the receiver would use this relay, and its answer if so.
-        case inquiry, offer
-        /// The first message, number 0, opens the link. The message itself is never `relayed`.
-        case message(number: Int, DirectMessage)
-        /// From the other end, or from the relay if it cannot reach that.
-        case closed
-    }
-
-    public var source: UInt8
-    public var target: UInt8
-    /// Random, and the same in both directions.
-    public var link: UInt64
-    public var content: Content
 }
 
 public enum VotingMessage: Equatable, Sendable {

@@ -20,9 +20,6 @@ public final class ConsensusNode {
     private var openings: [KeyspaceID: Opening] = [:]
     private var labels: [KeyspaceID: [UInt8]] = [:]
     private var recoveries: [KeyspaceID: Configuration] = [:]
-    private var relays: RelayedLinks
-    /// Relayed links have negative numbers, and the driver's have positive ones.
-    private var relayedLinkCount = 0
     private var tickDueMilliseconds = Int64.min
     private var pingDueMilliseconds = Int64.min
     /// By node, when `noteProgress` last reached the participants.
@@ -36,7 +33,6 @@ public final class ConsensusNode {
         random: SeededRandom
     ) {
         context = ProtocolContext(node: node, region: region, isDurable: isDurable, settings: settings, random: random)
-        relays = RelayedLinks(context)
     }
 
     public var statuses: [KeyspaceStatus] { participants.map(\.status) }
@@ -79,14 +75,12 @@ public final class ConsensusNode {
     public func finish() -> (output: ConsensusOutput, deadlineMilliseconds: Int64) {
         let now = context.now
         for (node, _) in context.output.rejections {
-            if let link = context.links[Int(node)], link.relay == nil { context.output.abandonedLinks.append(link.end) }
-            closeLink(node)
+            if let link = context.links[Int(node)] { context.output.abandonedLinks.append(link.end) }
+            linkClosed(node)
         }
         if now >= pingDueMilliseconds {
             pingDueMilliseconds = now + context.settings.reportMilliseconds
-            relays.broken.forEach(closeLink)
             for node in context.linkedNodes { context.send(.ping(sentMilliseconds: now), to: node) }
-            relays.inquire(lacksOwner: participants.contains { $0.view.current == nil })
         }
         let isTick = now >= tickDueMilliseconds
         if isTick {
@@ -226,57 +220,29 @@ public final class ConsensusNode {
     // MARK: Links
 
     /// A direct link, which replaces an earlier link with the same node.
-    public func linkOpened(_ end: LinkEnd) { openLink(end, through: nil) }
-
-    /// The direct link with this node.
-    public func linkClosed(_ node: UInt8) { if context.links[Int(node)]?.relay == nil { closeLink(node) } }
-
-    private func openLink(_ end: LinkEnd, through relay: Relay?) {
+    public func linkOpened(_ end: LinkEnd) {
         precondition(end.node != context.node, "a link of a node with itself")
-        closeLink(end.node)
-        context.links[Int(end.node)] = ProtocolContext.Link(end: end, heardMilliseconds: context.now, relay: relay)
+        linkClosed(end.node)
+        context.links[Int(end.node)] = ProtocolContext.Link(end: end, heardMilliseconds: context.now)
         context.linkedNodes = (context.linkedNodes + [end.node]).sorted()
         context.send(.ping(sentMilliseconds: context.now), to: end.node)
         for participant in participants { participant.linkOpened(end.node) }
     }
 
-    private func closeLink(_ node: UInt8) {
+    public func linkClosed(_ node: UInt8) {
         guard let link = context.links[Int(node)].take() else { return }
         context.linkedNodes.removeAll { $0 == node }
         context.output.messages.removeAll { $0.node == node }
         context.output.events.append(.linkClosed(link.end))
-        for other in context.linkedNodes where context.links[Int(other)]?.relay?.node == node { closeLink(other) }
         for participant in participants { participant.view.updateRoute(allowsReads: participant.feed.allowsReads) }
     }
 
-    private func take(_ relayed: RelayedMessage, from sender: UInt8) {
-        let node = relayed.source
-        switch relays.take(relayed, from: sender) {
-        case .none: break
-        case .close: closeLink(node)
-        case .deliver(let message): take(message, from: node)
-        case .open(let relay, let first):
-            if let link = context.links[Int(node)], link.relay == nil { context.output.abandonedLinks.append(link.end) }
-            relayedLinkCount += 1
-            openLink(LinkEnd(node: node, link: -relayedLinkCount), through: relay)
-            let text = "strong keyspaces reach node \(node) through node \(sender): check the network to node \(node)"
-            context.output.events.append(.warning(text))
-            if let first { take(first, from: node) }
-        }
-    }
-
-    /// From the direct link with this node.
     public func receive(_ message: DirectMessage, from node: UInt8) {
-        if context.links[Int(node)]?.relay == nil { take(message, from: node) }
-    }
-
-    private func take(_ message: DirectMessage, from node: UInt8) {
         guard let link = context.links[Int(node)] else { return }
         context.links[Int(node)]?.heardMilliseconds = context.now
         switch message {
         case .voting(let keyspace, let message): participant(keyspace)?.receive(message, from: node)
         case .addressed(let bytes): context.output.events.append(.received(bytes, from: link.end))
-        case .relayed(let relayed): take(relayed, from: node)
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent), to: node)
         case .pong(let sent):
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
@@ -292,10 +258,6 @@ public final class ConsensusNode {
         context.links[Int(node)]?.heardMilliseconds = context.now
         if let last = progressMilliseconds[node], context.now - last < context.settings.heartbeatMilliseconds { return }
         progressMilliseconds[node] = context.now
-        // The messages of the links that it relays are queued after these bytes, or are these bytes.
-        for other in context.linkedNodes where context.links[Int(other)]?.relay?.node == node {
-            noteProgress(from: other)
-        }
         for participant in participants {
             participant.noteProgress(from: node)
             participant.needsFlush = true

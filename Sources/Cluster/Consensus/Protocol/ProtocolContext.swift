@@ -6,7 +6,7 @@ public struct ConsensusOutput: Sendable {
     public var events: [ConsensusEvent] = []
     public var diskRequests: [DiskRequest] = []
     public var messages: [(message: DirectMessage, node: UInt8)] = []
-    /// Direct links that the driver has to close: a relay has replaced them, or their node is in `rejections`.
+    /// Direct links that the driver has to close: their node is in `rejections`.
     public var abandonedLinks: [LinkEnd] = []
     /// The nodes that have sent an impossible value, and so lose their links. Each also has a warning in `events`.
     public var rejections: [(node: UInt8, defect: String)] = []
@@ -17,8 +17,6 @@ final class ProtocolContext {
         let end: LinkEnd
         var heardMilliseconds: Int64
         var roundTripMilliseconds: Int64?
-        /// Nil for a direct link.
-        var relay: Relay?
     }
 
     let node: UInt8
@@ -85,14 +83,7 @@ final class ProtocolContext {
 
     func send(_ message: DirectMessage, to node: UInt8) {
         guard isLinked(node) else { return }
-        guard let relay = links[Int(node)]?.relay else { return output.messages.append((message, node)) }
-        links[Int(node)]?.relay?.sentCount += 1
-        send(.message(number: relay.sentCount, message), to: node, through: relay)
-    }
-
-    func send(_ content: RelayedMessage.Content, to target: UInt8, through relay: Relay) {
-        let relayed = RelayedMessage(source: node, target: target, link: relay.link, content: content)
-        output.messages.append((.relayed(relayed), relay.node))
+        output.messages.append((message, node))
     }
 
     func deliver(_ message: AddressedMessage) {

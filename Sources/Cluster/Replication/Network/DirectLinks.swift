@@ -22,16 +22,24 @@ public enum DirectLinkNotice: Equatable, Sendable {
 public struct DirectPeers: Equatable, Sendable {
     public var members: [ClusterMember] = []
     /// The settings of A2.LINK.
-    public var disabled: [UInt8] = []
+    public var down: [UInt8] = []
+    public var blocked: [UInt8] = []
     public var delayMilliseconds: [UInt8: Int] = [:]
+    /// By node, the member through which this node dials it.
+    public var helpers: [UInt8: UInt8] = [:]
 
     public init() {}
+
+    public func allows(_ node: UInt8, helper: UInt8?) -> Bool {
+        members.contains { $0.node == node } && !(helper == nil ? down : blocked).contains(node)
+    }
 }
 
 public struct OpenedDirectLink: Sendable {
     public let end: LinkEnd
     public let purpose: LinkPurpose
     public let isDialler: Bool
+    public let helper: UInt8?
     /// Nil without a secret, and over TLS.
     public let seal: LinkSeal?
     /// To be sent as they are, before anything else.
@@ -147,7 +155,13 @@ extension PeerNetwork {
         for link in upstreams where formation.isMember {
             guard let node = link.peer?.node, node != nodeID, let target = link.target else { continue }
             let (due, nextMilliseconds) = directLinks.takeDue(to: node, from: nodeID, now)
-            for direct in due { actions.append(.dial(target: direct.number, address: targets[target].address)) }
+            for direct in due {
+                if let helper = link.helper {
+                    dial(Tunnels.Request(target: direct.number, helper: helper, destination: node), now)
+                } else {
+                    actions.append(.dial(target: direct.number, address: targets[target].address))
+                }
+            }
             next = min(next, nextMilliseconds)
         }
         return next
@@ -159,28 +173,22 @@ extension PeerNetwork {
         for entry in members.present where !peers.members.contains(where: { $0.node == entry.node }) {
             let node = entry.node
             peers.members.append(ClusterMember(node: node, region: entry.region))
-            if policies.isDown(node) { peers.disabled.append(node) }
+            if policies.isDown(node) { peers.down.append(node) }
+            if policies.isBlocked(node) { peers.blocked.append(node) }
             peers.delayMilliseconds[node] = policies.delayMilliseconds(node)
         }
+        peers.helpers = tunnels.helpers
         return peers
     }
 
-    func dialledDirect(_ target: DirectLinks.Target, link number: Int, socket: String, _ now: Moment) {
-        let address = upstreams.first { $0.peer?.node == target.node }?.place ?? socket
-        let link = PeerLink(
-            number: number, target: nil, place: address, handshake: handshake(.dialler),
-            sealed: sealedConnection(.dialler, LinkPlace(name: address, socket: socket)), tableVersion: members.version,
-            now)
-        links.append(link)
-        directLinks.noteDialled(target, link: number)
-        if let sealed = link.sealed { sealed.start() } else { greet(link) }
-    }
-
-    func greetDirect(_ target: DirectLinks.Target, on link: PeerLink) {
+    func greetDirect(_ receiver: UInt8, for purpose: LinkPurpose = .votes, destination: UInt8? = nil, on link: PeerLink)
+    {
         guard let clusterID = formation.clusterID else { return close(link) }
         var greeting = DirectGreeting(
-            clusterID: clusterID, sender: nodeID, incarnation: incarnation, receiver: target.node)
-        greeting.purpose = target.purpose
+            clusterID: clusterID, sender: nodeID, incarnation: incarnation, receiver: receiver)
+        greeting.purpose = purpose
+        greeting.helper = link.helper
+        greeting.destination = destination
         greeting.protocolVersion = formatLevel.peerProtocol
         link.send(.direct(greeting))
     }
@@ -192,20 +200,28 @@ extension PeerNetwork {
         let isLinked = links.contains {
             $0.isEstablished && $0.peer?.node == greeting.sender && $0.peer?.incarnation == greeting.incarnation
         }
-        guard isLinked, formation.isMember, greeting.clusterID == formation.clusterID,
+        guard isLinked, greeting.clusterID == formation.clusterID,
             greeting.receiver == nodeID,
-            greeting.protocolVersion <= spokenProtocols.upperBound, greeting.sender != nodeID,
-            dialled.map({ $0 == target }) ?? link.handshake.awaitsHello
+            greeting.protocolVersion <= spokenProtocols.upperBound, greeting.sender != nodeID
         else { return close(link) }
-        if dialled == nil { greetDirect(target, on: link) } else { directLinks.noteOpened(target) }
+        if let request = link.tunnelRequest { return enterTunnel(request, after: greeting, link) }
+        if let destination = greeting.destination { return serveTunnel(from: greeting.sender, to: destination, link) }
+        guard formation.isMember, dialled.map({ $0 == target }) ?? link.handshake.awaitsHello else {
+            return close(link)
+        }
+        if dialled == nil {
+            greetDirect(target.node, for: target.purpose, on: link)
+        } else {
+            directLinks.noteOpened(target)
+        }
         let unsent = link.outgoing.pointee.array
         var seal: LinkSeal?
         if case .open(let opened) = link.sealed?.state { seal = opened }
-        link.isClosing = true
-        links.removeAll { $0 === link }
+        detach(link)
         let end = LinkEnd(node: greeting.sender, link: link.number)
         let opened = OpenedDirectLink(
-            end: end, purpose: target.purpose, isDialler: dialled != nil, seal: seal, unsent: unsent)
+            end: end, purpose: target.purpose, isDialler: dialled != nil, helper: link.helper ?? greeting.helper,
+            seal: seal, unsent: unsent)
         actions.append(.direct(.handOver(opened)))
     }
 }

@@ -6,6 +6,11 @@ import A2PeerWire
 public enum PeerAction: Sendable {
     /// The host answers with `dialled` or `dialFailed` for that target.
     case dial(target: Int, address: PeerAddress)
+    /// The network has forgotten this link, whose connection now leads on to another member. The host starts afresh on
+    /// it, and answers as for `dial`.
+    case enterTunnel(link: Int, target: Int)
+    /// The network has forgotten this link. The host sends `unsent`, dials the address, and copies bytes between the two.
+    case serveTunnel(link: Int, unsent: [UInt8], to: PeerAddress, between: [UInt8])
     /// Close after flushing `output`, within a second. The host answers with `closed`.
     case close(link: Int)
     /// The host answers with `logRead`, unless the link closes first. Each link has at most one read outstanding.

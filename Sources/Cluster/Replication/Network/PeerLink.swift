@@ -35,6 +35,10 @@ final class PeerLink {
     var peer: PeerIdentity?
     /// The highest version of the peer protocol that both ends speak, once the handshake has succeeded.
     var protocolVersion: UInt8 = 0
+    /// The member through which the connection is tunnelled.
+    var helper: UInt8?
+    /// Set while the connection ends at a helper, which has not agreed to the tunnel yet.
+    var tunnelRequest: Tunnels.Request?
     var isClosing = false
     /// This node has sent its introduction; the other end has sent one.
     var hasIntroduced = false

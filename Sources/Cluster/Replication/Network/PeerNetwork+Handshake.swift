@@ -16,8 +16,9 @@ extension PeerNetwork {
         return identity
     }
 
-    func handshake(_ role: HandshakeRole) -> Handshake {
+    func handshake(_ role: HandshakeRole, helper: UInt8? = nil) -> Handshake {
         var claims = HandshakeClaims(clusterID: formation.clusterID)
+        claims.helper = helper
         claims.isJoining = formation.isJoining
         claims.hasAssignedID = !settings.isNodeNumberGiven
         claims.isDurable = node.backlog.log != nil
@@ -35,10 +36,15 @@ extension PeerNetwork {
 
     /// Sends the dialler's first message.
     func greet(_ link: PeerLink) {
-        if let target = directLinks.dialled[link.number] { return greetDirect(target, on: link) }
+        if let target = directLinks.dialled[link.number] {
+            return greetDirect(target.node, for: target.purpose, on: link)
+        }
+        if let request = link.tunnelRequest {
+            return greetDirect(request.helper, destination: request.destination, on: link)
+        }
         guard link.isUpstream else { return }
         guard linksWithPeers else { return introduce(link) }
-        link.handshake = handshake(.dialler)
+        link.handshake = handshake(.dialler, helper: link.helper)
         if let hello = link.handshake.start() { link.send(hello) }
     }
 
@@ -106,9 +112,12 @@ extension PeerNetwork {
 
     func advance(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {
         if case .direct(let greeting) = message { return receive(greeting, link) }
-        guard directLinks.dialled[link.number] == nil else { return close(link) }
+        guard directLinks.dialled[link.number] == nil, link.tunnelRequest == nil else { return close(link) }
         // The node may have joined a cluster since it accepted the connection.
-        if case .hello = message, link.handshake.awaitsHello { link.handshake = handshake(.acceptor) }
+        if case .hello(let hello) = message, link.handshake.awaitsHello {
+            link.handshake = handshake(.acceptor)
+            link.helper = hello.claims.helper
+        }
         let dialled = link.handshake.dialled
         let hasProved = link.sealed != nil || dialled != nil
         switch link.handshake.receive(message, facts) {
@@ -192,6 +201,7 @@ extension PeerNetwork {
         }
         if let target = link.target {
             targets[target].peer = peer.identity
+            noteHelper(link.helper, of: peer.identity)
             if targets[target].refusesAsDuplicate { notify(.duplicateGone) }
             targets[target].finding = .nothingWrong
             targets[target].complaint = ""
@@ -213,7 +223,7 @@ extension PeerNetwork {
 
     private func reasonAgainst(_ peer: EstablishedPeer, _ link: PeerLink, _ now: Moment) -> String? {
         let node = peer.identity.node
-        if policies.isDown(node) { return "A2.LINK has disabled the links with node \(node)" }
+        if policies.forbids(node, helper: link.helper) { return "A2.LINK has disabled the links with node \(node)" }
         if peer.protocolVersion < formatLevel.peerProtocol { return "the format level has risen during this handshake" }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {

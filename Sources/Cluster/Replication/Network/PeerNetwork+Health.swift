@@ -33,6 +33,7 @@ extension PeerNetwork {
                         + "repeats, check the network and the load of this node")
             }
         }
+        tendTunnels(now)
         expelExpiredMembers(now)
         closeFormerReplicas(now)
     }
@@ -102,7 +103,10 @@ extension PeerNetwork {
             peer.replica, unixMilliseconds: heartbeat.unixMilliseconds, roundTripMilliseconds: trip, now)
         detector.heard(from: peer.replica, incarnation: heartbeat.detectorIncarnation, now)
         change(peer.replica) { $0.memoryLimitBytes = heartbeat.memoryLimitBytes }
-        for report in heartbeat.reports { detector.learn(report, from: peer.replica, now) }
+        for report in heartbeat.reports {
+            detector.learn(report, from: peer.replica, now)
+            if !tunnels.outages.isEmpty { noteWitness(peer.node, of: report, now) }
+        }
     }
 }
 

@@ -39,7 +39,11 @@ extension PeerNetwork {
         if isGone, !formation.isDeparted { return false }
         guard let identity = target.peer else { return target.isSeed || !isDeserted(target) }
         // Another address of a peer that is already connected.
-        if let peer = peer(identity.replica), peer.identity.node == identity.node, peer.upstream != nil { return false }
+        if let peer = peer(identity.replica), peer.identity.node == identity.node, peer.upstream != nil,
+            tunnels.helpers[identity.node] == nil
+        {
+            return false
+        }
         return !policies.isDown(identity.node) && !isDeserted(target)
     }
 
@@ -70,6 +74,9 @@ extension PeerNetwork {
 
     public func dialFailed(target index: Int, reason: String, _ now: Moment) {
         setClock(now)
+        tunnels.dialling[index] = nil
+        tunnels.agreed[index] = nil
+        if index >= Tunnels.targetOffset { return }
         if let direct = DirectLinks.target(numbered: index) { return directLinks.retry(direct, &random, now) }
         let delay = targets[index].backoff.failed(&random)
         targets[index].state = .waiting
@@ -91,17 +98,28 @@ extension PeerNetwork {
     /// `socket` is the other end of the connection, "ip:port".
     public func dialled(target: Int, link number: Int, socket: String = "", _ now: Moment) {
         setClock(now)
-        if let direct = DirectLinks.target(numbered: target) {
-            return dialledDirect(direct, link: number, socket: socket, now)
+        let request = tunnels.dialling.removeValue(forKey: target)
+        let helper = tunnels.agreed.removeValue(forKey: target)?.helper
+        let direct = DirectLinks.target(numbered: target)
+        var index: Int?
+        let address: String
+        if let member = request?.helper ?? direct?.node {
+            address = upstreams.first { $0.peer?.node == member }?.place ?? socket
+            if let direct, request == nil { directLinks.noteDialled(direct, link: number) }
+        } else {
+            let found = target % Tunnels.targetOffset
+            if helper == nil { targets[found].state = .connected }
+            if targets[found].isUnreachable { targets[found].finding = .nothingWrong }
+            index = found
+            address = targets[found].address.description
         }
-        targets[target].state = .connected
-        if targets[target].isUnreachable { targets[target].finding = .nothingWrong }
-        let address = targets[target].address.description
-        let sealed = sealedConnection(.dialler, LinkPlace(name: address, socket: socket))
         let link = PeerLink(
-            number: number, target: target, place: address, handshake: handshake(.dialler), sealed: sealed,
-            tableVersion: members.version, now)
-        links.append(link)
+            number: number, target: index, place: address, handshake: handshake(.dialler),
+            sealed: sealedConnection(.dialler, LinkPlace(name: address, socket: socket)), tableVersion: members.version,
+            now)
+        link.tunnelRequest = request
+        link.helper = helper
+        links.insert(link, at: links.lastIndex { $0.number < number }.map { $0 + 1 } ?? 0)
         if let sealed = link.sealed { return sealed.start() }
         greet(link)
     }
@@ -122,7 +140,8 @@ extension PeerNetwork {
         guard let index = links.firstIndex(where: { $0.number == number }) else { return }
         let link = links.remove(at: index)
         forget(link)
-        if let target = link.target {
+        if let request = link.tunnelRequest { dialFailed(target: request.target, reason: reason, now) }
+        if let target = link.target, link.helper == nil {
             targets[target].state = .waiting
             if formation.isWaiting, !link.isIntroduced { formation.note(nil, from: targets[target].address) }
             // A link that broke right after connecting is no success, or it would be redialled in a tight loop.
@@ -162,6 +181,12 @@ extension PeerNetwork {
         link.isClosing = true
         actions.append(.close(link: link.number))
         forget(link)
+    }
+
+    /// Forgets a link whose connection lives on.
+    func detach(_ link: PeerLink) {
+        link.isClosing = true
+        links.removeAll { $0 === link }
     }
 
     /// Closes a link after a protocol violation.
@@ -297,7 +322,9 @@ extension PeerNetwork {
                 link.send(.probeReply(sequence: sequence, report: report))
             }
         case .probeReply(let sequence, let report):
-            if let peer = link.peer { detector.learn(sequence: sequence, report, from: peer.replica, now) }
+            guard let peer = link.peer else { return }
+            detector.learn(sequence: sequence, report, from: peer.replica, now)
+            noteWitness(peer.node, of: report, now)
         case .refuse(let refusal):
             if let peer = link.peer { noteShutOut(by: refusal, from: peer.replica, now) }
             noteFork(refusal)
@@ -320,9 +347,12 @@ extension PeerNetwork {
             for index in targets.indices where targets[index].peer?.node == number {
                 targets[index].nextDialMilliseconds = now.monotonicMilliseconds
             }
-        case .down:
-            log(.notice, "A2.LINK disabled the links with node \(number): A2.LINK \(number) UP enables them")
-            for link in links where link.peer?.node == number { close(link) }
+        case .down, .block:
+            let which = policy == .down ? "the direct path to" : "the links with"
+            log(.notice, "A2.LINK disabled \(which) node \(number): A2.LINK \(number) UP undoes that")
+            for link in links where link.peer?.node == number && policies.forbids(number, helper: link.helper) {
+                close(link)
+            }
         case .delay(let milliseconds): log(.notice, "A2.LINK delays node \(number) by \(milliseconds) ms")
         }
     }
@@ -337,18 +367,20 @@ extension PeerNetwork {
 /// The settings made by A2.LINK, by node id.
 struct LinkPolicies {
     private var down: Set<UInt8> = []
+    /// The nodes in `down` that no tunnel may reach either.
+    private var blocked: Set<UInt8> = []
     private var delays: [UInt8: Int] = [:]
 
     var hasDelays: Bool { !delays.isEmpty }
     func isDown(_ node: UInt8) -> Bool { down.contains(node) }
+    func isBlocked(_ node: UInt8) -> Bool { blocked.contains(node) }
+    func forbids(_ node: UInt8, helper: UInt8?) -> Bool { helper == nil ? isDown(node) : isBlocked(node) }
     func delayMilliseconds(_ node: UInt8) -> Int { delays[node] ?? 0 }
 
     mutating func set(_ policy: LinkPolicy, for node: UInt8) {
         delays[node] = nil
-        switch policy {
-        case .up: down.remove(node)
-        case .down: down.insert(node)
-        case .delay(let milliseconds): delays[node] = milliseconds
-        }
+        if case .delay(let milliseconds) = policy { return delays[node] = milliseconds }
+        if policy == .up { down.remove(node) } else { down.insert(node) }
+        if policy == .block { blocked.insert(node) } else { blocked.remove(node) }
     }
 }

@@ -31,6 +31,7 @@ public final class PeerNetwork {
     /// Every peer that has ever completed a handshake, ascending by replica.
     var peers: [Peer] = []
     var policies = LinkPolicies()
+    var tunnels = Tunnels()
     var directLinks = DirectLinks()
     /// How far each peer's backlog is durable here, including from earlier runs.
     var storedResumePoints: [HandshakeFacts.ResumePoint] = []

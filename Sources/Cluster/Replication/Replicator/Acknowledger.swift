@@ -4,6 +4,7 @@ import A2Base
 import A2Membership
 import A2NodeState
 import A2PeerWire
+import Synchronization
 
 struct Acknowledger {
     private let network: PeerNetwork

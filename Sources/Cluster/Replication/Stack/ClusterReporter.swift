@@ -126,6 +126,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         if let link = peer.upstream.flatMap({ network.link($0) }), link.isEstablished {
             status.outgoing = "up"
             status.reason = nil
+            status.helper = link.helper
             status.pendingBytes = status.bytes(after: link.sending.acknowledged, backlogEnd: node.backlog.end)
             status.pendingFrames = link.sending.framesSent &- link.sending.framesAcknowledged
             status.framesSent &+= link.sending.framesSent

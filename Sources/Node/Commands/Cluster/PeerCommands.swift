@@ -37,8 +37,9 @@ let peerCommands: [Command] = [
         group: "a2", conflict: "the other nodes keep this node's earlier writes", handler: leave),
     Command(
         name: "A2.LINK", arity: -3, flags: steeringFlags.union(.protected),
-        arguments: "node-id <UP | DOWN | DELAY milliseconds>",
-        summary: "Takes the links to a peer down, brings them up, or delays their incoming messages. Meant for tests.",
+        arguments: "node-id <UP | DOWN | BLOCK | DELAY milliseconds>",
+        summary:
+            "Disturbs the links with a peer, for tests. DOWN cuts the direct path, so that they are tunnelled through a third member; BLOCK forbids that too; DELAY holds incoming messages back; UP ends all three.",
         since: "0.9.0", group: "a2", conflict: "affects only this node's end of the links", handler: link),
     Command(
         name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative, .relayable],
@@ -264,6 +265,8 @@ private func link(_ call: inout Invocation) throws(CommandError) {
         policy = .up
     } else if call.arguments.isWord(2, "down"), call.arguments.count == 3 {
         policy = .down
+    } else if call.arguments.isWord(2, "block"), call.arguments.count == 3 {
+        policy = .block
     } else if call.arguments.isWord(2, "delay"), call.arguments.count == 4 {
         let milliseconds = try call.arguments.integer(3)
         guard 0...delayMillisecondsMax ~= milliseconds else {

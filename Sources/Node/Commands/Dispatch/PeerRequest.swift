@@ -37,7 +37,10 @@ public enum PeerRequest: Sendable, Equatable {
 
 public enum LinkPolicy: Sendable, Equatable {
     case up
+    /// Cuts the direct path, so that the links are tunnelled through a third member.
     case down
+    /// Forbids tunnels too.
+    case block
     /// Delays everything received from the node.
     case delay(milliseconds: Int)
 }

@@ -22,6 +22,8 @@ public struct ClusterReport: Sendable {
         /// The state of each link: "up", "connecting", "syncing" or "down".
         public var outgoing = "down"
         public var incoming = "down"
+        /// The member through which the outgoing link is tunnelled.
+        public var helper: UInt8?
         /// Why this node has no link to it; nil while there is one, and until the first attempt has failed.
         public var reason: String?
         /// Replication lag from this peer, measured by heartbeats. Nil before the first heartbeat and while the

@@ -3,7 +3,7 @@
 /// The dialler sends it, and the acceptor answers with its own. The acceptor then stays silent until the dialler has
 /// sent more, so that no later byte arrives while the connection changes hands.
 ///
-///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1) purpose(2)
+///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1) purpose(2) helper(1) destination(1)
 import A2Base
 
 public enum LinkPurpose: Hashable, Comparable, Sendable {
@@ -24,6 +24,10 @@ public struct DirectGreeting: Equatable, Sendable {
     public var incarnation: UInt128
     public var receiver: UInt8
     public var purpose = LinkPurpose.votes
+    /// The member through which the connection is tunnelled.
+    public var helper: UInt8?
+    /// In place of a link with the receiver, the sender wants a tunnel to this member; see `Tunnels`.
+    public var destination: UInt8?
 
     public init(clusterID: ClusterID, sender: UInt8, incarnation: UInt128, receiver: UInt8) {
         self.clusterID = clusterID
@@ -40,6 +44,8 @@ public struct DirectGreeting: Equatable, Sendable {
         incarnation = reader.littleEndian(UInt128.self)
         receiver = reader.byte()
         purpose = LinkPurpose(number: reader.littleEndian(UInt16.self))
+        helper = reader.nodeID()
+        destination = reader.nodeID()
     }
 
     func encode(to out: inout ByteBuffer) {
@@ -49,5 +55,7 @@ public struct DirectGreeting: Equatable, Sendable {
         out.append(littleEndian: incarnation)
         out.append(receiver)
         out.append(littleEndian: purpose.number)
+        out.append(helper ?? 0)
+        out.append(destination ?? 0)
     }
 }

@@ -174,6 +174,8 @@ public struct HandshakeClaims: Equatable, Sendable {
     public var isDurable = false
     /// The incarnations of the nodes that it counts as members, or has linked with.
     public var companions: [UInt128] = []
+    /// The member through which the dialler has tunnelled the connection.
+    public var helper: UInt8?
 
     public init(clusterID: ClusterID? = nil, horizon: Stamp = .zero) {
         self.clusterID = clusterID

@@ -267,6 +267,7 @@ extension ByteReader {
         claims.hasAssignedID = hasAssignedID
         claims.isDurable = isDurable
         claims.companions = companions
+        claims.helper = nodeID()
         return claims
     }
 
@@ -296,7 +297,7 @@ extension ByteReader {
         return finish(&introduction.identity, protocolVersion: highest) ? introduction : nil
     }
 
-    private mutating func nodeID() -> UInt8? {
+    mutating func nodeID() -> UInt8? {
         let number = byte()
         return number == 0 ? nil : number
     }

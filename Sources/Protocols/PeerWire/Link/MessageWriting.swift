@@ -255,6 +255,7 @@ extension ByteBuffer {
         }
         append(varint: claims.companions.count)
         for incarnation in claims.companions { append(littleEndian: incarnation) }
+        append(claims.helper ?? 0)
     }
 
     private mutating func append(_ introduction: Introduction) {

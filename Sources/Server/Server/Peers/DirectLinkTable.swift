@@ -16,6 +16,7 @@ final class DirectLink: @unchecked Sendable {
     /// This end has given the link up, so its remaining input is void.
     fileprivate(set) var hasFailed = false
     fileprivate let purpose: LinkPurpose
+    fileprivate let helper: UInt8?
     fileprivate let socket: PeerSocket
     /// The acceptor sends no message before the dialler's first bytes show that it has handed its end over too.
     fileprivate var isAnnounced = false
@@ -39,6 +40,7 @@ final class DirectLink: @unchecked Sendable {
         end = link.end
         purpose = link.purpose
         isDialler = link.isDialler
+        helper = link.helper
         seal = link.seal
         output.append(link.unsent)
         socket.isPaused = false
@@ -151,7 +153,7 @@ final class DirectLinkTable {
     func adopt(_ link: DirectLink, _ poller: borrowing Poller, now: Int64) {
         let node = link.end.node
         let token = Self.firstToken | UInt64(link.end.link) << 8 | UInt64(node)
-        guard isAllowed(node), (try? poller.add(link.socket.descriptor, token: token)) != nil else {
+        guard isAllowed(link), (try? poller.add(link.socket.descriptor, token: token)) != nil else {
             return close(link)
         }
         for old in links[Int(node)]
@@ -167,7 +169,7 @@ final class DirectLinkTable {
         self.peers = peers
         for link in links.joined() {
             link.delayMilliseconds = peers.delayMilliseconds[link.end.node] ?? 0
-            if !isAllowed(link.end.node) { close(link) }
+            if !isAllowed(link) { close(link) }
         }
     }
 
@@ -180,8 +182,10 @@ final class DirectLinkTable {
     /// The link's node sends no heartbeats. If this link is silent too, requests should not wait for it much longer.
     func suspect(_ end: LinkEnd) { self[end]?.isSuspected = true }
 
-    private func isAllowed(_ node: UInt8) -> Bool {
-        peers.members.contains { $0.node == node } && !peers.disabled.contains(node)
+    /// A link on a former path is broken, or would depend on its helper for no reason.
+    private func isAllowed(_ link: DirectLink) -> Bool {
+        peers.allows(link.end.node, helper: link.helper)
+            && (!link.isDialler || link.helper == peers.helpers[link.end.node])
     }
 
     private func announce(_ link: DirectLink, now: Int64) {

@@ -19,7 +19,12 @@ final class PeerSocket {
     }
 
     struct Dial {
-        let target: Int
+        enum Purpose {
+            case link(target: Int)
+            case tunnel(Tunnel)
+        }
+
+        let purpose: Purpose
         let address: PeerAddress
         /// The addresses not tried yet.
         var candidates: [SocketAddress] = []

@@ -26,10 +26,10 @@ extension PeerThread where Machine: ~Copyable {
 
     // MARK: Dialling
 
-    func dial(_ target: Int, _ address: PeerAddress) {
+    func dial(_ address: PeerAddress, for purpose: PeerSocket.Dial.Purpose) {
         let link = newLink()
         var dial = PeerSocket.Dial(
-            target: target, address: address, untilMilliseconds: now.monotonicMilliseconds + Self.dialMillisecondsMax)
+            purpose: purpose, address: address, untilMilliseconds: now.monotonicMilliseconds + Self.dialMillisecondsMax)
         // A numeric address needs no resolver.
         let port = UInt16(truncatingIfNeeded: address.port)
         let numbers = try? SocketAddress.resolve(address.host, port: port, numbersOnly: true)
@@ -80,7 +80,7 @@ extension PeerThread where Machine: ~Copyable {
     private func failDial(_ socket: PeerSocket, _ dial: PeerSocket.Dial) {
         sockets[socket.link] = nil
         socket.closeDescriptor()
-        machine.dialFailed(target: dial.target, reason: dial.failure, now)
+        if case .link(let target) = dial.purpose { machine.dialFailed(target: target, reason: dial.failure, now) }
         needsTurn = true
     }
 
@@ -101,8 +101,41 @@ extension PeerThread where Machine: ~Copyable {
         }
         socket.address = address
         open(socket)
+        switch dial.purpose {
+        case .link(let target): beginLink(on: socket, target: target, address: address)
+        case .tunnel(let tunnel):
+            detach(socket)
+            tunnel.sockets.append(socket)
+            tunnels = tunnels ?? (try? TunnelThread.start())
+            tunnels?.post(.tunnel(tunnel))
+        }
+    }
+
+    private func beginLink(on socket: PeerSocket, target: Int, address: String) {
         if options.encrypts { encrypt(socket, as: .dialler(name: nil)) }
-        machine.dialled(target: dial.target, link: socket.link, socket: address, now)
+        machine.dialled(target: target, link: socket.link, socket: address, now)
+    }
+
+    /// The TLS session with the helper ends without a word, and one with the destination takes its place.
+    func enterTunnel(_ link: Int, target: Int) {
+        needsTurn = true
+        guard let socket = sockets[link], socket.isOpen else {
+            return machine.dialFailed(target: target, reason: "the helper has closed the tunnel", now)
+        }
+        socket.tls = nil
+        socket.mayHaveInput = true
+        beginLink(on: socket, target: target, address: "")
+    }
+
+    func serveTunnel(_ link: Int, unsent: [UInt8], to address: PeerAddress, between nodes: [UInt8]) {
+        guard let socket = sockets[link], socket.isOpen else { return }
+        detach(socket)
+        var answer = ByteBuffer()
+        answer.append(unsent)
+        // So few bytes fit into any new connection.
+        guard socket.send(&answer) == unsent.count else { return }
+        socket.tls = nil
+        dial(address, for: .tunnel(Tunnel(between: nodes, from: socket)))
     }
 
     func giveUpDialling(_ socket: PeerSocket, _ dial: PeerSocket.Dial) { failDial(socket, dial) }

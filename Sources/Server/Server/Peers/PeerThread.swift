@@ -58,6 +58,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     var unauthenticated = UnauthenticatedLinks()
     /// Created for the first link that needs it.
     var tlsContext: TLSContext?
+    var tunnels: Mailbox<TunnelThread.Message>?
     var nextLink = 1
     var now: Moment
     /// Something has happened since the machine's last turn.
@@ -215,7 +216,10 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             if actions.isEmpty { break }
             for action in actions {
                 switch action {
-                case .dial(let target, let address): if phase == .running { dial(target, address) }
+                case .dial(let target, let address): if phase == .running { dial(address, for: .link(target: target)) }
+                case .enterTunnel(let link, let target): enterTunnel(link, target: target)
+                case .serveTunnel(let link, let unsent, let address, let nodes):
+                    serveTunnel(link, unsent: unsent, to: address, between: nodes)
                 case .close(let link): close(link)
                 case .readLog(let link, let read): readLog(link, read)
                 case .endLogRead(let link): serving?.end(link: link)
@@ -233,6 +237,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()
                 case .direct(.peers(let peers)):
                     shared.voting.mailbox.post(.peers(peers))
+                    tunnels?.post(.peers(peers))
                     for mailbox in shared.mailboxes { mailbox.post(.peers(peers)) }
                 case .direct(.handOver(let link)): handOver(link)
                 case .log(let severity, let text): log(severity, text)
@@ -241,14 +246,19 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         }
     }
 
-    private func handOver(_ link: OpenedDirectLink) {
-        guard let socket = sockets[link.end.link], socket.isOpen else {
-            return machine.take(.closed(link: link.end.link), now)
-        }
+    /// Gives up an open socket without closing it.
+    func detach(_ socket: PeerSocket) {
         poller.remove(socket.descriptor)
         control.linkCount.subtract(1, ordering: .relaxed)
         sockets[socket.link] = nil
         if socket.isUnauthenticated { unauthenticated.remove(socket.link, from: socket.address) }
+    }
+
+    private func handOver(_ link: OpenedDirectLink) {
+        guard let socket = sockets[link.end.link], socket.isOpen else {
+            return machine.take(.closed(link: link.end.link), now)
+        }
+        detach(socket)
         guard case .commands(let loop) = link.purpose else { return shared.voting.adopt(DirectLink(link, socket)) }
         // The offset spreads the links of nodes that have few loops.
         let index = link.isDialler ? loop : (loop + Int(link.end.node)) % shared.mailboxes.count

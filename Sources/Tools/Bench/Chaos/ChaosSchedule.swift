@@ -108,7 +108,7 @@ final class ChaosSchedule {
             }
         case .cut:
             note(fault, victims)
-            try setLinks(of: victims, ["DOWN"])
+            try setLinks(of: victims, ["BLOCK"])
         case .slow:
             let milliseconds = 50 + random.below(950)
             note(fault, victims, "\(milliseconds) ms each way")

@@ -66,7 +66,7 @@ final class PartitionDriver: Sendable {
                 waiting.removeFirst()
                 observer.setPartition(next)
                 current = Outcome(plan: next)
-                try set(next, "DOWN", connections)
+                try set(next, "BLOCK", connections)
             }
             let backlog = try connections.backlog()
             note(backlog, &current)

@@ -46,7 +46,7 @@ final class FaultInjector {
         switch fault {
         case .kill, .outage: for index in victims { cluster?.kill(index) }
         case .pause: for index in victims { cluster?.pause(index) }
-        case .cut: try setLinks(of: victims, "DOWN")
+        case .cut: try setLinks(of: victims, "BLOCK")
         case .handover: setOwner("\(nodes[victims[0]].id)")
         }
     }

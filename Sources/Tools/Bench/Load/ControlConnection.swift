@@ -32,7 +32,7 @@ final class ControlConnection {
         }
     }
 
-    /// Takes this node's end of its links with another node UP or DOWN.
+    /// Takes this node's end of its links with another node UP or BLOCK.
     func setLink(to nodeID: Int, _ state: String) throws(BenchFailure) {
         guard let error = try call("A2.LINK", "\(nodeID)", state).errorText else { return }
         throw BenchFailure(description: "\(target.name): A2.LINK \(nodeID) \(state): \(error)", exitStatus: 1)

@@ -145,7 +145,7 @@ final class DemoCluster {
         let commands = others.filter { $0 != node }.flatMap { other in
             let link = "A2.LINK \(other + 1) "
             return downLinks.contains([node, other])
-                ? [link + "DOWN"]
+                ? [link + "BLOCK"]
                 : [link + "UP", link + "DELAY \(Self.delayMilliseconds[region(of: node)][region(of: other)])"]
         }
         try run(commands.map { request($0) }, on: node)

@@ -208,7 +208,8 @@ enum OptionNotes {
         (
             "A2.LINK",
             [
-                "UP": "restore the links", "DOWN": "close the links and keep them closed",
+                "UP": "restore the links", "DOWN": "cut the direct path, but allow a tunnel",
+                "BLOCK": "close the links and keep them closed",
                 "DELAY": "delay incoming messages",
             ]
         ),

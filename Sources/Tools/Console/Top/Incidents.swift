@@ -60,7 +60,7 @@ struct IncidentLog {
                 return String(rest[..<(rest.firstRange(of: ". If ")?.lowerBound ?? rest.endIndex)])
             }
             if text.hasPrefix("A2.LINK disabled") {
-                self = .lost(cause: "A2.LINK DOWN on \(node)", rank: 2)
+                self = .lost(cause: "A2.LINK BLOCK on \(node)", rank: 2)
             } else if text.hasPrefix("no data from") {
                 self = .lost(cause: "no data arrived, because of the network or a stalled node", rank: 1)
             } else if text.hasPrefix("lost the link") {
