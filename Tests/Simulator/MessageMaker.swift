@@ -63,11 +63,11 @@ public struct MessageMaker {
         let phase = Introduction.Phase(rawValue: UInt8(random.below(5))) ?? .waiting
         var introduction = Introduction(
             try identity(), phase, clusterID: phase == .waiting ? nil : ClusterID(&random), ticket: number(),
-            nodeID: flag() ? nil : replica().node)
-        introduction.wantedNodeID = flag() ? nil : replica().node
+            nodeID: flag() ? nil : replica().impliedNode)
+        introduction.wantedNodeID = flag() ? nil : replica().impliedNode
         introduction.peers = [try address()]
         let claims: [NodeIDHolder.Claim] = [.promised, .former, .member(try address())]
-        introduction.holders = claims.map { NodeIDHolder(replica().node, name: text(), $0) }
+        introduction.holders = claims.map { NodeIDHolder(replica().impliedNode, name: text(), $0) }
         return introduction
     }
 
@@ -103,6 +103,16 @@ public struct MessageMaker {
             entry.placement = PlacementOptions(copies: copies, zone: text(), weight: UInt16(random.below(1 << 16)))
             entry.placementVersion = number()
             entry.placement.isLeaving = flag()
+        }
+        if entry.replica.isPooled, flag() { entry.node = replica().impliedNode }
+        if flag() {
+            var claims = entry.claims.all
+            for _ in 0..<random.below(8) {
+                claims[random.below(256)].advance(to: Claim.State.allCases[random.below(6)])
+            }
+            entry.claims = Claims(claims)
+            entry.overdue.isSet = flag()
+            entry.retired.isSet = flag()
         }
         return entry
     }

@@ -106,7 +106,7 @@ extension Cluster {
             $0.incoming == "up" && $0.silentMilliseconds ?? .max < 1000 && $0.lagMilliseconds ?? .max < 1000
         }
         let keeper = pick(
-            [index] + heard.map { Int(node.network.members.current($0.replica)?.node ?? $0.replica.impliedNode) - 1 })
+            [index] + heard.map { Int($0.node) - 1 })
         let key = Array("{a}\(shortLived.sessions.count)s".utf8)
         let timeToLive = Array("\(ShortLivedKeys.sessionMilliseconds)".utf8)
         _ = node.core.run([Array("SET".utf8), key, [118], Array("PX".utf8), timeToLive])

@@ -12,7 +12,7 @@ import Testing
     }
 
     private static func stamp(_ tick: UInt64, _ node: UInt8 = 2) -> Stamp {
-        Stamp(tick: tick, replica: Replica(node: node, generation: 0))
+        Stamp(tick: tick, replica: Replica(node: node))
     }
 
     @Test("A gap of unknown size is not filled by what a peer is known to have had")
@@ -66,7 +66,7 @@ import Testing
         }
         #expect([UInt8(9)].withView { insert($0, header(Self.stamp(9, 3), 1)) })
         #expect(
-            held.count(origin: Replica(node: 2, generation: 0)) == 3
+            held.count(origin: Replica(node: 2)) == 3
                 && held.byteCount == 4 * (1 + HeldFrames.overheadBytes))
         var looks: [UInt8] = []
         held.offer(partition: 1) { bytes in
@@ -90,11 +90,11 @@ import Testing
                 }
             }
         }
-        held.removeAll(origin: Replica(node: 2, generation: 0))
+        held.removeAll(origin: Replica(node: 2))
         #expect(
-            held.count(origin: Replica(node: 2, generation: 0)) == 0
+            held.count(origin: Replica(node: 2)) == 0
                 && held.byteCount == 4 * (1 + HeldFrames.overheadBytes))
-        #expect(held.heads(partition: 5).map(\.origin) == [Replica(node: 3, generation: 0)])
+        #expect(held.heads(partition: 5).map(\.origin) == [Replica(node: 3)])
         for partition in [1, 5] { held.offer(partition: partition) { _ in true } }
         #expect(held.isEmpty)
         let tooMuch = [UInt8](repeating: 0, count: 1001)

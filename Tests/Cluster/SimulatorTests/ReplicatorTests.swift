@@ -350,7 +350,7 @@ final class Desk {
         case 0: desk.say(.state(request: 99, partition: 0, isLast: false, body: ByteView("x")), from)
         case 1:
             // A frame of another origin.
-            let stamp = Stamp(tick: 1 << 30, replica: Replica(node: 3, generation: 0))
+            let stamp = Stamp(tick: 1 << 30, replica: Replica(node: 3))
             var header = ByteBuffer()
             FrameCodec.encodeHeader(
                 partition: 0, stamp: stamp, prev: .zero, cut: .zero, dependencies: [], hasAllDependencies: true,
@@ -488,7 +488,7 @@ final class Desk {
         dialling.turn()
         #expect(isShut(dialling))
         dialling.pass(20_000)
-        #expect(isShut(dialling) && dialling.node.replica.generation == 0)
+        #expect(isShut(dialling) && !dialling.node.replica.isPooled)
     }
 
     @Test("A node reports to its clients that a peer refuses its writes for a conflict of names")
@@ -502,6 +502,6 @@ final class Desk {
     }
 
     private static func stamp(_ tick: UInt64, _ node: UInt8 = 2) -> Stamp {
-        Stamp(tick: tick, replica: Replica(node: node, generation: 0))
+        Stamp(tick: tick, replica: Replica(node: node))
     }
 }

@@ -96,7 +96,7 @@ def check_keys(call, here, far, other):
     assert sorted(scan(call)) == keys and sorted(call("SCAN 0 COUNT 1000")[1]) == keys
     call(f"SADD {far}set " + " ".join(map(str, range(500))))
     assert sorted(map(int, scan(call, f"SSCAN {far}set"))) == list(range(500)) and call(f"DEL {far}set") == 1
-    assert "every node holds" in call(f"QUOTAGET {far}q") and call("QUOTAGET {a2}q") is None
+    assert call(f"QUOTAGET {far}q") is None and call("QUOTAGET {a2}q") is None
 
 
 def peak_bytes(node):

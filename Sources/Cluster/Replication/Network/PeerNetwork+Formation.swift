@@ -20,8 +20,9 @@ extension PeerNetwork {
         formation = ClusterFormation(phase, settings, ticket: formation.ticket)
         // The original of a copy may have used its spares, and a damaged log may lack writes below the floors.
         if !recovered.isCopy || faults.contains(.usesSparesOfCopy) { spares = recovered.cluster.spares }
-        if recovered.meters != .lostWithLog { holdings.durableFloors = recovered.cluster.floors }
-        if spares != recovered.cluster.spares || holdings.durableFloors != recovered.cluster.floors { keepCluster() }
+        guard recovered.meters != .lostWithLog else { return keepCluster() }
+        holdings.durableFloors = recovered.cluster.floors
+        holdings.ofAbsentMembers = recovered.cluster.absentHoldings
     }
 
     /// Schedules a waiting node's polls of the other nodes.
@@ -57,6 +58,7 @@ extension PeerNetwork {
         nodeIDs = NodeIDAssignment()
         spares = []
         holdings.durableFloors = Floors()
+        holdings.ofAbsentMembers = [:]
         incarnation = newNonce()
         storedMembersVersion = 0
         storedResumePoints = []
@@ -74,6 +76,7 @@ extension PeerNetwork {
     func keepCluster() {
         var kept = KeptCluster(id: formation.clusterID, isLoading: !formation.isMember, promises: nodeIDs.promises)
         kept.spares = spares
+        kept.absentHoldings = holdings.ofAbsentMembers
         kept.floors = holdings.durableFloors
         actions.append(.keepCluster(kept))
     }

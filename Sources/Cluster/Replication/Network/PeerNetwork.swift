@@ -23,7 +23,7 @@ public final class PeerNetwork {
     var actions: [PeerAction] = []
     private var protocols: [RegisteredProtocol] = []
     /// The time that the driver passed to the current call.
-    private var now = Moment(unixMilliseconds: 0, monotonicMilliseconds: 0)
+    private(set) var now = Moment(unixMilliseconds: 0, monotonicMilliseconds: 0)
 
     /// Ascending by number.
     var links: [PeerLink] = []
@@ -68,6 +68,7 @@ public final class PeerNetwork {
     var describeData: (inout HandshakeClaims) -> Void = { _ in }
     var hasData: () -> Bool = { false }
     var latestStamp: (Replica) -> Stamp = { _ in .zero }
+    var hasHandedOverQuotas: (_ partition: Int, Moment) -> Bool = { _, _ in true }
 
     #if DEBUG
         var faults = ReplicatorFaults.injected

@@ -61,6 +61,8 @@ enum PeerEvent {
     case membersChanged
     case membersDeparted([Replica])
     case holdingsChanged
+    /// A peer has sent its holding, and this node has not answered it yet.
+    case holdingReceived(Holding, PeerLink)
     /// The node has abandoned its cluster, and is about to discard its data.
     case startedOver
     case planChanged

@@ -21,6 +21,8 @@ struct MemberHoldings {
     /// See `FloorKeeper`.
     var floors = Floors()
     var durableFloors = Floors()
+    /// See `QuotaHolders.lastHolding`.
+    var ofAbsentMembers: [UInt8: Holding] = [:]
     /// The partitions of which a state was sent since `Moves` last looked.
     var passedOn = PartitionSet()
     /// The disk is a copy or has lost entries, so it may lack partitions in which this replica has written.

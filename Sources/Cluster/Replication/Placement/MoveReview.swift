@@ -183,7 +183,12 @@ struct MoveReview<Locking: PartitionLocking> {
             return false
         }
         let passed = faults.contains(.dropsAtOwnCut) ? replicator.stability.cut : replicator.stability.settleCut
-        return (passed.unixMilliseconds > since || faults.contains(.dropsAtOnce)) && !isSending
-            && !replicator.repair.isRequested(partition: partition)
+        guard
+            (passed.unixMilliseconds > since || faults.contains(.dropsAtOnce)) && !isSending
+                && !replicator.repair.isRequested(partition: partition)
+        else { return false }
+        if network.hasHandedOverQuotas(partition, network.now) { return true }
+        leaving.sinceMilliseconds[partition] = nil
+        return false
     }
 }

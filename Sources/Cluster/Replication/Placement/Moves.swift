@@ -62,6 +62,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         exchange.receive(holding, number: number, link)
         isViewOutdated = true
         if !holdings.isSpread { reviewSpread() }
+        network.notify(.holdingReceived(holding, link))
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {

@@ -45,7 +45,7 @@ extension QuotaExchange {
         shares.tableVersion = nil
         shares.roster.startMilliseconds = now.monotonicMilliseconds
         if shares.meters != .known, !shares.roster.faults.contains(.noRestAfterCrash) {
-            restUnbooked(now)
+            shares.roster.unbookedRest = unbookedRest(now)
             node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
         }
         // An operator who restores the only node has accepted the rollback.
@@ -119,11 +119,12 @@ extension QuotaExchange {
         QuotaRest(since: unixMilliseconds, wall: now.unixMilliseconds, steady: now.monotonicMilliseconds)
     }
 
-    private func restUnbooked(_ now: Moment) {
+    private func unbookedRest(_ now: Moment) -> QuotaRest {
         // The fences reveal the peers' clocks.
         let latest = replicator.fences.stamps.reduce(latestMilliseconds(now)) { max($0, $1.unixMilliseconds) }
-        shares.roster.unbookedRest = rest(since: latest, now)
-        shares.roster.unbookedRest?.leadMilliseconds = 0
+        var rest = rest(since: latest, now)
+        rest.leadMilliseconds = 0
+        return rest
     }
 
     /// Records a data loss: the node waits out a period, and owns no part of the existing budgets.
@@ -170,7 +171,7 @@ extension QuotaExchange {
             guard !replicator.recovery.isAsking, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
                 return
             }
-            if reports.contains(where: \.hasUnbookedUse) { restUnbooked(now) }
+            if reports.contains(where: \.hasUnbookedUse) { shares.roster.unbookedRest = unbookedRest(now) }
         }
         let unseen =
             network.members.entries.map { max($0.shares.forgotMilliseconds, $0.shares.retiredMilliseconds) }.max() ?? 0
@@ -266,7 +267,55 @@ extension QuotaExchange {
         }
     }
 
-    private func publishRoster(_ now: Moment) {
+    // MARK: spread data
+
+    func note(_ holding: Holding, _ link: PeerLink, _ now: Moment) {
+        guard let peer = link.peer, let holder = holders.first(where: { $0.node == peer.node }) else { return }
+        copies.note(
+            holding, of: peer, isQuestion: link.isUpstream,
+            hasHadLoss: holder.hasUnnotedLoss || holder.record.forgotMilliseconds > 0)
+        guard network.holdings.isSpread,
+            let index = shares.roster.members.firstIndex(where: { $0.owner.node == peer.node }),
+            shares.roster.arrivals != nil
+        else {
+            return publishRoster(now)
+        }
+        shares.roster.members[index].copies = copies.copies(of: holder, now)
+        node.quotas.roster = shares.roster
+    }
+
+    func keepAbsentHoldings() {
+        guard network.holdings.isSpread || !network.holdings.ofAbsentMembers.isEmpty else { return }
+        let linked = Set(network.links.filter(\.isEstablished).compactMap(\.peer?.node))
+        var absent: [UInt8: Holding] = [:]
+        for holder in otherHolders where !linked.contains(holder.node) {
+            absent[holder.node] = copies.lastHolding(of: holder.node)
+        }
+        if exchange(&network.holdings.ofAbsentMembers, with: absent) != absent { network.keepCluster() }
+    }
+
+    private func noteCopies(in roster: inout QuotaRoster, _ now: Moment) {
+        let own = network.holdings.own
+        let former = shares.roster.members.first { $0.owner.node == nodeID }?.copies.complete ?? .all
+        var arrivals = roster.arrivals ?? [:]
+        let arrived = own.complete.subtracting(former)
+        let rest = arrived.isEmpty ? nil : unbookedRest(now)
+        arrived.forEach { partition in
+            arrivals[partition] = rest
+            if replicator.executor.hasQuotaLedgers(partition) { node.quotas.isUsed.store(true, ordering: .relaxed) }
+        }
+        roster.arrivals = arrivals
+        guard network.holdings.isSpread else { return }
+        for (index, holder) in holders.enumerated() {
+            guard holder.node == nodeID else {
+                roster.members[index].copies = copies.copies(of: holder, now)
+                continue
+            }
+            roster.members[index].copies.complete = own.complete
+        }
+    }
+
+    func publishRoster(_ now: Moment) {
         guard let own = ownHolder else { return }
         var roster = shares.roster
         let forgets = roster.faults.contains(.trustsEmptyDisk)
@@ -280,6 +329,7 @@ extension QuotaExchange {
         }
         roster.members = holders.map { holder in
             var member = QuotaRoster.Member(holder.node == own.node ? roster.own : holder.owner)
+            member.mayInherit = holder.isAdmitted
             member.isReachable =
                 holder.replica.map { network.downstream(from: $0) != nil && network.peer($0)?.upstream != nil } ?? false
             guard holder.presence == .retired, holder.node != own.node else { return member }
@@ -293,6 +343,7 @@ extension QuotaExchange {
             }
             return member
         }
+        if network.holdings.isAnnouncing { noteCopies(in: &roster, now) }
         shares.roster = roster
         node.quotas.roster = roster
     }

@@ -21,12 +21,12 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     /// Transfers are replicated writes, and a share depends on which of them have arrived.
     let replicator: Replicator<Locking>
     var shares: Shares
+    var copies: QuotaHolders
 
     /// Keys on which some node is short, and approximate quotas in use, in processing order.
     private var listed: [DatabaseKey] = []
     private var dueMilliseconds: Int64 = 0
     private var nextPartition = 0
-    private var hasLookedForStranded = false
     /// The position up to which a log sync was last requested.
     private var syncedPosition: UInt64 = 0
     /// By link number. Each message waits for the frames before its position. Looked up, never iterated.
@@ -36,13 +36,18 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         network = replicator.network
         self.replicator = replicator
         shares = Shares(roster: QuotaRoster(alone: replicator.node.id, isAdmitted: false), meters: meters)
+        copies = QuotaHolders(absent: network.holdings.ofAbsentMembers)
+        network.hasHandedOverQuotas = { [unowned self] in handOver($0, $1) }
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
         case .enteredCluster: startShares(now)
         case .heartbeatDue: reviewShares(now)
-        case .holdingsChanged where network.holdings.isSpread: reportStranded()
+        case .holdingsChanged: publishRoster(now)
+        case .holdingReceived(let holding, let link): note(holding, link, now)
+        case .linkEstablished, .peerDied: keepAbsentHoldings()
+        case .startedOver: copies = QuotaHolders(absent: [:])
         case .heartbeatApplied(let heartbeat, let link):
             if !heartbeat.shares.nodes.isEmpty { shares.reports[link.number] = heartbeat.shares }
             reviewSharesIfHindered(now)
@@ -125,22 +130,42 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
                 }
             }
         }
-        if shares.roster.unbookedRest?.outlastsUnbooked(steady: now.monotonicMilliseconds) ?? true {
+        let arrivals = shares.roster.arrivals?.values.map(Optional.init) ?? []
+        if (arrivals + [shares.roster.unbookedRest]).allSatisfy({
+            $0?.outlastsUnbooked(steady: now.monotonicMilliseconds) ?? true
+        }) {
             network.actions.append(.noteMetersBooked)
         }
     }
 
     /// Transfers the budgets of a leaving node, whose clients can no longer spend.
     func bequeathBudgets(_ now: Moment) {
-        for partition in 0..<Slots.partitionCount where node.quotas.isUsed.load(ordering: .relaxed) && serves(partition)
-        {
-            var position: UInt64? = 0
-            while let at = position {
-                let found = replicator.executor.holdingQuotas(partition) { $0.quotaLedgers(from: at) }
-                for key in found.keys { withQuota(key, now) { $0.bequeath() } }
-                position = found.next
-            }
+        for partition in 0..<Slots.partitionCount where serves(partition) {
+            forEachLedger(of: partition) { key in withQuota(key, now) { _ = $0.bequeath() } }
         }
+    }
+
+    private func forEachLedger(of partition: Int, _ body: (DatabaseKey) -> Void) {
+        var position: UInt64? = 0
+        while let at = position {
+            let found = replicator.executor.holdingQuotas(partition) { $0.quotaLedgers(from: at) }
+            found.keys.forEach(body)
+            position = found.next
+        }
+    }
+
+    /// Returns whether a leaving partition may be dropped.
+    private func handOver(_ partition: Int, _ now: Moment) -> Bool {
+        let (used, keyCount) = replicator.executor.holdingQuotas(partition) {
+            ($0.pointee.quotas.accounts.map(\.key), $0.pointee.quotas.counts.keys)
+        }
+        if used.isEmpty, keyCount == 0, !replicator.executor.hasQuotaLedgers(partition) { return true }
+        guard mayWrite(now) else { return false }
+        var isDone = shares.roster.unbookedRest?.outlastsUnbooked(steady: now.monotonicMilliseconds) ?? true
+        func visit(_ key: DatabaseKey) { if !withQuota(key, now, { $0.handOver() }) { isDone = false } }
+        used.forEach(visit)
+        forEachLedger(of: partition, visit)
+        return isDone
     }
 
     func mayWrite(_ now: Moment) -> Bool {
@@ -148,21 +173,12 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             && now.unixMilliseconds < node.backlog.log?.leaseMilliseconds ?? .max
     }
 
-    /// A quota that is older than `copies` may be in a partition that moves. A frame there would fork this node's writes.
-    private func serves(_ partition: Int) -> Bool { network.holdings.own[partition].takesClients }
+    /// A frame in a partition without its base would fork this node's writes.
+    private func serves(_ partition: Int) -> Bool {
+        network.holdings.own[partition].hasData && network.holdings.receives(partition)
+    }
 
     private func serves(_ key: DatabaseKey) -> Bool { serves(key.key.withView { Slots.partition(of: $0) }) }
-
-    /// A node refuses `copies` while it has such quotas, but cannot keep another member from setting it.
-    private func reportStranded() {
-        guard !exchange(&hasLookedForStranded, with: true) else { return }
-        let moving = (0..<Slots.partitionCount).filter { $0 != Holding.sharedPartition }
-        guard moving.contains(where: { replicator.executor.hasQuotaLedgers($0) }) else { return }
-        log(
-            .warning,
-            "a member has set copies, so quotas without the hash tag {a2} reject their commands. Create them again under "
-                + "keys such as {a2}name, or set copies to all on every node")
-    }
 
     private func withQuota<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
         let coordinator = node.quotas
@@ -210,7 +226,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
                 guard offers, mayWrite, offered < QuotaMessage.perMessageMax else { return }
                 offered += 1
                 let message = QuotaMessage(key, .offer(quota.offer))
-                for member in shares.roster.members where member.isReachable { post(message, to: member.owner.node) }
+                for member in quota.roster.members where member.isReachable { post(message, to: member.owner.node) }
             }
         }
     }
@@ -220,7 +236,11 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         let context = replicator.executor.context
         for _ in 0..<partitionsPerTick {
             nextPartition = (nextPartition + 1) % Slots.partitionCount
-            guard serves(nextPartition) else { continue }
+            guard serves(nextPartition) else {
+                replicator.executor.holdingQuotas(nextPartition) { $0.pointee.quotas.removeAccounts() }
+                continue
+            }
+            if network.holdings.own[nextPartition] == .leaving { continue }
             // Every account is visited within about half a minute, however many there are.
             for slice in 1... {
                 let accounts = replicator.executor.holdingQuotas(nextPartition, withholds: withholdsTransfers) {

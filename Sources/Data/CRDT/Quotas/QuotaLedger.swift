@@ -6,6 +6,7 @@
 ///     database, "s", node, life      a counter: the same in tokens of a budget, less those spent
 ///     database, "b", node            `QuotaBooking`
 ///     database, "d", (node, life)…   empty: a deal, the owners among which a budget was divided
+///     database, "h", node, life      node, life: the heir that now has this owner's place in the deal
 ///     database, "o", 0               a number: tokens that a restored budget had already spent
 ///     database, "c", 0               empty: the budget was deleted, and its cells await removal
 ///
@@ -22,6 +23,13 @@ public struct QuotaOwner: Equatable, Sendable {
         self.node = node
         self.life = life
     }
+
+    public var encoded: [UInt8] {
+        var bytes = ByteBuffer(capacity: 16)
+        bytes.append(node)
+        bytes.append(zigzag: life)
+        return bytes.array
+    }
 }
 
 public enum LedgerCell: Equatable, Sendable {
@@ -29,6 +37,7 @@ public enum LedgerCell: Equatable, Sendable {
     case stock(QuotaOwner)
     case booking(UInt8)
     case deal([QuotaOwner])
+    case heir(of: QuotaOwner)
     case opening, closing
 
     public func name(database: Int) -> [UInt8] {
@@ -38,16 +47,14 @@ public enum LedgerCell: Equatable, Sendable {
             case .stock(let owner): ("s", [owner])
             case .booking(let node): ("b", [QuotaOwner(node)])
             case .deal(let owners): ("d", owners)
+            case .heir(let owner): ("h", [owner])
             case .opening: ("o", [QuotaOwner(0)])
             case .closing: ("c", [QuotaOwner(0)])
             }
         var name = ByteBuffer(capacity: 32)
         name.append(UInt8(database))
         name.append(UInt8(ascii: letter))
-        for owner in owners {
-            name.append(owner.node)
-            name.append(zigzag: owner.life)
-        }
+        for owner in owners { name.append(owner.encoded) }
         return name.array
     }
 
@@ -63,6 +70,7 @@ public enum LedgerCell: Equatable, Sendable {
         case "s": self = .stock(first)
         case "b": self = .booking(first.node)
         case "d": self = .deal(owners)
+        case "h": self = .heir(of: first)
         case "o": self = .opening
         case "c": self = .closing
         default: return nil
@@ -133,6 +141,7 @@ public struct QuotaLedger: Sendable {
     public private(set) var stock: [(owner: QuotaOwner, change: Int64)] = []
     public private(set) var bookings: [(node: UInt8, booking: QuotaBooking)] = []
     public private(set) var deals: [[QuotaOwner]] = []
+    private var heirs: [(owner: QuotaOwner, heir: QuotaOwner)] = []
     public private(set) var soldBefore: Int64?
     public private(set) var isClosing = false
 
@@ -143,12 +152,15 @@ public struct QuotaLedger: Sendable {
 
     /// Adds a cell of the hash. Ignores cells of other databases.
     public mutating func add(name: ByteView, value: ByteView, database: Int) {
-        guard parts.count + stock.count + bookings.count < 2048 else { return }
+        guard parts.count + stock.count + bookings.count + heirs.count < 2048 else { return }
         switch LedgerCell(name, database: database) {
         case .parts(let node): parts.append((node, Self.bounded(value.canonicalInteger ?? 0)))
         case .stock(let owner): stock.append((owner, Self.bounded(value.canonicalInteger ?? 0)))
         case .booking(let node): if let booking = QuotaBooking(value) { bookings.append((node, booking)) }
         case .deal(let owners): deals.append(owners)
+        case .heir(let owner):
+            var reader = ByteReader(value)
+            heirs.append((owner, QuotaOwner(reader.byte(), life: reader.zigzag())))
         case .opening: soldBefore = Self.bounded(value.canonicalInteger ?? 0)
         case .closing: isClosing = true
         case nil: break
@@ -159,7 +171,7 @@ public struct QuotaLedger: Sendable {
     public func booking(of node: UInt8) -> QuotaBooking? { bookings.first { $0.node == node }?.booking }
     public var budgetCells: [LedgerCell] {
         let marks: [LedgerCell] = (soldBefore == nil ? [] : [.opening]) + (isClosing ? [.closing] : [])
-        return stock.map { .stock($0.owner) } + deals.map { .deal($0) } + marks
+        return stock.map { .stock($0.owner) } + deals.map { .deal($0) } + heirs.map { .heir(of: $0.owner) } + marks
     }
 
     public struct Holding: Sendable {
@@ -174,8 +186,8 @@ public struct QuotaLedger: Sendable {
     }
 
     /// Shares of a rate. The nodes split the whole equally, along with transfers to former members.
-    public func holdings(among nodes: [UInt8]) -> [Holding] {
-        let pool = parts.reduce(QuotaRule.wholeParts) { nodes.contains($1.node) ? $0 : $0 + $1.change }
+    public func holdings(among nodes: [UInt8], reservedParts: Int64 = 0) -> [Holding] {
+        let pool = parts.reduce(QuotaRule.wholeParts - reservedParts) { nodes.contains($1.node) ? $0 : $0 + $1.change }
         return nodes.map { Holding(owner: QuotaOwner($0), parts: pool / Int64(nodes.count) + (change(of: $0) ?? 0)) }
     }
 
@@ -190,15 +202,19 @@ public struct QuotaLedger: Sendable {
         }
         // Each deal was made by a standalone node.
         if owners.isEmpty { owners = deals.first ?? [] }
-        var holdings = owners.enumerated().map { place, owner in
-            Holding(owner: owner, parts: (amount + Int64(owners.count - 1 - place)) / Int64(owners.count))
+        let dealt = owners.enumerated().map { place, owner in
+            (owner: heir(of: owner), change: (amount + Int64(owners.count - 1 - place)) / Int64(owners.count))
         }
-        for (owner, change) in stock {
+        var holdings: [Holding] = []
+        for (owner, change) in dealt + stock {
             if !holdings.contains(where: { $0.owner == owner }) { holdings.append(Holding(owner: owner, parts: 0)) }
             for place in holdings.indices where holdings[place].owner == owner { holdings[place].parts += change }
         }
         return holdings
     }
+
+    /// The owner itself, unless it has passed its place on. Only the present heir changes the cell.
+    public func heir(of owner: QuotaOwner) -> QuotaOwner { heirs.first { $0.owner == owner }?.heir ?? owner }
 
     /// Remaining tokens according to the ledger alone, for snapshot tools.
     public func left(of rule: QuotaRule, at unixMilliseconds: Int64) -> Int64 {

@@ -30,6 +30,20 @@ public struct QuotaRest: Equatable, Sendable {
 
 /// The nodes among which every rate is divided, as this node knows them.
 public struct QuotaRoster: Equatable, Sendable {
+    /// On spread data, a node has a share only in the quotas of the partitions that it holds.
+    public struct Copies: Equatable, Sendable {
+        public var held = PartitionSet.all
+        /// It spends and transfers only in these: every member knows that it holds them, and it has all earlier frames.
+        public var complete = PartitionSet.all
+        /// These are leaving, or not known to be held. A new budget must neither count the node nor leave it out.
+        public var uncertain = PartitionSet()
+        /// The partitions of a directory that the node has lost, together with its latest spending.
+        public var lost = PartitionSet()
+        public var loss: QuotaRest?
+
+        public init() {}
+    }
+
     public struct Member: Equatable, Sendable {
         public let owner: QuotaOwner
         public var isReachable = false
@@ -37,6 +51,9 @@ public struct QuotaRoster: Equatable, Sendable {
         public var retirement: QuotaRest?
         /// The members have all its bookings, so a key without a booking need not wait.
         public var hasLeftInOrder = false
+        /// The node may take over the budgets of one that leaves.
+        public var mayInherit = true
+        public var copies = Copies()
 
         public init(_ owner: QuotaOwner) { self.owner = owner }
     }
@@ -52,12 +69,45 @@ public struct QuotaRoster: Equatable, Sendable {
     public var unbookedRest: QuotaRest?
     /// The process start on the monotonic clock. Bookings of earlier processes record no later use.
     public var startMilliseconds = Int64.max
+    /// By partition, when this process had a new copy confirmed. Nil unless the data is spread.
+    public var arrivals: [Int: QuotaRest]?
+    /// The other holders may have spent this node's share of unbooked rates before then.
+    private(set) var arrival: QuotaRest?
+    private(set) var areHoldersCertain = true
+    private(set) var hasOtherNodes = false
     public var faults = QuotaFaults.injected
 
     public init(alone node: UInt8, isAdmitted: Bool) {
         own = QuotaOwner(node)
         members = [Member(own)]
         self.isAdmitted = isAdmitted
+    }
+
+    /// The nodes that share the quotas of one partition.
+    func restricted(to partition: Int) -> QuotaRoster {
+        var roster = self
+        roster.hasOtherNodes = members.count > 1
+        guard let arrivals else { return roster }
+        roster.arrival = arrivals[partition]
+        roster.startMilliseconds = roster.arrival?.steadyMilliseconds ?? startMilliseconds
+        roster.members = []
+        for var member in members {
+            let copies = member.copies
+            if member.owner == own {
+                roster.isAdmitted =
+                    isAdmitted && (copies.complete.contains(partition) || faults.contains(.admitsNewcomerAtOnce))
+            } else if !copies.held.contains(partition) {
+                guard copies.lost.contains(partition), let loss = copies.loss else { continue }
+                member.retirement = member.retirement ?? loss
+            }
+            if copies.uncertain.contains(partition) {
+                roster.areHoldersCertain = false
+                member.mayInherit = false
+            }
+            member.isReachable = member.isReachable && copies.complete.contains(partition)
+            roster.members.append(member)
+        }
+        return roster
     }
 
     public var isAlone: Bool { members.count { $0.retirement == nil } == 1 }
@@ -92,6 +142,8 @@ public final class QuotaCoordinator: Sendable {
         }
     }
 
+    func roster(of key: KeyHandle) -> QuotaRoster { roster.restricted(to: Slots.partition(of: key.name)) }
+
     var rosterVersion: UInt64 { version.load(ordering: .acquiring) }
 
     public func hasLease(steady: Int64, wall: Int64) -> Bool {
@@ -99,9 +151,8 @@ public final class QuotaCoordinator: Sendable {
     }
 
     /// Whether this node knows every node that might create the same budget, and they all count it as a member.
-    public func mayDivide(steady: Int64, wall: Int64) -> Bool {
-        let roster = roster
-        return roster.isAdmitted && (roster.isAlone || hasLease(steady: steady, wall: wall))
+    func mayDivide(among roster: QuotaRoster, steady: Int64, wall: Int64) -> Bool {
+        roster.isAdmitted && (roster.isAlone || hasLease(steady: steady, wall: wall))
     }
 
     public func extendLease(steady: Int64, wall: Int64) {

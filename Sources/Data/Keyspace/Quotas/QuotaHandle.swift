@@ -61,7 +61,7 @@ public struct QuotaHandle {
 
     @inline(never)
     private static func open(_ key: KeyHandle, _ coordinator: QuotaCoordinator, _ now: QuotaTime) -> QuotaAccount {
-        let roster = coordinator.roster
+        let roster = coordinator.roster(of: key)
         let booking = key.quotaLedger.booking(of: roster.own.node)
         // A ledger without a rule only has parts to return, and any rate will do for that.
         guard
@@ -78,7 +78,7 @@ public struct QuotaHandle {
     /// Handles a wall clock step, which misdates bookings: rereads a restored one, or marks this process' own as stale.
     @inline(never)
     private func followClock() {
-        let roster = coordinator.roster
+        let roster = coordinator.roster(of: key)
         account.clockOffsetMilliseconds = now.wall - now.steady
         account.forgetShare()
         guard account.spending.isRestored else {
@@ -109,12 +109,13 @@ public struct QuotaHandle {
     }
 
     public var rule: QuotaRule { account.rule }
+    public var roster: QuotaRoster { coordinator.roster(of: key) }
 
     public func holdings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaLedger.Holding] {
         if rule.kind == .budget {
             let holdings = ledger.holdings(ofBudget: rule.limit)
             // The owners of a budget that was restored from a snapshot are nodes of another cluster.
-            return roster.members.count > 1
+            return roster.hasOtherNodes
                 ? holdings : [.init(owner: roster.own, parts: holdings.reduce(0) { $0 + $1.parts })]
         }
         let counted = roster.members.filter { member in
@@ -129,7 +130,28 @@ public struct QuotaHandle {
                 }
                 ?? true
         }
-        return ledger.holdings(among: counted.map(\.owner.node))
+        let reserved = formerBookings(ledger, roster).reduce(Int64(0)) { sum, booking in
+            // A bucket refills by its node's share, so no part of it may pass on before it is full.
+            let spent = booking.spent(at: slowestMilliseconds)
+            return sum
+                + rule.parts(
+                    forTokens: min(rule.kind == .bucket && spent > 0 ? booking.spent(at: 0) : spent, rule.size))
+        }
+        return ledger.holdings(among: counted.map(\.owner.node), reservedParts: reserved)
+    }
+
+    /// The spending of nodes that have dropped the partition.
+    private func formerBookings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaBooking] {
+        guard roster.arrivals != nil, rule.kind != .budget else { return [] }
+        return ledger.bookings.filter { node, _ in
+            !roster.members.contains { $0.owner.node == node && $0.retirement?.millisecondsLeft(rule, now) != 0 }
+        }.map(\.booking)
+    }
+
+    /// The slowest clock that another node may have.
+    private var slowestMilliseconds: Int64 {
+        rule.kind == .fixed
+            ? now.stamp : now.wall - QuotaTime.wallErrorMillisecondsMax - Int64(rule.periodMilliseconds / 400)
     }
 
     /// The member's identity in the ledger.
@@ -145,7 +167,7 @@ public struct QuotaHandle {
     @inline(never)
     func workOutShare() {
         var share = QuotaAccount.Share(rosterVersion: coordinator.rosterVersion)
-        let roster = coordinator.roster
+        let roster = coordinator.roster(of: key)
         let ledger = key.quotaLedger
         let present = key.quotaRule
         follow(present ?? rule, roster)
@@ -164,15 +186,13 @@ public struct QuotaHandle {
                 continue
             }
             share.left -= spent(by: holding.owner.node, ledger)
-            // Assume the slowest clock that the other node may have.
-            let time =
-                rule.kind == .fixed
-                ? now.stamp : now.wall - QuotaTime.wallErrorMillisecondsMax - Int64(rule.periodMilliseconds / 400)
-            let booked = rule.kind == .budget ? 0 : ledger.booking(of: holding.owner.node)?.spent(at: time) ?? 0
+            let booked =
+                rule.kind == .budget ? 0 : ledger.booking(of: holding.owner.node)?.spent(at: slowestMilliseconds) ?? 0
             if !roster.faults.contains(.ignoresDebts) {
                 share.debtParts += max(rule.leastParts(forTokens: booked) - holding.parts, 0)
             }
         }
+        for booking in formerBookings(ledger, roster) { share.left -= booking.spent(at: now.wall) }
         share.tokens = rule.isApproximate ? max(share.left, 0) : rule.tokens(inParts: share.parts - share.debtParts)
         if !rule.isApproximate {
             share.hindrance = rule.kind == .budget && ledger.isClosing ? .closing : rest(share, roster)
@@ -210,7 +230,10 @@ public struct QuotaHandle {
     private func rest(_ share: QuotaAccount.Share, _ roster: QuotaRoster) -> QuotaHindrance? {
         guard roster.isAdmitted else { return .joining }
         if rule.kind == .budget { return nil }
-        if let rest = roster.shareRest, account.spending.rested != rest, rest.millisecondsLeft(rule, now) > 0 {
+        let rests = [roster.shareRest, rule.isBooked ? nil : roster.arrival].compactMap(\.self)
+        if let rest = rests.max(by: { $0.millisecondsLeft(rule, now) < $1.millisecondsLeft(rule, now) }),
+            account.spending.rested != rest, rest.millisecondsLeft(rule, now) > 0
+        {
             // The wait may extend into the next fixed window.
             if rule.kind == .fixed, rest.millisecondsLeft(rule, now) > rule.windowEnd(at: now.stamp) - now.stamp {
                 return .resting
@@ -258,8 +281,11 @@ extension KeyHandle {
     public func mayMakeBudget(_ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) -> Bool {
         let ledger = quotaLedger
         if ledger.isClosing, !partition.pointee.isStandalone { return false }
+        let roster = coordinator.roster(of: self)
         return !ledger.deals.isEmpty
-            || coordinator.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
+            || roster.areHoldersCertain
+                && coordinator.mayDivide(
+                    among: roster, steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
     }
 
     /// QUOTASET. `left` is for a restored budget. Returns false, changing nothing, if the budget cannot be made yet.
@@ -270,7 +296,7 @@ extension KeyHandle {
     {
         if rule.kind == .budget {
             let ledger = quotaLedger
-            let roster = coordinator.roster
+            let roster = coordinator.roster(of: self)
             // On a standalone node a DEL is stable at once.
             let isNew = ledger.deals.isEmpty || partition.pointee.isStandalone && quotaRule?.kind != .budget
             guard mayMakeBudget(coordinator, steadyMilliseconds: steadyMilliseconds) else { return false }

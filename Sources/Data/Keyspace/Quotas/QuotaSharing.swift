@@ -144,7 +144,7 @@ extension QuotaHandle {
     private func chooseGivers() -> [UInt8] {
         guard hindrance == nil, account.share.hasRule, isHungry || runsDry else { return [] }
         let ledger = key.quotaLedger
-        let roster = coordinator.roster
+        let roster = coordinator.roster(of: key)
         let holdings = holdings(ledger, roster)
         let offers = roster.members.filter(\.isReachable).map { member -> (node: UInt8, tokens: Double) in
             let node = member.owner.node
@@ -227,7 +227,7 @@ extension QuotaHandle {
         account.demand.question =
             nodes.isEmpty ? .none : .open(nodes: nodes, untilMilliseconds: now.steady + patienceMilliseconds)
         if nodes.isEmpty { return nil }
-        let roster = coordinator.roster
+        let roster = coordinator.roster(of: key)
         let holdings = holdings(key.quotaLedger, roster)
         account.demand.asked.removeAll { nodes.contains($0.node) }
         for member in roster.members where nodes.contains(member.owner.node) {
@@ -271,7 +271,7 @@ extension QuotaHandle {
 
     /// If all nodes are short, shares slowly follow demand: the node with most per demand pays the one with least.
     private func evenOut() {
-        let roster = coordinator.roster
+        let roster = coordinator.roster(of: key)
         if let (node, tokens) = account.demand.pledge {
             let paid = roster.reaches(node) ? min(tokens, free) : 0
             if paid > 0 { give(tokens: paid, to: QuotaOwner(node)) }

@@ -144,7 +144,7 @@ extension QuotaHandle {
         return QuotaLedger.bounded(sum) == sum
     }
 
-    private func add(_ parts: Int64, to owner: QuotaOwner) {
+    func add(_ parts: Int64, to owner: QuotaOwner) {
         key.change(rule.kind == .budget ? .stock(owner) : .parts(owner.node)) { _ = try? $0.increment(by: parts) }
     }
 

@@ -10,10 +10,12 @@ extension QuotaHandle {
     fileprivate func keepUp() -> Bool {
         workOutShare()
         let ledger = key.quotaLedger
-        let roster = coordinator.roster
+        let roster = coordinator.roster(of: key)
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
         // Bookings expire by the wall clock, which peers have not confirmed yet.
-        guard coordinator.mayDivide(steady: now.steady, wall: now.wall) || rule.isApproximate else { return true }
+        guard coordinator.mayDivide(among: roster, steady: now.steady, wall: now.wall) || rule.isApproximate else {
+            return true
+        }
         if rule.kind == .fixed { holdClock() }
         renewBooking()
         if account.share.debtParts > 0 { payDebt(ledger, roster) }
@@ -89,10 +91,45 @@ extension QuotaHandle {
         return true
     }
 
-    /// A leaving node transfers its share of a budget, which no other node could take over.
-    public func bequeath() {
-        guard rule.kind == .budget, let heir = coordinator.roster.members.first(where: \.isReachable) else { return }
-        give(parts: .max, to: heir.owner)
+    /// A leaving node passes on its share of a budget, which no other node could take over. Its places in the deal go
+    /// along, so that a higher limit adds nothing to a node that is gone. Returns whether it had nothing to pass on.
+    @discardableResult
+    public func bequeath() -> Bool {
+        let ledger = key.quotaLedger
+        let roster = roster
+        let places = ledger.deals.joined().filter { ledger.heir(of: $0) == roster.own }
+        let change = ledger.stock.first { $0.owner == roster.own }?.change ?? 0
+        guard rule.kind == .budget, !ledger.isClosing, !places.isEmpty || change != 0 else { return true }
+        guard roster.isAdmitted, let heir = roster.members.first(where: { $0.isReachable && $0.mayInherit })?.owner
+        else { return false }
+        guard fits(change, heir) else { return true }
+        for place in places { key.change(.heir(of: place)) { cell in heir.encoded.withView { cell.set(.bytes($0)) } } }
+        add(-change, to: roster.own)
+        add(change, to: heir)
+        key.context.pointee.quotas.needsDisk = true
+        workOutShare()
+        return false
+    }
+
+    /// Prepares the drop of the partition. Returns whether the other holders can divide this node's share now.
+    ///
+    /// They respect its booking with a margin for wrong clocks, which would be long beside a short period. So the node
+    /// waits for such a period to pass, and keeps transferring the tokens that it frees.
+    public func handOver() -> Bool {
+        if rule.kind == .budget { return bequeath() }
+        let isLong = rule.periodMilliseconds > 2 * Double(QuotaTime.wallErrorMillisecondsMax)
+        if spent > 0, !isLong { return false }
+        guard
+            spent > 0
+                ? account.spending.hasNews || account.spending.ahead > 0
+                : key.quotaLedger.booking(of: roster.own.node) != nil
+        else {
+            return true
+        }
+        if rule.kind == .fixed { holdClock() }
+        if spent > 0 { book() } else { key.change(.booking(roster.own.node)) { $0.delete() } }
+        account.spending.ahead = 0
+        return false
     }
 }
 
@@ -154,5 +191,8 @@ extension UnsafeMutablePointer<Partition> {
 }
 
 extension QuotaBook {
+    /// Call when the partition was dropped.
+    public mutating func removeAccounts() { while !accounts.isEmpty { remove(at: accounts.count - 1) } }
+
     public static let accountsPerSlice = 32
 }

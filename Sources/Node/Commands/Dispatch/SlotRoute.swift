@@ -135,9 +135,7 @@ public enum SlotRoute {
         case .quota:
             let slotRoute = ofKeys(command, arguments)
             guard case .slot(let slot) = slotRoute else { return slotRoute }
-            if slot / Slots.perPartition == StoredCode.partition { return .shared(slot: slot) }
-            return .refused(
-                .fixed("ERR While copies is set, a quota needs a key that every node holds, such as {a2}name"))
+            return slot / Slots.perPartition == StoredCode.partition ? .shared(slot: slot) : slotRoute
         case .everyHome, .scan, .clusterScan, .slotScan, .wait:
             return .refused(
                 .built(

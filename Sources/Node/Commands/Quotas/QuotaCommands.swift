@@ -121,7 +121,7 @@ private func get(_ call: inout Invocation) throws(CommandError) {
     }
     guard call.key(1).touch() else { return call.reply.nullArray() }
     guard let quota = call.quota(call.key(1)) else { throw .wrongType }
-    if call.arguments.count == 3 { return call.reply.details(of: quota, call.node.quotas.roster) }
+    if call.arguments.count == 3 { return call.reply.details(of: quota, quota.roster) }
     call.reply.array(3)
     call.reply.integer(quota.rule.limit)
     call.reply.window(of: quota.rule)

@@ -11,6 +11,7 @@
 ///     cluster    id(16), 0 for none, then the promised node ids, encoded as in an introduction
 ///     spares     varint count, then replica(2) each; absent at format level 1
 ///     floors     see `Floors`; absent at format level 1
+///     holdings   count(1), then node(1) holding each: those of unreachable members; absent at format level 1
 ///
 /// Empty input means a node without a cluster. Other versions are rejected.
 import A2Backlog
@@ -26,6 +27,7 @@ public struct KeptCluster: Equatable, Sendable {
     /// The replica ids that only this directory may use or give away.
     public var spares: [Replica] = []
     public var floors = Floors()
+    public var absentHoldings: [UInt8: Holding] = [:]
 
     public init(id: ClusterID? = nil, isLoading: Bool = false, promises: [NodeIDHolder] = []) {
         self.id = id
@@ -86,6 +88,11 @@ public struct KeptReplication: Equatable, Sendable {
         bytes.append(holders: cluster.promises)
         bytes.append(cluster.spares)
         cluster.floors.encode(to: &bytes)
+        bytes.append(UInt8(cluster.absentHoldings.count))
+        for (node, holding) in cluster.absentHoldings.sorted(by: { $0.key < $1.key }) {
+            bytes.append(node)
+            holding.encode(to: &bytes)
+        }
         return bytes.array
     }
 
@@ -108,6 +115,10 @@ public struct KeptReplication: Equatable, Sendable {
                 guard let spares = reader.pooledReplicas(), let floors = Floors(&reader) else { return false }
                 cluster.spares = spares
                 cluster.floors = floors
+                for _ in 0..<reader.byte() {
+                    guard case let node = reader.byte(), let holding = Holding(&reader) else { return false }
+                    cluster.absentHoldings[node] = holding
+                }
             }
             hasBookedMeters = flags & 4 != 0
             incarnation = known == 0 ? nil : known

@@ -117,7 +117,6 @@ enum StoreFailure: Error, CustomStringConvertible {
     case log(String, offset: Int, ReplayFailure)
     case snapshot(String, partition: Int, ReplayFailure)
     case otherNode(String)
-    case quotasWithCopies
     /// The process is stopping.
     case stopped
 
@@ -125,8 +124,6 @@ enum StoreFailure: Error, CustomStringConvertible {
         switch self {
         case .storage(let error): error.description
         case .system(let error): error.description
-        case .quotasWithCopies:
-            "with --copies, quotas need keys with the hash tag {a2}: start without it, and delete the other quotas first"
         case .log(let path, let offset, let failure):
             "\(path), byte \(offset): the log batch contains \(failure). Examine it with `a2 inspect log`. In a cluster, "
                 + "move the data directory aside and start the node empty, to fetch the data from the peers"
@@ -142,7 +139,7 @@ enum StoreFailure: Error, CustomStringConvertible {
         case .storage(let error): Self.exitStatus(error)
         case .system, .stopped: ExitStatus.negative
         case .log, .snapshot: ExitStatus.corruptData
-        case .otherNode, .quotasWithCopies: ExitStatus.configuration
+        case .otherNode: ExitStatus.configuration
         }
     }
 

@@ -128,21 +128,6 @@ extension SharedBox {
                 Option.copies.name,
                 reason: "the cluster follows a Redis server: finish a2 migrate, or run REPLICAOF NO ONE")
         }
-        // Every node needs the ledger of a quota, so on spread data it has to be in the partition that all hold.
-        guard shared.node.quotas.isUsed.load(ordering: .relaxed) else { return nil }
-        for partition in 0..<Slots.partitionCount where partition != StoredCode.partition {
-            // The caller may be a transaction that holds the lock itself.
-            guard (0..<10_000).contains(where: { _ in shared.locks.tryAcquire(partition) }) else {
-                return .refused(
-                    Option.copies.name, reason: "a partition is busy and cannot be checked for quotas: try again")
-            }
-            let hasQuotas = shared.node.partitions[partition].hasQuotaLedgers
-            shared.locks.release(partition)
-            guard hasQuotas else { continue }
-            return .refused(
-                Option.copies.name,
-                reason: "with copies, quotas need keys with the hash tag {a2}: delete the other quotas first")
-        }
         return nil
     }
 

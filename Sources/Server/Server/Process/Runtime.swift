@@ -145,13 +145,6 @@ final class Runtime {
         shared.node.listeners.audience.keepsExpired = true
         recovered = try store.load(into: shared)
         MigrationHost(shared).adoptStoredSource()
-        // In a cluster that is spread already, a refusal would only keep a holder away.
-        guard shared.node.settings.copies != nil, !shared.node.cluster.holdings.isSpread,
-            recovered.members.allSatisfy({ $0.placement.copies == nil })
-        else { return }
-        for partition in 0..<Slots.partitionCount where partition != StoredCode.partition {
-            if shared.node.partitions[partition].hasQuotaLedgers { throw .quotasWithCopies }
-        }
     }
 
     /// Starts the log, the loops and the thread of the peers.

@@ -249,9 +249,12 @@ final class ValueSurvey: Survey {
 }
 
 extension ClusterReading {
-    /// The name of the node that writes, or once wrote, as a replica such as "2" or "2.1".
+    /// The name of the node that writes, or once wrote, under a replica id.
     func label(ofReplica text: String) -> String {
-        let id = Replica(spelled: text).map { Int($0.node) }
-        return nodes.first { $0.id == id && id != nil }?.label ?? "node \(text)"
+        guard let replica = Replica(spelled: text) else { return "node \(text)" }
+        let id =
+            replica.isPooled
+            ? nodes.flatMap(\.peers).first { $0.replica == replica.rawValue }?.id : Int(replica.impliedNode)
+        return nodes.first { $0.id == id && id != nil }?.label ?? replica.label
     }
 }

@@ -166,8 +166,9 @@ extension JSONObject {
         guard cluster.utf8.count < 1 << 16 else { throw wrong("cluster", "a name") }
         let node = try small("node")
         // A dump of release 0.9 has the high bits of the replica id under another name.
+        let replica = if let high = try? small("generation") { high << 8 | node } else { try small("replica") }
         let owner = LogOwner(
-            node: node, replica: try (try? small("generation")).map { $0 << 8 | node } ?? small("replica"),
+            node: node, replica: replica,
             incarnation: try unsigned("incarnation", UInt128.self, radix: 16))
         return SnapshotHeader(
             createdUnixMilliseconds: Int64(try integer("created-ms")), owner: owner, clusterName: cluster,

@@ -67,7 +67,7 @@ enum UndoVerb {
 
     /// Why the result may be inaccurate. Call after reading all partitions.
     private static func doubt(about past: PastSnapshot, _ tool: Tool) -> String? {
-        let nodes = Set(past.doubted.map(\.node)).sorted().map { "node \($0)" }.joined(separator: " and ")
+        let nodes = Set(past.doubted.map(\.label)).sorted().joined(separator: " and ")
         let identity = past.archive.identity
         let doubt: String
         if !nodes.isEmpty {
