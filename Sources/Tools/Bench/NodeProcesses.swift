@@ -56,6 +56,8 @@ final class NodeProcesses {
 
     func kill(_ id: Int) { processes.removeValue(forKey: id)?.kill() }
 
+    func awaitExit(_ id: Int) { _ = processes.removeValue(forKey: id)?.wait() }
+
     func pause(_ id: Int) { processes[id]?.pause() }
 
     func resume(_ id: Int) { processes[id]?.resume() }

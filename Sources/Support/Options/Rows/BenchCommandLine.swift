@@ -130,7 +130,8 @@ extension Subcommand {
             + "always. Clients on all nodes use every data type, while one or two faults at a time occur and nodes "
             + "join and leave. The run fails if an acknowledged write is lost or applied twice, a refused write or a "
             + "removed element appears, a quorum read is stale, the strong keyspace is not linearizable, a quota is "
-            + "exceeded, a user exceeds its rights, the holders of a partition differ, a node crashes, or the cluster "
+            + "exceeded, a user exceeds its rights, the holders of a partition differ, a node crashes, the other nodes "
+            + "do not serve every key within 15 s of a single failure, or the cluster "
             + "does not recover. A seed repeats the faults and the commands, but not their timing.",
         examples: [
             ("a2 bench chaos", "run three regions of three nodes until every fault has occurred"),
@@ -313,7 +314,8 @@ private let benchChaosFlags: [CommandFlag] = [
     CommandFlag(
         "faults", value: "NAME,...|none", section: "Faults",
         "The faults to choose from: kill (SIGKILL), pause (SIGSTOP), cut (a network partition), slow (delayed "
-            + "links), disk (a full disk), clock (a step of up to ten seconds), join and leave. Default: all."),
+            + "links), disk (a full disk), clock (a step of up to ten seconds), join, leave, and lose (a member "
+            + "stops for good in the last part of the run, and is not removed). Default: all."),
     CommandFlag(
         "plant", value: "NAME,...", section: "Faults",
         "Test the checks: lost-write deletes an acknowledged write, and stale-read shows a client an overwritten "

@@ -20,8 +20,11 @@ final class ChaosClient {
         }
     }
 
-    static let rateKey = LedgerKey.prefix + "{a2}rate"
-    static func budgetKey(_ number: Int) -> String { LedgerKey.prefix + "{a2}budget:\(number)" }
+    static let rateKey = LedgerKey.prefix + "rate"
+    /// All nodes share a budget with the tag {a2}, and only its holders share any other.
+    static func budgetKey(_ number: Int) -> String {
+        LedgerKey.prefix + (number % 2 == 0 ? "{a2}" : "") + "budget:\(number)"
+    }
     private static let removableMax = 64
 
     private let role: Role

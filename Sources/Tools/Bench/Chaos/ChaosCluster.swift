@@ -45,6 +45,7 @@ final class ChaosCluster {
     private(set) var change: Change?
     /// The last node id that each slot had.
     private(set) var nodeIDs: [Int]
+    private var hasLostMember = false
     private let board: ChaosBoard
     private let copies: Int
     private let patienceMilliseconds: Int64
@@ -53,6 +54,9 @@ final class ChaosCluster {
 
     /// The plan changes ten seconds after the members, and the partitions move after that.
     private static let changePatienceFactor: Int64 = 3
+    private static let replaceAfterSeconds = "5"
+    /// A silent node is passed over after three seconds, and a command that was sent to it may wait for five more.
+    private static let unavailableMillisecondsMax: Int64 = 15_000
 
     init(layout: LocalCluster.Layout, options: BenchOptions, board: ChaosBoard, interruption: Interruption?)
         throws(BenchFailure)
@@ -109,6 +113,7 @@ final class ChaosCluster {
             "password-file": path + "/password", "peer-secret-file": path + "/peer-secret", "copies": "\(copies)",
             "fsync": "always", "window-bytes": "4mb", "log-segment-bytes": "1mb", "snapshot-after-bytes": "1mb",
             "snapshot-keep-hours": "0", "maxclients": "256",
+            "replace-after": hasLostMember ? Self.replaceAfterSeconds : "0",
         ]
         sessions[member.id] = nil
         try processes.start(
@@ -205,7 +210,52 @@ final class ChaosCluster {
         }
     }
 
+    /// Whether the others can serve every key without the member.
+    func isRedundant(_ member: Member) -> Bool {
+        copies > 1 && steadyMembers.count > 2
+            && steadyMembers.count { slots[$0.slot].region == slots[member.slot].region } > 1
+    }
+
+    /// Every other node has to accept writes to many partitions, with each consistency that its region can keep.
+    func checkAvailability(without failed: Member? = nil) throws(BenchFailure) {
+        let end = SystemClock.monotonicMilliseconds + Self.unavailableMillisecondsMax
+        let writes = (0..<32).map { ["SET", "availability:\($0)", "1"] }
+        for member in steadyMembers where member != failed {
+            let liveCopies = min(copies, members(inRegion: slots[member.slot].region).count)
+            let hasQuorum =
+                change == nil && (failed == nil ? !hasLostMember || liveCopies > 2 : !hasLostMember && liveCopies > 2)
+            for level in ["LOCAL", "REACHABLE"] + (hasQuorum ? ["QUORUM"] : []) {
+                let session = ChaosSession(slots[member.slot].administrator, setup: [["A2.CONSISTENCY", level]])
+                while let problem = session.run(writes).problem {
+                    guard SystemClock.monotonicMilliseconds < end else {
+                        let time = failed.map { "while node \($0.id) is away" } ?? "after the faults of a round"
+                        return board.noteViolation(
+                            "unavailable: node \(member.id) fails \(level) writes \(time): \(problem)")
+                    }
+                    try pause(milliseconds: 200)
+                }
+            }
+        }
+    }
+
     // MARK: Membership
+
+    /// The node stops in order, because writes that only a lost disk has could not be accounted for.
+    func lose(_ member: Member) throws(BenchFailure) {
+        try checkCounters(of: member)
+        members.removeAll { $0 == member }
+        _ = session(member).run("SHUTDOWN")
+        processes.awaitExit(member.id)
+        hasLostMember = true
+        for other in members { try ask(other, [["CONFIG", "SET", "replace-after", Self.replaceAfterSeconds]]) }
+        try checkAvailability()
+        for other in members where members(inRegion: slots[other.slot].region).count >= copies {
+            try wait { () throws(BenchFailure) in
+                try readInfo(of: other)["a2_partitions_short"] == "0"
+                    ? nil : "node \(other.id) sees partitions without a substitute"
+            }
+        }
+    }
 
     var vacantSlots: [ChaosSlot] {
         nodeIDs.contains(255) ? [] : slots.filter { slot in !members.contains { $0.slot == slot.index } }

@@ -2,6 +2,8 @@
 
 enum ChaosFault: String, CaseIterable, Sendable {
     case kill, pause, cut, slow, disk, clock, join, leave
+    /// A member stops for good, and is not removed.
+    case lose
 }
 
 /// An anomaly that the benchmark causes itself, to show that its checks can fail.

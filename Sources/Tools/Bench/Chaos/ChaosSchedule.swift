@@ -20,7 +20,7 @@ final class ChaosSchedule {
     private typealias Member = ChaosCluster.Member
 
     private let cluster: ChaosCluster
-    private let faults: [ChaosFault]
+    private var faults: [ChaosFault]
     private let show: (String) -> Void
     private let startMilliseconds = SystemClock.monotonicMilliseconds
     private var random: SeededRandom
@@ -31,9 +31,11 @@ final class ChaosSchedule {
     /// A node rejects writes once clocks differ by a minute, and then needs an operator.
     private static let clockStepMillisecondsMax = 10_000
 
+    private static let roundsAfterLossMin = 3
+
     init(_ cluster: ChaosCluster, faults: [ChaosFault], seed: UInt64, show: @escaping (String) -> Void) {
         self.cluster = cluster
-        self.faults = faults
+        self.faults = faults.filter { $0 != .lose }
         self.show = show
         random = SeededRandom(seed: seed)
     }
@@ -41,6 +43,20 @@ final class ChaosSchedule {
     var elapsedMilliseconds: Int64 { SystemClock.monotonicMilliseconds - startMilliseconds }
 
     var hasUsedEveryFault: Bool { faults.allSatisfy { fault in events.contains { $0.fault == fault } } }
+
+    /// No node can leave while a member is away, so the later rounds do not change the membership.
+    func loseMember() throws(BenchFailure) {
+        try cluster.finishChange()
+        try cluster.waitUntilPlaced()
+        guard let member = cluster.members.filter(cluster.isRedundant).randomElement(using: &random) else {
+            return show("no member is lost, because none has its data and votes on enough other nodes\n")
+        }
+        note(.lose, [member])
+        try cluster.lose(member)
+        faults.removeAll { $0 == .join || $0 == .leave }
+        deck = []
+        for _ in 0..<Self.roundsAfterLossMin { try runRound() }
+    }
 
     func runRound() throws(BenchFailure) {
         try cluster.pause(milliseconds: 500 + random.below(1500))
@@ -55,10 +71,17 @@ final class ChaosSchedule {
         let round = order.filter(chosen.contains).map { (fault: $0, victims: victims(of: $0)) }
         for member in round.filter({ $0.fault == .kill }).flatMap(\.victims) { try cluster.checkCounters(of: member) }
         for (fault, victims) in round { try begin(fault, victims) }
+        if round.count == 1, case let (fault, victims) = round[0], [.kill, .pause, .cut].contains(fault),
+            victims.count == 1,
+            cluster.isRedundant(victims[0]), random.below(2) == 0
+        {
+            try cluster.checkAvailability(without: victims[0])
+        }
         // Some last longer than the failure detector needs to declare a node dead.
         try cluster.pause(milliseconds: 1000 + random.below(random.below(4) == 0 ? 11_000 : 4000))
         for (fault, victims) in round.reversed() { try end(fault, victims) }
         try cluster.waitUntilReady()
+        try cluster.checkAvailability()
         try cluster.advanceChange()
     }
 
@@ -118,7 +141,7 @@ final class ChaosSchedule {
             note(fault, victims, "by \(milliseconds) ms")
             for member in victims { try cluster.ask(member, [["A2.DEBUG", "CLOCK", "\(milliseconds)"]]) }
         case .disk: note(fault, victims, try fillDisk(of: victims[0]) ? "" : "which has not run out of room")
-        case .join, .leave: preconditionFailure("a change of membership is not ended")
+        case .join, .leave, .lose: preconditionFailure("a change of membership is not ended")
         }
     }
 
@@ -129,7 +152,7 @@ final class ChaosSchedule {
         case .cut, .slow: try setLinks(of: victims, ["UP"])
         case .clock: for member in victims { try cluster.ask(member, [["A2.DEBUG", "CLOCK", "0"]]) }
         case .disk: for member in victims { try cluster.ask(member, [["A2.DEBUG", "DISK", "FREE"]]) }
-        case .join, .leave: preconditionFailure("a change of membership is not ended")
+        case .join, .leave, .lose: preconditionFailure("a change of membership is not ended")
         }
     }
 

@@ -63,6 +63,7 @@ struct ChaosVerb {
     private func disturb(_ cluster: ChaosCluster, _ schedule: ChaosSchedule) throws(BenchFailure) {
         let milliseconds = Int64((options.durationSeconds ?? Self.defaultSeconds) * 1000)
         var round = 0
+        var losesMember = options.chaos.faults.contains(.lose)
         repeat {
             round += 1
             // A new budget for each round, so that clients exhaust one during every fault.
@@ -72,6 +73,11 @@ struct ChaosVerb {
                 board.budget.withLock { [round] in $0 = round }
             }
             try schedule.runRound()
+            if schedule.hasUsedEveryFault, schedule.elapsedMilliseconds >= milliseconds * 2 / 3,
+                exchange(&losesMember, with: false)
+            {
+                try schedule.loseMember()
+            }
         } while schedule.elapsedMilliseconds < milliseconds || !schedule.hasUsedEveryFault
         try cluster.finishChange()
         // A run without any reply would prove nothing.
