@@ -18,8 +18,8 @@ extension PeerNetwork {
         // A2.LEAVE has handed over all writes, so the node may drop its data. The last member has no peer to rejoin.
         if own?.status == .left, own?.shares.isOff == true, !members.present.isEmpty { phase = .departed(id) }
         formation = ClusterFormation(phase, settings, ticket: formation.ticket)
-        // The original of a copy may have used its spares, and a damaged log may lack writes below the floors.
-        if !recovered.isCopy || faults.contains(.usesSparesOfCopy) { spares = recovered.cluster.spares }
+        spares = recovered.cluster.spares
+        // A damaged log may lack writes below the floors.
         guard recovered.meters != .lostWithLog else { return keepCluster() }
         holdings.durableFloors = recovered.cluster.floors
         holdings.ofAbsentMembers = recovered.cluster.absentHoldings

@@ -68,6 +68,9 @@ final class SpareReplicas: PeerProtocol {
         return id
     }
 
+    /// For a copied directory, whose original may have used them.
+    func discardAll() { spares = [] }
+
     /// Call when a node without a directory stops.
     func handBack() {
         guard !spares.isEmpty, let link = network.upstreams.first(where: { _ in true }) else { return }

@@ -120,7 +120,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     private var ownKey: Row { Row(replica: replica, incarnation: network.incarnation) }
 
     private func followHolding(_ own: MemberEntry) {
-        let hasLostWrites = exchange(&polls.distrustsClaims, with: false) && !faults.contains(.answersAfterLoss)
+        let hasLostWrites = exchange(&polls.distrustsClaims, with: false)
         defer { dropped = PartitionSet() }
         let votesAtOnce = exchange(&hasImplicitVotes, with: false)
         for partition in 0..<Slots.partitionCount {

@@ -81,6 +81,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         // A restored directory has no member table.
         let wasStandalone =
             !network.members.replicas.isEmpty && !recovery.isCopy && !recovery.isUnsure && executor.isStandalone
+        if recovery.isCopy, !faults.contains(.usesSparesOfCopy) { spares.discardAll() }
         network.resumeDraining()
         network.admitThisNode()
         // The process may have stopped between taking a new replica id and leaving the previous one.

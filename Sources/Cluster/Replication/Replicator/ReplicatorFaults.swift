@@ -101,8 +101,6 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let releasesWithoutWriteBack = ReplicatorFaults(rawValue: 1 << 28)
     /// A quorum command does not wait for the writes that its answers have.
     public static let skipsReadRepair = ReplicatorFaults(rawValue: 1 << 61)
-    /// A node that has lost its log's tail keeps its votes.
-    public static let answersAfterLoss = ReplicatorFaults(rawValue: 1 << 62)
 
     /// The floor of a confirmed copy is only its node's cut.
     public static let takesCutForFloor = ReplicatorFaults(rawValue: 1 << 18)

@@ -92,6 +92,7 @@ extension InfoReport {
         let counted = cluster.counted.isEmpty ? [node.replica] : cluster.counted
         return [
             ("a2_peers", "\(present.count)"), ("a2_peers_up", "\(present.count { $0.isLinked })"),
+            ("a2_peers_tunnelled", "\(present.count { $0.helper != nil })"),
             ("a2_lag_max_ms", "\(present.compactMap(\.lagMilliseconds).max() ?? (present.isEmpty ? 0 : -1))"),
             ("a2_counted", "\(counted.count)"),
             ("a2_counted_replicas", counted.map(\.description).joined(separator: ",")),

@@ -1,6 +1,6 @@
 /// The encoding of the replication state in a node's identity file.
 ///
-///     version    u8 5
+///     version    u8 6; format level 1 has 5, which ends after the cluster
 ///     members    the member table as `members` messages, ended by an empty one
 ///     points     varint count, then replica(2) incarnation(16) position(8) each: a peer's backlog that is durable here
 ///     places     varint count, then backlog(8) log(8) each: earlier backlog positions and their log positions
@@ -9,9 +9,9 @@
 ///     known      incarnation(16): the one by which peers know the node; 0: the directory's
 ///     home       u64: the identity file's location when it was written, see `Disk.home`; 0: unknown
 ///     cluster    id(16), 0 for none, then the promised node ids, encoded as in an introduction
-///     spares     varint count, then replica(2) each; absent at format level 1
-///     floors     see `Floors`; absent at format level 1
-///     holdings   count(1), then node(1) holding each: those of unreachable members; absent at format level 1
+///     spares     varint count, then replica(2) each
+///     floors     see `Floors`
+///     holdings   count(1), then node(1) holding each: those of unreachable members
 ///
 /// Empty input means a node without a cluster. Other versions are rejected.
 import A2Backlog
@@ -47,7 +47,8 @@ public struct KeptReplication: Equatable, Sendable {
     public var incarnation: UInt128?
     public var home: UInt64
 
-    private static let version: UInt8 = 5
+    private static let version: UInt8 = 6
+    private static let firstVersion: UInt8 = 5
     private static let pointBytes = 26
     private static let placeBytes = 16
 
@@ -101,7 +102,9 @@ public struct KeptReplication: Equatable, Sendable {
         self.init()
         if bytes.isEmpty { return }
         let isRead = bytes.withView { view in
-            guard view[0] == Self.version, let rest = readMembers(view.dropFirst(1)) else { return false }
+            guard Self.firstVersion...Self.version ~= view[0], let rest = readMembers(view.dropFirst(1)) else {
+                return false
+            }
             var reader = ByteReader(rest)
             guard readPoints(&reader), readPlaces(&reader) else { return false }
             let flags = reader.byte()
@@ -111,7 +114,7 @@ public struct KeptReplication: Equatable, Sendable {
             let id = ClusterID(rawValue: reader.littleEndian(UInt128.self))
             guard let promises = reader.holders() else { return false }
             cluster = KeptCluster(id: id, isLoading: flags & 2 != 0, promises: promises)
-            if !reader.isAtEnd {
+            if view[0] > Self.firstVersion {
                 guard let spares = reader.pooledReplicas(), let floors = Floors(&reader) else { return false }
                 cluster.spares = spares
                 cluster.floors = floors
