@@ -194,7 +194,7 @@ extension Cluster {
     }
 
     private func join(isPartly: Bool = false) {
-        let free = slots.indices.filter { slots[$0].node == nil && !slots[$0].isToRestart }
+        let free = slots.indices.filter { slots[$0].node == nil && !slots[$0].isToRestart && $0 != lostPlace }
         guard let index = free.first, members.count < 6, !members.isEmpty else { return }
         if isPartly {
             let member = pick(members)
@@ -359,6 +359,7 @@ extension Cluster {
             advance(to: now + 3000)
             sleep()
         }
+        if lostPlace != nil { checkRecoveryWithoutLostMember() }
         let deadline = now + plan.restMilliseconds
         var unrest = "nothing has happened"
         var round = 0

@@ -207,6 +207,10 @@ public final class Cluster {
         queue.insert(.client, at: now + 100)
         queue.insert(.check, at: now + 500)
         if !plan.faults.isEmpty { queue.insert(.disturb, at: now + Int64(random.below(1500))) }
+        if plan.losesMember {
+            advance(to: start + plan.milliseconds / 3)
+            loseMember()
+        }
         advance(to: start + plan.milliseconds)
         if failures.isEmpty { quiesce() }
         counts.milliseconds += now - start
@@ -246,13 +250,15 @@ public final class Cluster {
         case .check:
             check("meanwhile")
             if !isQuiescing { queue.insert(.check, at: now + 300 + Int64(random.below(800))) }
-        case .start(let index): if slots[index].node == nil { start(index) }
+        case .start(let index): if slots[index].node == nil, index != lostPlace { start(index) }
         case .stop(let index): stop(index, returns: slots[index].comesBack || chance(40))
         case .heal(let from, let to): heal(from, to)
         }
     }
 
     var isQuiescing = false
+    /// The place of the member that never returns.
+    var lostPlace: Int?
     /// In the order of their founding.
     var knownClusters: [ClusterID] = []
     var latestCluster: ClusterID? { knownClusters.last }

@@ -96,6 +96,8 @@ public struct ClusterPlan: Sendable {
     public var hasShortLivedKeys = false
     /// Otherwise expired keys stay until the end, as on a node whose sweep lags.
     public var sweepsMeanwhile = false
+    /// One member dies early, and the others have to recover before the operator expels it.
+    public var losesMember = false
     /// About how long between two snapshots; 0: none.
     public var walkMilliseconds = 0
     /// Between the slices of the partition of most keys, at most; 0: as between all others.

@@ -287,3 +287,8 @@ public struct MessageMaker {
         }
     }
 }
+
+/// Messages are compared by their descriptions, and a dictionary has no order.
+extension Floors: CustomStringConvertible {
+    public var description: String { "\(complete) \(serving.sorted { $0.key < $1.key })" }
+}

@@ -108,10 +108,10 @@ private struct DetectorCluster {
         for event in detectors[node - 1].tick(at(now)) {
             switch event {
             case .probe(let helper, let sequence, let about):
-                probes.append((node, Int(helper.node), Int(about.node), now))
-                send(.probe(sequence, about), node, Int(helper.node))
+                probes.append((node, Int(helper.rawValue), Int(about.rawValue), now))
+                send(.probe(sequence, about), node, Int(helper.rawValue))
             case .changed(let subject, _, let condition):
-                changes.append(Change(milliseconds: now, observer: node, subject: Int(subject.node), to: condition))
+                changes.append(Change(milliseconds: now, observer: node, subject: Int(subject.rawValue), to: condition))
             case .refuted: refutations += 1
             }
         }

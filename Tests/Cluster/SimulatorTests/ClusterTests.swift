@@ -16,6 +16,7 @@ import Testing
         var random = SeededRandom(seed: seed ^ 0x5EED)
         var plan = ClusterPlan(profile, nodes: [2, 3, 3, 3, 4, 5][random.below(6)])
         if seed % 5 == 2 { plan.sweepsMeanwhile = true }
+        plan.losesMember = seed % 4 == 3
         return plan
     }
 
@@ -43,6 +44,7 @@ import Testing
         var random = SeededRandom(seed: seed ^ 0x5EED)
         var plan = ClusterPlan(spread: profile, random: &random)
         if seed % 5 == 2 { plan.sweepsMeanwhile = true }
+        plan.losesMember = seed % 4 == 3
         return plan
     }
 

@@ -140,7 +140,7 @@ import Testing
         for left in 0...count { for right in 0..<left { scenario.join(left, right) } }
         scenario.pass(10_000)
         // The members refuse a joiner that only the expelled node has admitted, and it must not accept writes.
-        if !scenario.node(1).network.members.replicas.contains(where: { $0.node == cluster.slots[count].number }) {
+        if !scenario.node(1).network.members.entries.contains(where: { $0.node == cluster.slots[count].number }) {
             #expect(!scenario.node(count).takesWrites)
             scenario.crash(count)
         }

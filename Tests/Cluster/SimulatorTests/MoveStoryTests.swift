@@ -202,6 +202,9 @@
             Rule("pause", .neverPauses, "1+0 t8 1>2 1+0 t6 1>3 3:23 t6 3>2 1=2 t8 3-0 t2"),
             Rule("adopt", .adoptsUnconfirmed, "1>2 1+0 t6 1>3 3:23 t6"),
             Rule("base", .takesAnyBase, "1>2 1+0 t6 1>3 3:23 t6 3>2 1=2 t6 12>4 4|12 4:34 t6 1=3 t8 4-0"),
+            Rule(
+                "inherited", .givesServingCopiesOwnFloor,
+                "1>2 1+0 t6 1>3 3:23 t6 3>2 1=2 t6 12>4 4|12 4:34 t6 1=3 t8 4-0"),
             Rule("everyMember", .skipsAbsentMembers, "1>2 1+0 t6 1>3 3>1 1|3 3:23 t6 1=2 t8 3-0"),
             Rule("newAnswer", .acceptsOldAnswers, "1>2 1+0 t8 1>3 3:23 t3 3-0"),
             Rule("onDisk", .actsBeforeDisk, "4$ 4>1 4|1 4:24 t6 2>1 4+0 t1 4:12 4! 4=1 t8"),
@@ -211,7 +214,7 @@
             ),
             Rule("oneCut", .countsSharersOnly, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8 3-0"),
             Rule("settled", .dropsAtOnce, "1+0 3:23 t8 1>23 1-0 1:23 t3 1|2 1|3"),
-            Rule("settleCut", .dropsAtOwnCut, "1+0 3:23 t8 1>23 1-0 1:23 t6 4>1 4:24 t6 1=23 t6 4=1 t6"),
+            Rule("settleCut", .dropsAtOwnCut, "1+0 3:23 t8 1>23 1-0 1:23 t6 4>1 4:24 t6 1=23 t2 4=1 t6"),
             Rule(
                 "passedOn", .forgetsPassedStates,
                 "34:34 t8 1:34 t1 4>1 t6 2>34 3>1 2+0 t4 1>3 3=1 t1 3>1 1=3 t2 1>3 3=1 t1 1>4 4=1 t4 2#4 1=4 t6 1=3"),
@@ -229,6 +232,21 @@
             let harm = MoveStory(without: rule.fault).play(rule.story)
             if getenv("A2_SIM_COUNTS") != nil { print(rule, harm.prefix(1)) }
             #expect(!harm.isEmpty)
+        }
+
+        static let repairRules = [
+            Rule("fromFences", .takesCutForFloor, "1+0 t2 1>23 t6 1>4 3:23 t6"),
+            Rule("refreshed", .keepsFloorOfBase, "1>2 1+0 t6 1>3 3:23 t6 1=2 t8"),
+        ]
+
+        @Test(
+            "A substitute is copied further when both holders are lost, but not without the rule",
+            arguments: repairRules, [true, false])
+        func chain(rule: Rule, hasRule: Bool) {
+            let story = MoveStory(without: hasRule ? [] : rule.fault)
+            story.run(rule.story + " 12>34 34>12 34|12 t2 3! t6 4:34 t6")
+            #expect(story.cluster.slots[3].node?.phase(MoveStory.partition).takesClients == hasRule)
+            if hasRule { #expect(story.play("4+0 4-0") == []) }
         }
 
         @Test("A substitute accepts writes while a holder is dead, and all arrive after its return") func substitute() {
@@ -358,7 +376,7 @@
             #expect(scenario.cluster.failures == [])
         }
 
-        @Test("An older quota is not written in a partition that takes no clients") func strandedQuota() throws {
+        @Test("A leaving holder still transfers its tokens") func strandedQuota() throws {
             let world = QuotaWorld(nodes: 3, adjust: { $0.copies = 3 })
             for _ in 0..<100
             where (0..<3).contains(where: { world.scenario.node($0).phase(MoveStory.partition) != .confirmed }) {
@@ -378,7 +396,7 @@
             let latest = node.versions(MoveStory.partition)[node.replica]
             world.take(0, quota, 80, waits: true)
             world.pass(1000)
-            #expect(node.versions(MoveStory.partition)[node.replica] == latest)
+            #expect(node.versions(MoveStory.partition)[node.replica] > latest)
         }
 
         @Test("Without copies no holding is announced") func notSpread() {

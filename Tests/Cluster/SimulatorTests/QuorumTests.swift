@@ -15,7 +15,7 @@
 
     /// A loop's steps for a quorum client.
     extension Scenario {
-        fileprivate func reach(_ goal: QuorumRequest.Goal, _ index: Int, _ key: String, writes: Bool) -> Bool {
+        func reach(_ goal: QuorumRequest.Goal, _ index: Int, _ key: String, writes: Bool) -> Bool {
             var outcome: Bool?
             let scope = QuorumScope(PartitionSet(Slots.partition(key)), writes: writes)
             node(index).stack.submit(QuorumRequest(goal, scope, timeoutMilliseconds: 1000), cluster.moment(index)) {
@@ -28,7 +28,7 @@
         }
 
         /// Whether the increment was acknowledged; nil if it did not run.
-        fileprivate func increment(_ index: Int, _ key: String, catchesUp: Bool = true) -> Bool? {
+        func increment(_ index: Int, _ key: String, catchesUp: Bool = true) -> Bool? {
             guard !catchesUp || reach(.catchUp(upcoming: PartitionSet()), index, key, writes: true), serves(index, key),
                 node(index).takesWrites,
                 case .integer = run(index, "INCR \(key)", later: 0)
@@ -37,41 +37,41 @@
         }
 
         /// Nil for NOQUORUM.
-        fileprivate func read(_ index: Int, _ key: String) -> Int? {
+        func read(_ index: Int, _ key: String) -> Int? {
             guard reach(.catchUp(upcoming: PartitionSet()), index, key, writes: false), serves(index, key) else {
                 return nil
             }
             return run(index, "GET \(key)", later: 0).leaves.first.flatMap { Int($0) } ?? 0
         }
 
-        fileprivate func phase(_ index: Int, _ key: String) -> HoldingPhase {
+        func phase(_ index: Int, _ key: String) -> HoldingPhase {
             node(index).phase(Slots.partition(key))
         }
 
-        fileprivate func serves(_ index: Int, _ key: String) -> Bool {
+        func serves(_ index: Int, _ key: String) -> Bool {
             cluster.slots[index].node != nil && !node(index).core.node.isLoading && phase(index, key).takesClients
         }
 
-        fileprivate func passes(_ milliseconds: Int64, until condition: () -> Bool) -> Bool {
+        func passes(_ milliseconds: Int64, until condition: () -> Bool) -> Bool {
             let end = cluster.now + milliseconds
             while !condition(), cluster.now < end { pass(2) }
             return condition()
         }
 
-        fileprivate func place(_ index: Int, copies: UInt8?, weight: UInt16 = 100) {
+        func place(_ index: Int, copies: UInt8?, weight: UInt16 = 100) {
             let options = PlacementOptions(copies: copies, weight: weight)
             node(index).stack.request(.place(options, replaceAfterMilliseconds: 0), cluster.moment(index))
             cluster.planTurn(index, in: 0)
         }
 
         /// Moves only the key's partition.
-        fileprivate func plan(_ key: String, on holders: [UInt8], followedBy indices: some Sequence<Int>) {
+        func plan(_ key: String, on holders: [UInt8], followedBy indices: some Sequence<Int>) {
             var plan = [[UInt8]](repeating: [], count: Slots.partitionCount)
             plan[Slots.partition(key)] = holders
             for index in indices { cluster.force(plan, on: index) }
         }
 
-        fileprivate static func linked(
+        static func linked(
             _ count: Int, copies: UInt8? = nil, without faults: ReplicatorFaults = [], seed: UInt64 = 7,
             prepare: (Scenario) -> Void = { _ in }
         ) -> Scenario {
@@ -118,7 +118,7 @@
             "A node that has lost its data does not answer for the writes that it acknowledged",
             arguments: [true, false])
         func lostDisk(hasRule: Bool) {
-            let scenario = Scenario.linked(3, without: hasRule ? [] : .answersAfterLoss)
+            let scenario = Scenario.linked(3, without: hasRule ? [] : [.votesWithoutReading, .ignoresEndedClaims])
             scenario.part(0, 2)
             #expect(scenario.increment(0, Self.key) == true)
             scenario.crash(1)
@@ -204,24 +204,6 @@
             scenario.part(0, 1)
             #expect(scenario.increment(0, Self.key, catchesUp: false) == false)
             #expect(scenario.read(1, Self.key) == 1)
-        }
-
-        @Test("Holders that a reader does not know yet do not acknowledge a write", arguments: [true, false])
-        func unconfirmedHolders(hasRule: Bool) throws {
-            let key = Self.key
-            let scenario = Scenario.linked(4, copies: 2, without: hasRule ? [] : .votesWithoutReading) {
-                $0.plan(key, on: [1, 2], followedBy: 0..<4)
-            }
-            func phases() -> [HoldingPhase] { (0..<4).map { scenario.phase($0, key) } }
-            try #require(scenario.passes(20_000) { phases() == [.confirmed, .confirmed, .absent, .absent] })
-            scenario.pass(1000)
-            for index in [2, 3] { scenario.part(0, index) }
-            scenario.plan(key, on: [3, 4], followedBy: [2, 3])
-            try #require(scenario.passes(20_000) { phases() == [.confirmed, .confirmed, .serving, .serving] })
-            scenario.pass(500)
-            scenario.part(0, 1)
-            #expect(scenario.increment(2, key, catchesUp: false) == !hasRule)
-            #expect(scenario.read(0, key) == 0)
         }
 
         static let copyCounts: [UInt8?] = [nil, 3]

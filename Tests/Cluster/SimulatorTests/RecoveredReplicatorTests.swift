@@ -23,7 +23,9 @@ import Testing
             PeerIdentity(
                 cluster: "c", replica: Replica(node: 3), incarnation: 33, name: "three", region: "",
                 address: try PeerAddress("three:1")))
-        return RecoveredState(members: table.entries)
+        var recovered = RecoveredState(members: table.entries)
+        recovered.cluster.spares = [Replica.pool[0]]
+        return recovered
     }
 
     @Test(
@@ -169,6 +171,7 @@ import Testing
         let desk = try Desk(recovered: RecoveredState(members: table.entries, isCopy: true), seeds: seeds)
         let link = try desk.linkFrom()
         _ = try desk.linkTo()
+        desk.say(.spares(.gift([Replica.pool[0]])), link)
         Self.tell(desk, link)
         desk.turn()
         #expect(desk.node.core.node.writeGate == nil && desk.isAtHome, "\(desk.lines)")
@@ -180,12 +183,12 @@ import Testing
         #expect(desk.node.core.node.writeGate == nil && desk.isAtHome)
     }
 
-    /// All four names of node 1 are taken: one by this incarnation, the others by its former self.
+    /// The only spare id of node 1 was used by a former directory.
     private static func usedUp(closing: Replica?) throws -> RecoveredState {
         var table = MemberTable()
-        for generation in UInt8(1)..<4 {
+        for number: UInt16 in [257, 513] {
             var former = try Desk().node.settings.identity
-            former.replica = Replica(rawValue: 256 * UInt16(generation) + UInt16(1))
+            former.replica = Replica(rawValue: number)
             former.incarnation = 5
             table.admit(former)
             table.leave(former.replica)
@@ -195,7 +198,9 @@ import Testing
             table.free(closing)
         }
         for entry in try past(of: Desk()).members { table.merge([entry]) }
-        return RecoveredState(members: table.entries)
+        var recovered = RecoveredState(members: table.entries)
+        recovered.cluster.spares = [Replica(rawValue: 513)]
+        return recovered
     }
 
     @Test("Where all names are used up, one that is free again is taken, but not before a peer has sent all it has")
@@ -205,7 +210,7 @@ import Testing
             let desk = try Desk(recovered: try Self.usedUp(closing: closing))
             let links = isReached ? [try desk.linkFrom(), try desk.linkTo()] : []
             if let link = links.first { desk.reportNothing(link) }
-            for _ in 0..<6 {
+            for _ in 0..<11 {
                 for link in links {
                     var heartbeat = Heartbeat(unixMilliseconds: desk.now)
                     heartbeat.counted = [desk.node.replica, desk.peer.replica]
@@ -217,7 +222,7 @@ import Testing
             let isFree = closing != nil && isReached
             #expect((desk.node.replica == free) == isFree, "\(desk.node.replica)")
             #expect((desk.node.core.node.writeGate == nil) == isFree)
-            #expect(desk.lines.contains { $0.contains("no unused generation") } == !isFree)
+            #expect(desk.lines.contains { $0.contains("has a spare replica id") } == !isFree)
         }
     }
 

@@ -84,11 +84,11 @@ final class Desk {
                 switch action {
                 case .dial(let target, _): dials.append(target)
                 case .keepMembers: hasKeptMembers = true
-                case .keepReplica(let replica, _, let isUnsure): names.append((replica, isUnsure))
+                case .keepReplica(let own, let isUnsure): names.append((own.replica, isUnsure))
                 case .keepHome: isAtHome = true
                 case .syncLog, .noteMetersBooked, .direct, .writeFormatLevel: break
                 case .keepCluster(let cluster): loading.append(cluster.isLoading)
-                case .noteResumePoints, .readLog, .endLogRead: break
+                case .noteResumePoints, .readLog, .endLogRead, .noteMemberAway, .enterTunnel, .serveTunnel: break
                 case .log(_, let text): lines.append(text)
                 case .close(let link): network.closed(link: link, reason: "", moment)
                 }

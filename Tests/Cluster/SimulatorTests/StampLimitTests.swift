@@ -66,6 +66,7 @@ import Testing
         default:
             var gone = MemberEntry(desk.peer, status: .expelled)
             gone.replica = Replica(node: 3)
+            gone.node = 3
             gone.cut = Self.far(3)
             message = .members([gone])
         }

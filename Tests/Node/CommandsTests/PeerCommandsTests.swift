@@ -47,7 +47,7 @@ func clusterReport() -> ClusterReport {
     report.peers = [near, far, gone]
     report.counted = [Replica(node: 1), near.replica, far.replica]
     report.stableUnixMilliseconds = 1_799_999_999_000
-    report.slowest = far.replica
+    report.slowest = far.node
     report.framesReceived = 21
     report.framesApplied = 22
     report.duplicates = 23

@@ -43,6 +43,18 @@ import Testing
         }
     }
 
+    @Test("A holder whose clock is behind does not compute deadlines") func slowClock() {
+        simulate(layout) { cluster in
+            cluster[3].machine.wallOffsetMilliseconds -= 40_000
+            cluster.pass(milliseconds: 2000)
+            _ = cluster.ask(cluster[3], (0..<30).map { "SET session\($0) 1 EX 30".words })
+            cluster[3].machine.wallOffsetMilliseconds += 40_000
+            cluster.pass(milliseconds: 2000)
+            let found = cluster.ask(cluster[1], (0..<30).map { "EXISTS session\($0)".words })
+            cluster.expect(!found.contains(.integer(0)), "a key has expired early")
+        }
+    }
+
     @Test("A holder that lags does not become the home") func laggingHolder() {
         simulate(layout, mutation: RoutingFaults.acceptsLaggingHome, symptom: "increment") {
             swapHomes($0, delayMilliseconds: 1400)

@@ -15,6 +15,10 @@ enum Fault: CaseIterable, Sendable {
     case powerLoss, blackout
     /// A machine is lost with its disk, and its node is expelled.
     case expel
+    /// A node starts again on an empty disk.
+    case replace
+    /// A machine is lost for good, and nobody expels its node.
+    case lose
     case brokenLink, resetConnections, slowLink, stalledDisk, fullDisk
     /// A clock is wrong by seconds, or by a day.
     case clockStep, clockLeap
@@ -22,14 +26,15 @@ enum Fault: CaseIterable, Sendable {
     static let orderly: [Fault] = [.restart, .snapshot, .changeOwner, .reweigh, .join, .leave]
     /// These may happen during another fault.
     static let transient = allCases.filter {
-        ![.reweigh, .join, .leave, .interruptedLeave, .expel, .blackout].contains($0)
+        ![.reweigh, .join, .leave, .interruptedLeave, .expel, .replace, .lose, .blackout].contains($0)
     }
 }
 
 extension SimulatedCluster {
     func inject(_ fault: Fault) {
         let free = members.filter {
-            !$0.isBusy && (![.leave, .interruptedLeave, .expel].contains(fault) || isDispensable($0))
+            !$0.isBusy && (fault != .lose || $0.region == 0)
+                && (![.leave, .interruptedLeave, .expel].contains(fault) || isDispensable($0))
         }
         guard !free.isEmpty else { return }
         // Some faults do their harm only at the next start of the same node.
@@ -50,6 +55,8 @@ extension SimulatedCluster {
         case .join: join(inRegion: node.region)
         case .leave, .interruptedLeave: leave(node, losesPower: fault == .interruptedLeave)
         case .expel: expel(node, afterMilliseconds: milliseconds)
+        case .replace: replace(node)
+        case .lose: lose(node)
         case .kill, .powerLoss: crash([node], losesPower: fault == .powerLoss) { pass(milliseconds: milliseconds) }
         case .blackout: crash(members, losesPower: true) { pass(milliseconds: 100) }
         case .pause: pause(node) { pass(milliseconds: milliseconds) }
@@ -76,7 +83,7 @@ extension SimulatedCluster {
         let copies = (stopped + isolated).map { min(layout.copies ?? .max, neighbourCount($0)) }.min() ?? .max
         if copies < 2 { disturbance.unprotected.append(.spread) }
         if copies < 3 { disturbance.unprotected.append(.quorum) }
-        if members.count < 3 { disturbance.unprotected.append(.strong) }
+        if members.count < 3 || lostCount > 0 { disturbance.unprotected.append(.strong) }
         disturbance.startMilliseconds = nowMilliseconds
         let index = guarantees.disturbances.count
         guarantees.disturbances.append(disturbance)
@@ -168,7 +175,32 @@ extension SimulatedCluster {
         }
     }
 
-    private func awaitDeparture(of node: SimulatedNode) {
+    func lose(_ node: SimulatedNode) {
+        disturbing(.singleNode, stopped: [node]) {
+            node.process?.losePower()
+            node.isMember = false
+            lostCount += 1
+            guarantees.lossMilliseconds.append(nowMilliseconds)
+            awaitPlacement()
+            // The dead member's claims end a moment after the last substitute has its vote.
+            pass(milliseconds: 1000)
+            awaitPlacement()
+        }
+    }
+
+    func replace(_ node: SimulatedNode) {
+        guard layout.copies != 1, members.count > (layout.hasKeyspace ? 2 : 1), !layout.hasKeyspace || lostCount == 0
+        else { return }
+        awaitPlacement()
+        pass(milliseconds: 2000)
+        crash([node], losesPower: true) {
+            guarantees.lossMilliseconds.append(nowMilliseconds)
+            replaceDisk(of: node)
+        }
+        disturbing(.singleNode, stopped: [node], awaitPlacement)
+    }
+
+    func awaitDeparture(of node: SimulatedNode) {
         let id = Int64(node.id)
         for other in members where other !== node {
             wait {

@@ -12,7 +12,7 @@ struct Scenario: Sendable {
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
-        case watch
+        case watch, quotas
     }
 
     var layout: Layout
@@ -54,13 +54,23 @@ extension Scenario {
         clients = [.sessions(service), .ledger, .queue(service)]
         if layout.hasKeyspace { clients += [.linearizable, pick([.sessions(.strong), .queue(.strong), .watch])] }
         if layout.copies == 3, layout.fsync == "always" { clients.append(.quorum) }
+        if layout.copies != nil { clients.append(.quotas) }
         let isOrderly = random.below(3) == 0
         faults = (0..<4).map { _ in
             if isOrderly { return [pick(Fault.orderly + [.restart, .restart])] }
-            let fault = pick(Fault.allCases)
+            let fault = pick(Fault.allCases.filter { $0 != .lose })
             let other = pick(Fault.transient.filter { !Fault.orderly.contains($0) })
-            return [.blackout, .expel].contains(fault) || random.below(3) > 0 ? [fault] : [fault, other]
+            return [.blackout, .expel, .replace].contains(fault) || random.below(3) > 0 ? [fault] : [fault, other]
         }
+        if layout.copies != 1, layout.regions != [1], random.below(3) == 0 { loseMember() }
+    }
+
+    /// The same with one more member, which dies first and never returns. The steps that wait for it become replacements.
+    private mutating func loseMember() {
+        layout.regions[0] += 1
+        layout.options.append("replace-after=1")
+        faults =
+            [[.lose]] + faults.map { [.reweigh, .leave, .interruptedLeave, .expel].contains($0[0]) ? [.replace] : $0 }
     }
 }
 
@@ -86,6 +96,7 @@ extension SimulatedCluster {
         case .ledger: LedgerWorkload(on: self)
         case .quorum: QuorumWorkload(on: self)
         case .linearizable: LinearizableWorkload(on: self)
+        case .quotas: QuotaWorkload(on: self)
         case .watch: WatchWorkload(on: self)
         }
     }

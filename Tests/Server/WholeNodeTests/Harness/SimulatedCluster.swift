@@ -35,6 +35,8 @@ final class SimulatedNode {
     var isMember = true
     /// A fault is working on the node, so no other picks it.
     var isBusy = false
+    /// With a name, the cluster assigns the node id.
+    var name: String?
 
     init(_ machine: SimMachine, region: Int) {
         self.machine = machine
@@ -57,6 +59,8 @@ final class SimulatedCluster {
     var guarantees = Guarantees()
     /// Parts of the lines that the nodes may log as errors.
     var expectedErrors: [String] = []
+    /// Members that are dead for good, and were not expelled.
+    var lostCount = 0
     var lastVictim: SimulatedNode?
     private(set) var nodes: [SimulatedNode] = []
     private let scheduler: SimScheduler
@@ -162,7 +166,7 @@ final class SimulatedCluster {
         node.machine.coreCount = pick([1, 2])
         node.machine.syncMicroseconds = pick([300, 300, 3000])
         node.machine.wallOffsetMilliseconds = Int64(random(below: 5))
-        node.machine.disk.setBytes(Array("the secret of a simulated cluster".utf8), of: "/secret")
+        replaceDisk(of: node)
         for other in nodes {
             let delay = other.region == region ? layout.delayMicroseconds : Self.regionDelayMicroseconds
             for path in paths(node, other) { path.delayMicroseconds = delay }
@@ -173,10 +177,16 @@ final class SimulatedCluster {
         return node
     }
 
+    func replaceDisk(of node: SimulatedNode) {
+        node.machine.disk = SimDisk(seed: newSeed())
+        node.machine.disk.setBytes(Array("the secret of a simulated cluster".utf8), of: "/secret")
+    }
+
     /// The log and the backlog are small, so that a short run fills them. OpenSSL has its own entropy, so TLS is off.
     private func arguments(of node: SimulatedNode) -> [String] {
         var options = [
-            "node-id=\(node.id)", "region=r\(node.region)", "bind=\(node.machine.host)", "peer-port=16379",
+            node.name.map { "name=" + $0 } ?? "node-id=\(node.id)", "region=r\(node.region)",
+            "bind=\(node.machine.host)", "peer-port=16379",
             "data-dir=/data", "fsync=\(layout.fsync)", "window-bytes=1mb", "log-segment-bytes=1mb",
             "snapshot-after-bytes=1mb", "snapshot-keep-hours=0", "log-format=plain", "enable-debug-command=yes",
         ]
@@ -259,9 +269,12 @@ final class SimulatedCluster {
         for node in members {
             wait(milliseconds: 120_000) {
                 let info = info(node)
-                let wanted = [
-                    ("a2_peers_up", members.count - 1), ("a2_plan_pending", 0), ("a2_moves", 0), ("a2_catching_up", 0),
+                var wanted = [
+                    ("a2_peers_up", members.count - 1), ("a2_plan_pending", 0),
+                    (lostCount > 0 ? "a2_partitions_short" : "a2_moves", 0), ("a2_catching_up", 0),
                 ]
+                // Beside a dead member, only a third copy lets a new one earn its vote.
+                if lostCount == 0 || layout.copies == 3 { wanted.append(("a2_votes_pending", 0)) }
                 let open = wanted.first { info[$0.0] != "\($0.1)" }
                 return open.map { "node \(node.id) has \($0.0):\(info[$0.0] ?? "")" }
             }

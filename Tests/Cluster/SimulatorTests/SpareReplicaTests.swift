@@ -1,0 +1,99 @@
+/// Replica ids and node ids neither collide nor run out.
+#if DEBUG
+    import A2Base
+    import A2Membership
+    import A2NodeState
+    import A2PeerWire
+    import A2TestSupport
+    import Testing
+
+    @testable import A2Replication
+    @testable import A2Simulator
+
+    @Suite(.longRunning) struct SpareReplicaTests {
+        private func trio(without rule: ReplicatorFaults = []) -> Scenario {
+            let scenario = Scenario([]) {
+                $0 = ClusterPlan(.disks, nodes: 3)
+                $0.faultsOfReplication = rule
+                $0.timing.recoveryMilliseconds = 1000
+                $0.timing.dialMillisecondsMax = 200
+            }
+            for index in 0..<3 {
+                scenario.cluster.slots[index].disk = ClusterDisk(replica: Replica(node: UInt8(index + 1)), sync: .often)
+                scenario.cluster.start(index, seeds: index == 0 ? [] : [0])
+            }
+            scenario.pass(4000)
+            return scenario
+        }
+
+        /// Returns the id under which the node accepts writes again.
+        @discardableResult
+        private func crash(_ index: Int, losesDisk: Bool, _ scenario: Scenario) -> Replica {
+            scenario.cluster.end(index, scenario.node(index), isSilent: false)
+            if losesDisk { scenario.cluster.wipe(index) }
+            scenario.cluster.start(index, seeds: (0..<3).filter { $0 != index })
+            #expect(scenario.passes(20_000) { scenario.node(index).takesWrites })
+            return scenario.node(index).replica
+        }
+
+        private func sharedSpares(_ scenario: Scenario) -> Set<Replica> {
+            Set(scenario.node(0).network.spares).intersection(scenario.node(1).network.spares)
+        }
+
+        @Test("The members divide the whole pool") func division() {
+            let scenario = trio()
+            #expect(
+                (0..<3).map(scenario.node).flatMap { $0.network.spares + [$0.replica] }.filter(\.isPooled).sorted()
+                    == Replica.pool)
+        }
+
+        @Test("A replaced node does not take an id that only an absent member knows", arguments: [true, false])
+        func granted(hasRule: Bool) {
+            let scenario = trio(without: hasRule ? [] : .guessesReplicaID)
+            for other in [1, 2] { scenario.part(0, other) }
+            let first = crash(1, losesDisk: false, scenario)
+            scenario.pass(500)
+            scenario.crash(2)
+            scenario.join(0, 1)
+            #expect((crash(1, losesDisk: true, scenario) != first) == hasRule)
+        }
+
+        @Test("A giver does not own its gift after a restart", arguments: [true, false])
+        func spentOnDisk(hasRule: Bool) {
+            let scenario = trio(without: hasRule ? [] : .keepsGivenSpares)
+            scenario.crash(2)
+            crash(1, losesDisk: true, scenario)
+            scenario.restart(0, seeds: [1])
+            #expect(sharedSpares(scenario).isEmpty == hasRule)
+        }
+
+        @Test("A copied directory does not own what its original has given away", arguments: [true, false])
+        func copyHasNone(hasRule: Bool) {
+            let scenario = trio(without: hasRule ? [] : .usesSparesOfCopy)
+            scenario.cluster.copyDisk(0)
+            scenario.crash(2)
+            crash(1, losesDisk: true, scenario)
+            scenario.crash(0)
+            scenario.cluster.restoreDisk(0)
+            scenario.cluster.start(0, seeds: [1])
+            #expect(sharedSpares(scenario).isEmpty == hasRule)
+        }
+
+        @Test("When the spares are used up, a node names the absent member, and its return restores the pool")
+        func exhaustion() {
+            let scenario = trio()
+            scenario.crash(2)
+            #expect(Set((0..<7).map { crash($0 % 2, losesDisk: true, scenario) }).count == 7)
+            scenario.crash(1)
+            scenario.cluster.wipe(1)
+            scenario.cluster.start(1, seeds: [0, 2])
+            #expect(
+                scenario.passes(20_000) {
+                    scenario.node(1).core.node.writeGate?.text.hasSuffix("node 3 (node3)") == true
+                })
+            scenario.cluster.start(2, seeds: [0, 1])
+            #expect(scenario.passes(30_000) { (0..<3).allSatisfy { scenario.report($0).spareReplicaCount >= 168 } })
+            #expect(scenario.rest() == [])
+        }
+    }
+#endif

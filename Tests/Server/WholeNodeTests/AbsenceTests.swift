@@ -1,0 +1,129 @@
+/// A cluster keeps repairing and serving while a member stays dead.
+import A2Base
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+@testable import A2Server
+@testable import A2Storage
+
+@Suite(.longRunning, .needsDebugBuild) struct AbsenceTests {
+    private let everySecond = Layout(fsync: "everysec")
+    /// With the partition that every node holds.
+    private let keys = ["{a2}key"] + (0..<40).map { "key\($0)" }
+
+    private func increment(_ round: Int64, _ consistency: String, _ cluster: SimulatedCluster) {
+        let client = cluster.client(1)
+        client.setup = [["A2.CONSISTENCY", consistency]]
+        let wrong = client.run(keys.map { ["INCR", $0] }).first { $0 != .integer(round) }
+        cluster.expect(wrong == nil, "increment \(round) gives \(wrong?.leaves ?? [])")
+    }
+
+    @Test("Quorums of three copies outlast the loss of three of five nodes") func losses() {
+        simulate(Layout(regions: [5], copies: 3, options: ["replace-after=1"])) { cluster in
+            for round in 1...2 {
+                increment(Int64(round), "QUORUM", cluster)
+                cluster.lose(cluster[6 - round])
+            }
+            cluster.restart(cluster[2])
+            cluster[3].process?.kill()
+            cluster.pass(milliseconds: 500)
+            increment(3, "QUORUM", cluster)
+        }
+    }
+
+    @Test("Of two copies, a substitute counts for WAIT and reachable, and a quorum names the dead member")
+    func twoCopies() {
+        simulate(Layout(copies: 2, options: ["replace-after=1"])) { cluster in
+            cluster[3].process?.kill()
+            cluster.pass(milliseconds: 100)
+            increment(1, "REACHABLE", cluster)
+            cluster.lose(cluster[3])
+            let client = cluster.client(1)
+            let writes = keys.map { ["INCR", $0] }
+            cluster.expect(client.run(writes + ["WAIT 1 3000".words]).last == .integer(1), "WAIT misses a substitute")
+            let refusal = client.run(["A2.CONSISTENCY QUORUM".words] + writes).compactMap(\.errorText).first ?? ""
+            cluster.expect(
+                refusal.contains("node 3") && refusal.contains("a2 cluster remove"), "a quorum says \(refusal)")
+        }
+    }
+
+    @Test("Beside a dead member, a node keeps its replica id and its votes across kills") func kills() {
+        simulate(everySecond) { cluster in
+            cluster.lose(cluster[3])
+            for round in Int64(1)...6 {
+                cluster.crash([cluster[2]], losesPower: false)
+                increment(round, "QUORUM", cluster)
+            }
+            cluster.expect(cluster.info(cluster[2])["a2_replica"] == "2", "node 2 has changed its replica id")
+        }
+    }
+
+    // MARK: Sending only durable writes
+
+    /// Node 2 loses power, and writes again before node 1 can return an increment that only it may have.
+    private func loseTail(_ cluster: SimulatedCluster) {
+        cluster[2].process?.losePower()
+        cluster[2].machine.stalledPath = nil
+        cluster[2].machine.syncMicroseconds = 300
+        cluster[3].process?.kill()
+        let received = cluster.ask(cluster[1], "GET n").integer ?? 0
+        cluster.stop(cluster[1])
+        cluster.start(cluster[2])
+        cluster.awaitReady([cluster[2]])
+        let kept = cluster.ask(cluster[2], "GET n").integer ?? 0
+        cluster.expect(kept >= received || cluster.info(cluster[2])["a2_replica"] != "2", "node 2 forks its history")
+    }
+
+    private func writeUnsynced(_ cluster: SimulatedCluster) {
+        for _ in 0..<2 {
+            cluster.ask(cluster[2], "INCR n")
+            cluster.pass(milliseconds: 20)
+        }
+    }
+
+    @Test("While a member is away, peers get only durable writes") func syncFirst() {
+        simulate(everySecond, mutation: ServerFaults.sendsUnsyncedWhileMarked, symptom: "forks") { cluster in
+            cluster.lose(cluster[3])
+            cluster.pass(milliseconds: 1000)
+            cluster[2].machine.stalledPath = "/data"
+            writeUnsynced(cluster)
+            loseTail(cluster)
+        }
+    }
+
+    @Test("The identity says so only once the earlier writes are durable") func markLast() {
+        simulate(everySecond, mutation: ServerFaults.marksBeforeSyncing, symptom: "forks") { cluster in
+            let machine = cluster[2].machine
+            cluster.pass(milliseconds: 1000)
+            machine.stalledPath = "/data/identity"
+            machine.syncMicroseconds = 100_000
+            writeUnsynced(cluster)
+            cluster[3].process?.kill()
+            cluster.pass(milliseconds: 200)
+            machine.stalledPath = nil
+            while machine.disk.bytes(of: "/data/identity")?.withView({
+                try? IdentityFormat.decode($0, path: "").identity.ending
+            }) != .lostNothing {
+                cluster.pass(milliseconds: 5)
+            }
+            cluster.pass(milliseconds: 150)
+            loseTail(cluster)
+        }
+    }
+
+    @Test("The identity stops saying so before peers get other writes again") func unmarkFirst() {
+        simulate(everySecond, mutation: ServerFaults.sendsBeforeUnmarking, symptom: "forks") { cluster in
+            cluster.pass(milliseconds: 3000)
+            cluster.ask(cluster[2], "A2.LINK 3 BLOCK")
+            cluster.pass(milliseconds: 1000)
+            cluster[2].machine.stalledPath = "/data/identity"
+            cluster.ask(cluster[2], "A2.LINK 3 UP")
+            cluster.pass(milliseconds: 300)
+            writeUnsynced(cluster)
+            loseTail(cluster)
+        }
+    }
+}

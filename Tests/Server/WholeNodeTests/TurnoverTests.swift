@@ -1,0 +1,75 @@
+/// Machines come and go. A2_REPLACEMENTS sets how many are replaced.
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+@Suite(.longRunning, .needsDebugBuild) struct TurnoverTests {
+    @Test("Machines with new names reuse the ids of those that are gone") func newNames() {
+        let count = TestEnvironment.integer("A2_REPLACEMENTS") ?? 6
+        simulate(Layout()) { cluster in
+            for number in 0..<count {
+                let node = cluster.nodes[number % 3]
+                let witness = cluster.nodes[(number + 1) % 3]
+                let id = cluster.info(node)["a2_node_id"] ?? ""
+                _ = cluster.ask(node, ["INCR n".words, "WAIT 2 0".words])
+                cluster.stop(node)
+                cluster.ask(witness, "A2.EXPEL \(id) DEAD")
+                cluster.replaceDisk(of: node)
+                node.name = "machine\(number)"
+                cluster.start(node)
+                cluster.awaitReady([node])
+                cluster.pass(milliseconds: 4000)
+                cluster.expect(cluster.info(node).integer("a2_node_id") ?? 0 <= 6, "machine \(number) gets a new id")
+            }
+            let total = cluster.ask(cluster[1], ["A2.CONSISTENCY QUORUM".words, "INCRBY n 0".words]).last
+            cluster.expect(total == .integer(Int64(count)), "the counter is \(total?.leaves ?? [])")
+        }
+    }
+
+    @Test("A removed node waits, with or without its disk, until it is admitted") func removal() {
+        simulate(Layout()) { cluster in
+            let node = cluster[3]
+            cluster.ask(node, "A2.RETIRE 3")
+            cluster.leave(node, losesPower: false)
+            for isEmpty in [false, true] {
+                if isEmpty {
+                    cluster.stop(node)
+                    cluster.replaceDisk(of: node)
+                }
+                cluster.start(node)
+                cluster.pass(milliseconds: 3000)
+                let reply = cluster.client(3).call("A2.READY").errorText ?? "OK"
+                cluster.expect(reply.contains("a2 cluster add node-3"), "the removed node says \(reply)")
+            }
+            cluster.ask(cluster[1], "A2.ADMIT node-3")
+            cluster.awaitReady([node])
+        }
+    }
+
+    @Test("Quotas move with their partitions, and lose no token") func quotas() {
+        simulate(Layout(copies: 2)) { cluster in
+            let keys = (0..<12).map { "quota\($0)" }
+            func take(_ count: Int) -> [Int] {
+                keys.map { key in
+                    (0..<count).count { _ in cluster.ask(cluster[1], "QUOTATAKE 1 \(key)").leaves.first == "0" }
+                }
+            }
+            func define(limit: Int) {
+                for (index, key) in keys.enumerated() {
+                    cluster.ask(cluster[1], "QUOTASET \(key) \(limit) \(index % 2 * 3600)")
+                }
+                cluster.pass(milliseconds: 500)
+            }
+            define(limit: 10)
+            cluster.expect(take(7).allSatisfy { $0 == 7 }, "a home gets no tokens from the other holder")
+            cluster.leave(cluster[3], losesPower: false)
+            let rest = take(7)
+            cluster.expect(rest.allSatisfy { $0 == 3 }, "\(rest) tokens were left")
+            define(limit: 20)
+            let added = take(12)
+            cluster.expect(added.allSatisfy { $0 == 10 }, "a higher limit has added \(added) tokens")
+        }
+    }
+}
