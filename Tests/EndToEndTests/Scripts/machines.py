@@ -22,7 +22,7 @@ class Machine:
             PATH=f"{self.root}/bin:{os.environ['PATH']}", HOME=self.root, XDG_CONFIG_HOME=self.root + "/.config",
             XDG_DATA_HOME=self.root + "/state", A2_TLS_PORT=str(self.port), A2_PEER_PORT=str(free_port()),
             A2_BIND="127.0.0.1", A2_THREADS="1", A2_WINDOW_BYTES="1mb", A2_LOG_SEGMENT_BYTES="1mb",
-            A2_ENABLE_DEBUG_COMMAND="local", A2_CONSOLE_HISTORY="")
+            A2_HTTP=f"127.0.0.1:{free_port()}", A2_ENABLE_DEBUG_COMMAND="local", A2_CONSOLE_HISTORY="")
         self.files, self.state = self.root + "/.config/a2", self.root + "/state/a2"
         cleanup.callback(self.kill)
 

@@ -19,6 +19,7 @@ struct NodeSetup {
     ]
     /// The CA's key is on the same machine, so a shorter life would add outages but no security.
     private static let certificateDays = 3650
+    private static let metricsPortDefault = 9121
     private static let source = OptionSource.flag("a2 cluster")
 
     /// Checks everything that can be checked without the cluster, so that a mistake does not use up a token.
@@ -43,6 +44,7 @@ struct NodeSetup {
         if settings.integer(.tlsPort) == 0 { set(.tlsPort, .integer(Int(Endpoint.portDefault))) }
         set(.port, .integer(0))
         fill(.bind, .list(["*", "-::*"]))
+        openMetricsPort()
         fill(.dataDir, .text(stateDirectory + "/a2-data"))
         for row in OptionTable.rows where row.kind == .path && !settings.text(row.option).isEmpty {
             set(row.option, .text(Self.absolute(settings.text(row.option))))
@@ -115,13 +117,14 @@ struct NodeSetup {
         guard settings.integer(.peerPort) != 0, settings.integer(.peerPort) != settings.integer(.tlsPort) else {
             throw UsageError("--peer-port must be a fixed port other than that of the clients")
         }
-        for (option, flag) in [(Option.tlsPort, "--port"), (.peerPort, "--peer-port")] {
-            for address in settings.list(.bind) {
-                do throws(SystemError) {
-                    try Socket.listen(binding: address, port: UInt16(settings.integer(option)), backlog: 1).map(
-                        Socket.close)
-                } catch { throw ToolFailure.unreachable("\(error); choose another port with \(flag)") }
-            }
+        var wanted = [(Option.tlsPort, "--port"), (.peerPort, "--peer-port")].flatMap { option, flag in
+            settings.list(.bind).map { ($0, UInt16(settings.integer(option)), flag) }
+        }
+        if let metricsEndpoint { wanted.append((metricsEndpoint.host, metricsEndpoint.port, "--http")) }
+        for (address, port, flag) in wanted {
+            do throws(SystemError) {
+                try Socket.listen(binding: address, port: port, backlog: 1).map(Socket.close)
+            } catch { throw ToolFailure.unreachable("\(error); choose another port with \(flag)") }
         }
     }
 
@@ -142,6 +145,23 @@ struct NodeSetup {
     mutating func fill(_ option: Option, _ value: OptionValue) {
         if settings.source(of: option) == .standard { set(option, value) }
     }
+
+    /// Without TLS, so it takes no commands or passwords. It keeps its distance from the client port, so that several
+    /// nodes fit on one machine.
+    private mutating func openMetricsPort() {
+        guard settings.source(of: .http) == .standard, let host = settings.list(.bind).first?.drop(while: { $0 == "-" })
+        else { return }
+        let distance = Self.metricsPortDefault - Int(Endpoint.portDefault)
+        let clientPort = settings.integer(.tlsPort)
+        let port = UInt16(exactly: clientPort + distance) ?? UInt16(clientPort - distance)
+        set(
+            .http,
+            .text(Endpoint(host: host == "*" ? "0.0.0.0" : host == "::*" ? "::" : String(host), port: port).description)
+        )
+        fill(.httpCommands, settings[.httpTLS])
+    }
+
+    var metricsEndpoint: Endpoint? { settings.text(.http).isEmpty ? nil : try? Endpoint(uri: settings.text(.http)) }
 
     /// The default connection of the written file.
     func localEndpoint() throws -> Endpoint {

@@ -114,10 +114,14 @@ enum SetupVerbs {
         let settings = setup.settings
         let address = Endpoint(
             host: try Endpoint(uri: settings.text(.advertise)).host, port: try setup.localEndpoint().port)
+        let metrics = setup.metricsEndpoint.map { bound in
+            let host = ["0.0.0.0", "::"].contains(bound.host) ? address.host : bound.host
+            return "\(settings.flag(.httpTLS) ? "https" : "http")://\(Endpoint(host: host, port: bound.port))/metrics"
+        }
         let facts =
             [
                 ("clients", "rediss://\(address)"), ("password", setup.path("password")),
-                ("cacert", setup.path("ca.crt")),
+                ("cacert", setup.path("ca.crt")), ("metrics", metrics ?? "none"),
                 ("peers", settings.text(.advertise)), ("configuration", setup.configurationPath),
                 ("data", settings.flag(.ephemeral) ? "in memory only" : settings.text(.dataDir)),
             ]
