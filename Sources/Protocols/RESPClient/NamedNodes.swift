@@ -62,7 +62,7 @@ public struct NamedNodes: Sendable {
         return find(name)
     }
 
-    private func member(named name: String) -> Endpoint? {
+    public func member(named name: String) -> Endpoint? {
         guard !Endpoint.isAddress(name), name != "localhost", var known = try? usable(Self.defaultName),
             let connection = try? Connection(known, timeoutMilliseconds: 2000),
             let replies = try? connection.pipeline([["INFO", "a2"], ["A2.PEERS"]].map { $0.map { Array($0.utf8) } })

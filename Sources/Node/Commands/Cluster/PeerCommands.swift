@@ -93,7 +93,7 @@ extension CommandError {
 
 extension Invocation {
     /// An argument that is a node's id or name.
-    fileprivate func nodeNumber(_ index: Int) throws(CommandError) -> Int64 {
+    func nodeNumber(_ index: Int) throws(CommandError) -> Int64 {
         if let number = try? arguments.integer(index) { return number }
         let name = arguments[index].string
         if name == node.name { return Int64(node.id) }

@@ -15,7 +15,7 @@ let keyspaceCommands: [Command] = [
         subcommands: [
             Command(
                 name: "CREATE", arity: -3, flags: changing,
-                arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node-id [node-id ...]]",
+                arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]]",
                 summary:
                     "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet, and all members must be up.",
                 since: "0.9.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
@@ -45,7 +45,7 @@ let keyspaceCommands: [Command] = [
                 summary: "Names the strong keyspace of a key in the selected database, or replies null for a CRDT key.",
                 since: "0.9.0", group: "a2", handler: keyspaceOfKey),
             Command(
-                name: "OWNER", arity: 4, flags: changing, arguments: "name <node-id | AUTO>",
+                name: "OWNER", arity: 4, flags: changing, arguments: "name <node | AUTO>",
                 summary:
                     "Hands a keyspace over to a voter and keeps it there. With AUTO the owner follows the traffic.",
                 since: "0.9.0", group: "a2", handler: owner),
@@ -56,7 +56,7 @@ let keyspaceCommands: [Command] = [
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
                 conflict: "run it on one node only", handler: recover),
             Command(
-                name: "VOTERS", arity: -4, flags: changing, arguments: "name <node-id [node-id ...] | AUTO>",
+                name: "VOTERS", arity: -4, flags: changing, arguments: "name <node [node ...] | AUTO>",
                 summary: "Replaces the voters of a keyspace. With AUTO they follow the members of the cluster.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes that new voters have to copy.",
                 handler: voters),
@@ -96,12 +96,12 @@ extension Invocation {
         return keyspace.id
     }
 
-    /// The node ids in these arguments, sorted. Each must be a member.
+    /// The ids of the nodes that these arguments name, sorted. Each must be a member.
     fileprivate func members(_ places: Range<Int>) throws(CommandError) -> [UInt8] {
         let members = node.memberNodes
         var named: Set<UInt8> = []
         for index in places {
-            let number = try arguments.integer(index)
+            let number = try nodeNumber(index)
             guard let member = members.first(where: { Int64($0) == number }) else {
                 throw .built("ERR node \(number) is not a member of the cluster")
             }
@@ -140,7 +140,10 @@ private func create(_ call: inout Invocation) throws(CommandError) {
             guard arguments.isWord(index + 1, "global") || arguments.isWord(index + 1, "local") else { throw .syntax }
             definition.scope = arguments.isWord(index + 1, "local") ? .local : .global
         } else if arguments.isWord(index, "voters") {
-            end = (index + 1..<arguments.count).first { arguments[$0].canonicalInteger == nil } ?? arguments.count
+            let options = ["db", "prefix", "commit", "voters"]
+            end =
+                (index + 1..<arguments.count).first { options.contains(arguments[$0].string.lowercased()) }
+                ?? arguments.count
             definition.namedNodes = try call.members(index + 1..<end)
         } else {
             throw .syntax

@@ -76,7 +76,9 @@ enum ClusterKey {
     // MARK: A2.META
 
     /// The rows of `:meta`. `replies` by node: nil where it did not answer, null where it does not have the key.
-    static func metaRows(_ replies: [ClusterReply?], nowMilliseconds now: Int64) -> [SideRow] {
+    static func metaRows(_ replies: [ClusterReply?], of cluster: ClusterReading, nowMilliseconds now: Int64)
+        -> [SideRow]
+    {
         func row(_ name: String, isShared: Bool = true, _ cell: (ClusterReply) -> SideCell?) -> SideRow {
             SideRow(name: name, cells: replies.map { $0.flatMap(cell) }, isShared: isShared)
         }
@@ -96,7 +98,9 @@ enum ClusterKey {
             row("written", isShared: isReplicated) { reply in
                 reply.number("written-ms").map { SideCell(ViewNumber.moment(unixMilliseconds: $0), .integer($0)) }
             },
-            row("by replica", isShared: isReplicated) { $0["replica"]?.text.map { SideCell($0) } },
+            row("written by", isShared: isReplicated) {
+                $0["replica"]?.text.map { SideCell(cluster.label(ofReplica: $0), .text($0)) }
+            },
             row("expires") { reply in
                 reply["deadline-ms"].map { deadlineCell(unixMilliseconds: $0.number ?? -1, now: now) }
             },
@@ -108,7 +112,7 @@ enum ClusterKey {
                 reply["settled"]?.boolean.map { SideCell($0 ? "yes" : "no", .boolean($0)) }
             },
         ]
-        rows += baseRows(replies, isComparable) + incrementRows(replies, isComparable)
+        rows += baseRows(replies, isComparable) + incrementRows(replies, of: cluster, isComparable)
         if replies.contains(where: { ($0?.number("patches") ?? 0) > 0 }) {
             rows.append(row("patches", isShared: isComparable, number("patches")))
         }
@@ -135,7 +139,9 @@ enum ClusterKey {
     }
 
     /// The increments of each replica.
-    private static func incrementRows(_ replies: [ClusterReply?], _ isComparable: Bool) -> [SideRow] {
+    private static func incrementRows(_ replies: [ClusterReply?], of cluster: ClusterReading, _ isComparable: Bool)
+        -> [SideRow]
+    {
         let runs = replies.map { ($0?["increments"]?.elements ?? []) }
         let replicas = Set(runs.flatMap { $0.compactMap { Replica(spelled: $0.text("replica")) } }).sorted()
         return replicas.map { replica in
@@ -146,7 +152,9 @@ enum ClusterKey {
                 return SideCell(
                     text, .list(own.map { ["sum": .text($0.text("sum")), "stamp": .text($0.text("stamp"))] }))
             }
-            return SideRow(name: "added by \(replica)", cells: cells, isShared: isComparable)
+            let hasSeveral = replicas.count { $0.node == replica.node } > 1
+            let author = cluster.label(ofReplica: "\(replica)") + (hasSeveral ? " as \(replica)" : "")
+            return SideRow(name: "added by \(author)", cells: cells, isShared: isComparable)
         }
     }
 }

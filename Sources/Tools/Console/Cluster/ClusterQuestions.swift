@@ -122,7 +122,7 @@ struct ClusterQuestions {
                 return ClusterKey.deadlineCell(unixMilliseconds: deadline, now: now)
             },
             row("written by", isShared: false) { place in
-                first[place]?[2]["replica"]?.text.map { SideCell("replica \($0)", .text($0)) }
+                first[place]?[2]["replica"]?.text.map { SideCell(reading.label(ofReplica: $0), .text($0)) }
             },
             row("written", isShared: false) { place in
                 first[place]?[2].number("written-ms").map {
@@ -147,7 +147,7 @@ struct ClusterQuestions {
         for (place, reply) in byNode.enumerated() {
             if let error = reply?.error { reading.nodes[place].condition = .silent("A2.META: \(error)") }
         }
-        let rows = ClusterKey.metaRows(byNode, nowMilliseconds: SystemClock.wallMilliseconds)
+        let rows = ClusterKey.metaRows(byNode, of: reading, nowMilliseconds: SystemClock.wallMilliseconds)
             .filter { row in row.cells.contains { $0 != nil } }
         let sides = ViewSides(
             name: "meta", key: key, nodes: reading.nodes, rows: rows, answering: replies.keys.sorted())

@@ -1,4 +1,7 @@
 /// The parsed arguments of `a2 console`: where to connect and what to do.
+import A2Base
+import A2Commands
+import A2NodeState
 import A2OS
 import A2Options
 import A2RESP
@@ -80,7 +83,13 @@ struct ConsolePlan {
 
     /// Whether the first operand is a node. With --eval it is a key, which may look like HOST:PORT.
     private func namesNode(_ operand: String, _ arguments: ParsedArguments) -> Bool {
-        nodes.find(operand) != nil || operand.contains("://") || Endpoint.isAddress(operand) && !arguments.has("eval")
+        if nodes.find(operand) != nil || operand.contains("://") { return true }
+        if arguments.has("eval") { return false }
+        if Endpoint.isAddress(operand) { return true }
+        // Looking for a member takes a connection, so not for a command, or if a flag has chosen the server.
+        let isCommand = operand.hasPrefix(":") || operand.withBytes { CommandTable.shared.find($0) != nil }
+        return !isCommand && !["host", "port", "socket", "node"].contains(where: arguments.has)
+            && nodes.member(named: operand) != nil
     }
 
     private func password(_ arguments: ParsedArguments, _ environment: [String: String]) throws -> String? {

@@ -76,13 +76,13 @@ final class KeyspaceSurvey: Survey {
                 ViewColumn(title: "KEYS", isRight: true, rank: 1), ViewColumn(title: "OWNER"),
                 ViewColumn(title: "VOTERS"), ViewColumn(title: "LAG", isRight: true),
                 ViewColumn(title: "CAN LOSE"), ViewColumn(title: "STATE"),
-            ], rows: keyspaces.map(row),
+            ], rows: keyspaces.map { row($0, reading) },
             notes: keyspaces.filter { !$0.isCreating }.map {
                 "\($0.name) \($0.durability); with all voters up it survives \($0.reply.text("survives"))"
             }, isMissing: !stopped.isEmpty)
     }
 
-    private func row(_ keyspace: KeyspaceReading) -> ViewList.Row {
+    private func row(_ keyspace: KeyspaceReading, _ reading: ClusterReading) -> ViewList.Row {
         let reply = keyspace.reply
         let isPinned = keyspace.reply.text("owner-mode") == "pinned"
         let lag = keyspace.voters.map(\.lagEntries).max() ?? 0
@@ -96,8 +96,11 @@ final class KeyspaceSurvey: Survey {
             cells: [
                 ViewCell(keyspace.name, .name), ViewCell("\(reply.amount("db")):\(reply.text("prefix"))"),
                 ViewCell("\(reply.amount("keys"))"),
-                ViewCell(keyspace.owner.map { "node \($0)" + (isPinned ? ", pinned" : "") } ?? "none"),
-                ViewCell(keyspace.voters.map { "\($0.node)" + ($0.isUp ? "" : " (down)") }.joined(separator: ", ")),
+                ViewCell(
+                    keyspace.owner.map { reading.label(ofReplica: "\($0)") + (isPinned ? ", pinned" : "") } ?? "none"),
+                ViewCell(
+                    keyspace.voters.map { reading.label(ofReplica: "\($0.node)") + ($0.isUp ? "" : " (down)") }.joined(
+                        separator: ", ")),
                 ViewCell("\(lag) " + (lag == 1 ? "entry" : "entries"), .dim),
                 ViewCell(keyspace.isAvailable ? ViewNumber.count(Int(clamping: keyspace.spareNodes), "node") : ""),
                 keyspace.condition,
