@@ -118,7 +118,13 @@ public final class Progress {
 }
 
 extension Tool {
-    public var dataDirectory: String { value("data-dir") ?? Self.configuredDataDirectory ?? "./a2-data" }
+    public var dataDirectory: String { value("data-dir") ?? Self.configuredDataDirectory ?? Self.defaultDataDirectory }
+
+    /// The default is relative, and the generated unit runs the node in another directory.
+    private static var defaultDataDirectory: String {
+        let candidates = ["./a2-data", "/var/lib/a2/a2-data"]
+        return candidates.first { Files.permissions($0) != nil } ?? candidates[0]
+    }
 
     /// The directory that `a2 serve` would use on this machine, if its configuration file names one.
     private static var configuredDataDirectory: String? {
