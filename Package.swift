@@ -25,7 +25,8 @@ let modules: [Module] = [
     .swift("Protocols/RDB", .pure, .warm, uses: ["CRDT", "CLZF"], isOptimizedInTests: false),
     .swift("Protocols/PeerWire", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Protocols/GRPC", .system, .hot, uses: ["RESP", "CHTTP2"]),
-    .swift("Protocols/RESPClient", .system, .warm, uses: ["RESP", "Options", "TLS"]),
+    .swift("Protocols/Health", .pure, .cold, uses: ["Base"]),
+    .swift("Protocols/RESPClient", .system, .warm, uses: ["RESP", "Health", "Options", "TLS"]),
 
     .swift("Cluster/Membership", .pure, .warm, uses: ["PeerWire"]),
     .swift("Cluster/Consensus", .pure, .hot, uses: ["Base"]),
@@ -35,7 +36,7 @@ let modules: [Module] = [
 
     .swift(
         "Node/NodeState", .pure, .hot,
-        uses: ["Keyspace", "Backlog", "Membership", "Consensus", "RESP", "RDB", "Options", "CIntrinsics"]),
+        uses: ["Keyspace", "Backlog", "Membership", "Consensus", "RESP", "RDB", "Health", "Options", "CIntrinsics"]),
     .swift(
         "Node/Commands", .pure, .hot, uses: ["NodeState", "CIntrinsics", "CLua", "CXXHash"], isOptimizedInTests: false),
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),

@@ -89,6 +89,7 @@ extension EndToEnd {
             1 cluster init --node NODE
             2 cluster init --address h
             0 cluster status --node NODE
+            0 cluster status NODE
             3 cluster status --node NOBODY
             4 cluster status --node GUARDED
             2 cluster add
@@ -264,7 +265,7 @@ extension EndToEnd {
             5 inspect history word --data-dir FILES/empty
             0 inspect doctor --node NODE
             1 inspect doctor --node NOBODY
-            2 inspect doctor x
+            2 inspect doctor x --node NODE
             1 inspect digest --node NODE --node OTHER
             """
 

@@ -166,6 +166,7 @@ public struct MessageMaker {
                         })
                 case .publish: .publish(channel: Topic(flag() ? .channel : .shardChannel, bytes()), payload: view)
                 case .reads: .reads(view)
+                case .health: .health(view)
                 case .entrance: .entrance(Entrance(host: "h", port: UInt16(random.below(9)), tlsPort: 1))
                 case .quotas: .quotas(list { $0.quotaMessage() })
                 case .consent: .consent

@@ -56,6 +56,8 @@ public final class Node: Sendable {
         adopt(settings)
     }
 
+    public var health: HealthMonitor { statistics.health }
+
     /// Without the system databases.
     public var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
 
@@ -63,6 +65,18 @@ public final class Node: Sendable {
     public var waitingText: String? {
         guard isLoading else { return nil }
         return cluster.withLock { $0.obstacle.isEmpty ? nil : "LOADING this node is not ready: \($0.obstacle)" }
+    }
+
+    /// Why the node has not yet loaded, joined and caught up, as an error reply. Later trouble is only a finding.
+    public var startupObstacle: String? {
+        if isLoading { return waitingText ?? CommandError.loading.text.text }
+        if let gate = self[gate: .recovery] ?? self[gate: .starting] { return gate.text }
+        let report = cluster.withLock { $0 }
+        if cluster.holdings.isSpread, !report.hasServedPlan, !report.isDraining {
+            return "LOADING This node is taking its partitions; see A2.PLACEMENT"
+        }
+        guard report.freshness == .behindSinceStart, !report.peers.isEmpty else { return nil }
+        return "LOADING This node is catching up with the writes that it has missed; see A2.PEERS"
     }
 
     /// Without --name and --node-id it follows the node id, which the cluster assigns.

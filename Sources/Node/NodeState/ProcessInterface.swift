@@ -49,7 +49,7 @@ public struct ProcessReadings: Sendable {
     /// Idle connections that MIGRATE keeps.
     public var migrationConnections = 0
     /// Nil if there is no TLS port.
-    public var certificate: (fingerprint: String, secondsLeft: Int)?
+    public var certificate: (fingerprint: String, secondsLeft: Int, lifetimeSeconds: Int)?
     public var inputBytes: UInt64 = 0
     public var outputBytes: UInt64 = 0
     public var reads: UInt64 = 0
@@ -59,6 +59,11 @@ public struct ProcessReadings: Sendable {
     public var inputBufferBytesMax = 0
     public var outputBufferBytesMax = 0
     public var clientBytes = 0
+    /// The hosts of the clients, counted only while they are near maxclients.
+    public var clientHosts = FrequentValues<[UInt8]>()
+    /// CPU time of all event loops.
+    public var loopCPUMicroseconds: Int64 = 0
+    public var hasStalledLoop = false
 
     public init() {}
 }

@@ -9,7 +9,6 @@ public struct PlacementReading: Sendable {
         public let region: String
         public let zone: String
         public let weight: Int
-        public let setsCopies: Bool
         public let isUp: Bool
         /// Empty for the node that replied.
         public let clientAddress: String
@@ -49,7 +48,6 @@ public struct PlacementReading: Sendable {
             Member(
                 id: number($0["id"]) ?? 0, name: $0["name"]?.text ?? "", region: $0["region"]?.text ?? "",
                 zone: $0["zone"]?.text ?? "", weight: number($0["weight"]) ?? 0,
-                setsCopies: number($0["copies"]) != nil,
                 isUp: $0["up"]?.integer == 1, clientAddress: $0["client-address"]?.text ?? "")
         }
         partitions = rows.map(\.fields).map { row in

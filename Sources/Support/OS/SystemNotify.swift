@@ -7,6 +7,7 @@ public struct SystemNotify: Sendable {
         case stopping
         case reloading(monotonicMicroseconds: Int64)
         case watchdog
+        case extendTimeout(seconds: Int)
         case status(String)
 
         var message: String {
@@ -15,6 +16,7 @@ public struct SystemNotify: Sendable {
             case .stopping: "STOPPING=1"
             case .reloading(let time): "RELOADING=1\nMONOTONIC_USEC=\(time)"
             case .watchdog: "WATCHDOG=1"
+            case .extendTimeout(let seconds): "EXTEND_TIMEOUT_USEC=\(seconds * 1_000_000)"
             // A line break would start another assignment.
             case .status(let text): "STATUS=" + text.split(whereSeparator: \.isNewline).joined(separator: " ")
             }

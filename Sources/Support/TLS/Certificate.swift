@@ -78,10 +78,14 @@ public final class Certificate {
     public var hasBegun: Bool { X509_cmp_current_time(X509_get0_notBefore(handle)) < 0 }
 
     /// Negative once it has expired.
-    public var secondsLeft: Int {
+    public var secondsLeft: Int { secondsUntilExpiry(from: nil) }
+
+    public var lifetimeSeconds: Int { secondsUntilExpiry(from: X509_get0_notBefore(handle)) }
+
+    private func secondsUntilExpiry(from start: UnsafePointer<ASN1_TIME>?) -> Int {
         var days: Int32 = 0
         var seconds: Int32 = 0
-        ASN1_TIME_diff(&days, &seconds, nil, X509_get0_notAfter(handle))
+        ASN1_TIME_diff(&days, &seconds, start, X509_get0_notAfter(handle))
         return Int(days) * 86_400 + Int(seconds)
     }
 

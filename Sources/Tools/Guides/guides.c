@@ -11,6 +11,9 @@ static const unsigned char *const texts[] = {
 #embed "connections.txt" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "monitoring.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "backup.txt" suffix(, 0)
     },
     (const unsigned char[]){

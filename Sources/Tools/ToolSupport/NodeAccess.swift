@@ -51,6 +51,13 @@ public enum NodeAccess {
         ["node", "host", "port"].contains(where: arguments.has)
     }
 
+    /// For a verb whose only operands are nodes.
+    public static func operandOrNodes(_ arguments: ParsedArguments) throws -> [String] {
+        if arguments.operands.isEmpty { return try nodes(arguments) }
+        if namesNode(arguments) { throw UsageError("give the node either as an operand or with --node, not both") }
+        return arguments.operands
+    }
+
     /// The nodes named by --node or by -h and -p, or else the default connection, or else the node on this machine.
     public static func nodes(_ arguments: ParsedArguments) throws -> [String] {
         let given = arguments.list("node")

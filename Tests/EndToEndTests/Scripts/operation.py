@@ -131,6 +131,8 @@ def metrics():
     assert samples()['redis_commands_total{cmd="set"}'] == samples()['redis_db_keys{db="db0"}'] == "1"
     until(lambda: first.call("A2.KEYSPACE CREATE locks PREFIX lock: VOTERS 1") == b"OK")
     until(lambda: any(name.startswith("a2_strong_voter_up") for name in samples()))
+    first.call("CONFIG SET fsync always")
+    until(lambda: any(name.startswith("a2_health_finding") for name in samples()))
     texts = a2("generate alerts").stdout + json.dumps(json.loads(a2("generate dashboard").stdout))
     missing = set(re.findall(r"\b(?:a2|redis)_\w+", texts)) - {name.split("{")[0] for name in samples()}
     assert not missing, missing

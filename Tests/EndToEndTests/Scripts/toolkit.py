@@ -1,5 +1,5 @@
 """The steps of GuideTests for `a2 cluster`, named connections and `a2 demo`: toolkit.py BINARY NAME."""
-import hashlib, json, pathlib, stat
+import hashlib, http.client, json, pathlib, stat
 from machines import *
 
 
@@ -44,7 +44,7 @@ def expulsion():
     eu, us, ap = cluster("eu", "us", "ap")
     status = lambda: json.loads(eu.run("a2 cluster status --json")[1])
     eu("a2 console A2.LINK us BLOCK")
-    until(lambda: [each["text"].split(" is down")[0] for each in status()["problems"]] == ["The link between eu and us"])
+    until(lambda: [(each["code"], each["next"]) for each in status()["findings"]] == [("link-down", "to end it: @eu A2.LINK us UP")])
     eu("a2 console A2.LINK us UP")
     assert "is running" in eu("a2 cluster replace ap", 1) and "--yes" in eu("a2 cluster remove ap", 1)
     set_links("ap", "BLOCK"), eu("a2 console A2.LINK ap BLOCK")
@@ -79,6 +79,18 @@ def named_connections():
     for tool in "console", "inspect node", "bench run -n 1":
         assert "WRONGPASS" in laptop(f"a2 {tool} -a wrong" + " PING" * (tool == "console"), 4), tool
     laptop("a2 bench run -t ping -n 10 -c 1")
+
+
+def metrics_port():
+    eu = machine("eu")
+    del eu.environment["A2_HTTP"]
+    # No other test listens on this address.
+    facts = json.loads(eu("a2 cluster init --region eu --bind 127.0.71.1 --address 127.0.71.1 --json"))
+    wire = http.client.HTTPConnection(facts["metrics"].split("/")[2], timeout=40)
+    for path, status in ("/metrics", 200), ("/ping", 404):
+        wire.request("GET", path)
+        response = wire.getresponse()
+        assert response.read() and response.status == status, path
 
 
 def lost_volume():

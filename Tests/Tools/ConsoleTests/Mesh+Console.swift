@@ -28,7 +28,8 @@ extension Mesh {
             let isReady = try poll(forSeconds: 40) {
                 guard try client.call("SET", "ready:\(index)", "yes") == .ok else { return false }
                 let peers = try client.call("INFO", "a2").string ?? ""
-                return peers.contains("a2_peers_up:2\r\n")
+                return try peers.contains("a2_peers_up:2\r\n")
+                    && client.call("A2.METRICS").string?.contains("\na2_healthy 1") == true
             }
             guard isReady else { throw TestSupportError("node \(index + 1) is not ready:\n\(node.log)") }
         }

@@ -21,7 +21,7 @@ import Testing
         try terminal.wait(for: "all well, all equal", seconds: 120)
 
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "BLOCK") }
-        try terminal.wait(for: "! node-3 is cut off from node-1 and node-2", seconds: 120)
+        try terminal.wait(for: "! isolated on node-3", seconds: 120)
         for index in 0..<20 { _ = try trio.call(0, "SET", "late:\(index)", "x") }
         try terminal.type("7/disabled\r")
         try terminal.wait(for: "node-3  A2.LINK disabled the links with node 2", seconds: 120)
@@ -31,7 +31,16 @@ import Testing
         _ = try trio.call(1, "A2.DEBUG", "CORRUPT", "key:7")
         try terminal.wait(for: "! key:7 differs on node-2", seconds: 120)
         try terminal.type("r")
-        try terminal.wait(for: "all well, all equal", seconds: 120)
+        try terminal.wait(for: "! keys-diverged on", seconds: 120)
+
+        try terminal.type(":@node-2 FLUSHALL\r")
+        try terminal.wait(for: "Do it? (yes/no)", seconds: 120)
+        try terminal.type("no\r")
+        try terminal.wait(for: "Press Enter to return", seconds: 120)
+        try terminal.type("\r")
+        try terminal.wait(for: "a2 top", seconds: 120)
+        try terminal.type(":keyspaces\r")
+        try terminal.wait(for: "no strong keyspaces", seconds: 120)
 
         let waiter = try trio.nodes[1].connect(timeoutSeconds: 60)
         try waiter.send(raw: Array("BLPOP jobs 0\r\n".utf8))
@@ -91,7 +100,7 @@ import Testing
         _ = try trio.call(1, "A2.DEBUG", "CORRUPT", "cart:17")
         try stage.terminal.wait(for: "1 diverged")
         _ = try trio.call(1, "A2.SYNC")
-        try stage.terminal.wait(for: "3 nodes, equal")
+        try stage.terminal.wait(for: "keys-diverged on node-2, equal")
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "BLOCK") }
         try stage.terminal.wait(for: "node-3 cut off")
         // The status gives way to what is typed, and comes back.

@@ -45,7 +45,7 @@ import Testing
             let stage = try TerminalStage(port: port, label: "node-1.eu", columns: columns)
             try stage.terminal.type(":top --timeout 60s\r")
             // A row that is too wide would push the title off the screen.
-            try stage.see("the top") { $0.text.hasPrefix("a2 top") && $0.text.contains("\n! node-3") && $0.row == 23 }
+            try stage.see("the top") { $0.text.hasPrefix("a2 top") && $0.text.contains("\n! ") && $0.row == 23 }
         }
         withExtendedLifetime(trio) {}
     }

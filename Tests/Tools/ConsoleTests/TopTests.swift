@@ -1,4 +1,5 @@
 /// The figures and incidents of `:top`, its drill-down, and what the prompt completes and explains.
+import A2Health
 import A2TestSupport
 import Testing
 
@@ -71,12 +72,20 @@ import Testing
     @Test("A filling disk is an alert with a next step, and is named beside the prompt")
     func disk() {
         var reading = ViewFixtures.well
-        reading.nodes[1].information = [
-            "a2_disk_free_bytes": "2048", "a2_disk_total_bytes": "\(1 << 30)", "a2_disk_low": "1",
-        ]
-        #expect(
-            ViewTop(reading: reading).sentences(hasKeys: true).first?.text.hasPrefix("node-2 has only 2.0 KB") == true)
-        #expect(ClusterStatus.cells(reading, nil).first == "disk low on node-2")
+        reading.nodes[1].report("disk-low", "only 2K is free", next: "enlarge it")
+        #expect(shown(ViewTop(reading: reading)).contains("! disk-low on node-2: only 2K is free. Next: enlarge it"))
+        #expect(ClusterStatus.cells(reading, nil).first == "disk-low on node-2")
+    }
+
+    @Test("The command bar tells panes, views and commands apart")
+    func commandBar() {
+        func outcome(_ keys: String) -> CommandBar.Outcome? {
+            var bar = CommandBar()
+            return keys.utf8.compactMap { bar.type($0) }.first
+        }
+        #expect(outcome("pla\t\r") == .pane(.placement) && outcome("memory\r") == .pane(.memory))
+        #expect(outcome("diff ké\u{7F}\r") == .line(":diff k") && outcome("MEMORY STATS\r") == .line("MEMORY STATS"))
+        #expect(outcome("q\r") == .quit && outcome("\u{7F}") == .cancelled && outcome("q") == nil)
     }
 
     @Test("Fields and settings are completed where a command takes them, and options are explained")

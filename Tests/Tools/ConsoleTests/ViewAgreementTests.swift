@@ -145,18 +145,12 @@ import Testing
         #expect(text(refused, nil) == "no access to node-3, lag 210ms")
         var full = ViewFixtures.well
         full.nodes[1].take(information: [
-            "a2_version": "0.1.0", "a2_node_id": "2", "maxmemory": "1000", "used_memory": "2048",
+            "redis_version": "7.0.15", "maxmemory": "1000", "used_memory": "2048",
             "maxmemory_policy": "noeviction",
         ])
-        #expect(text(full, nil) == "node-2 rejects writes, lag 212ms")
-        #expect(full.nodes[1].remark?.cells[0].text == "node-2 rejects writes: its memory is full, 2.0 KB of 1000 B")
+        #expect(text(full, nil) == "memory-full on node-2, lag 212ms")
+        #expect(full.remarks.last?.cells[0].text.contains("2.0 KB of 1000 B") == true)
         #expect(ViewNodes(reading: full).isNegative && !ViewNodes(reading: ViewFixtures.well).isNegative)
-        var evicting = ViewFixtures.well
-        evicting.nodes[1].take(information: [
-            "a2_version": "0.1.0", "a2_node_id": "2", "a2_eviction_warning": "this node evicts keys",
-        ])
-        #expect(text(evicting, nil) == "node-2 evicts keys, lag 212ms")
-        #expect(evicting.nodes[1].remark?.cells[0].text == "node-2: this node evicts keys")
         var alone = ViewFixtures.well
         alone.nodes.removeLast(2)
         #expect(text(alone, nil) == "")

@@ -1,5 +1,6 @@
 /// Clusters made by hand, for what the views make of them.
 import A2Base
+import A2Health
 import A2RESP
 import Testing
 
@@ -61,6 +62,7 @@ enum ViewFixtures {
         cluster.nodes[1].peers[1].silentMilliseconds = 12_340
         cluster.nodes[2].peers[1] = peer(2, lag: nil, "down")
         cluster.nodes[2].peers[1].silentMilliseconds = 12_300
+        cluster.nodes[1].report(.linkDown, "no link with node-3", about: "node-3", next: ClusterHealth.linkAdvice)
         return cluster
     }
 
@@ -73,6 +75,7 @@ enum ViewFixtures {
         cluster.nodes[2].peers[0] = peer(1, lag: nil, "down")
         cluster.nodes[2].peers[0].silentMilliseconds = 13_000
         for index in 0..<2 { cluster.nodes[2].peers[index].reason = "A2.LINK has disabled the link" }
+        cluster.nodes[2].report(.isolated, "it reaches no peer", next: "repair the network")
         cluster.markCutOff()
         return cluster
     }
@@ -87,6 +90,7 @@ enum ViewFixtures {
         cluster.nodes[2] = NodeReading(label: "node-3", address: "127.0.0.1:7003")
         cluster.nodes[2].id = 3
         cluster.nodes[2].condition = .silent("cannot connect: Connection refused")
+        cluster.nodes[1].healthReports = []
         var redis = NodeReading(label: "127.0.0.1:6379", address: "127.0.0.1:6379")
         redis.condition = .foreign("Redis 7.0.15")
         redis.version = "Redis 7.0.15"
@@ -103,6 +107,14 @@ enum ViewFixtures {
         Stamp(
             tick: UInt64(1_764_000_000_000 + milliseconds - Stamp.epochMilliseconds) << Stamp.counterBits,
             replica: Replica(node: node))
+    }
+}
+
+extension NodeReading {
+    mutating func report(_ code: Finding.Code, _ evidence: String, about subject: String = "", next: String) {
+        healthReports = [NodeHealth(name: label)]
+        healthReports[0].findings = [Finding(code, .warning, node: label, evidence: evidence, nextStep: next)]
+        healthReports[0].findings[0].subject = subject
     }
 }
 

@@ -55,6 +55,7 @@ private final class ScriptedCluster {
             switch command {
             case "INFO": return .bytes(information)
             case "A2.DIGEST": return .bytes(ViewScriptedNode.bulk("same"))
+            case "A2.HEALTH": return ViewScriptedNode.healthy
             case "A2.PEERS": return .bytes("*\(peers.count)\r\n" + peers.map(\.reply).joined())
             default: return .bytes("*0\r\n")
             }

@@ -24,7 +24,11 @@ import Testing
             })
         for line in Mesh.views where !line.hasPrefix("clients") && !line.hasPrefix("memory") {
             let (status, members) = try trio.document(line)
-            #expect(status == 0 && nodes(members, "asked_through") == [nil, "node-1", "node-1"], "\(line): \(members)")
+            // Nodes that refuse clients are not healthy.
+            let expected: Int32 = line.hasPrefix("nodes") || line.hasPrefix("top") ? 1 : 0
+            #expect(
+                status == expected && nodes(members, "asked_through") == [nil, "node-1", "node-1"],
+                "\(line): \(members)")
         }
         let clients = try trio.console("clients --timeout 60s", isJSON: false).text
         #expect(clients.contains("node-2: ERR 'CLIENT' cannot be relayed"), "\(clients)")

@@ -334,8 +334,8 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z                                                                                  1 diverged
-            ! node-2 has no link with node-3 for 12.3 s; both sides accept writes and merge them later; check the network between
-              them
+            ! link-down on node-2: no link with node-3. Next: check that node, and the network between the peer ports. See: a2 help
+              partition
             ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or press r
 
               NODE       STATE  CMDS/S  LAST 1 MIN       P50    P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS  DATA
@@ -356,7 +356,7 @@ import Testing
                                                             ██████████
                                                             ██████████
                      ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁██████████
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  ↵ open  q quit  r repair  / filter  t time  w save  ? help
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement  ↵ open  : command  q quit  ? help
 
             """#)
     }
@@ -389,8 +389,8 @@ import Testing
             commands/s                  340       ▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇▇     340
             lag behind node-2          1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms
             lag behind node-3  down 1 m 5 s       ▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇▇  340 ms
-
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  ↵ open  q quit  ? help
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement
+            ↵ open  : command  q quit  r repair  / filter  t time  w save  ? help
 
             """#)
     }
@@ -403,8 +403,7 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z                                                   1 cut off, 1 diverged
-            ! node-3 is cut off from node-1 and node-2 for 12.3 s: A2.LINK has disabled the link; to end it:
-              @node-3 A2.LINK 1 UP, @node-3 A2.LINK 2 UP
+            ! isolated on node-3: it reaches no peer. Next: repair the network
             ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or press r
 
               NODE       STATE    CMDS/S  LAST 1 MIN      P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS
@@ -425,7 +424,8 @@ import Testing
                                                     ████████
                                                     ████████
                     ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁████████
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  ↵ open  q quit  r repair  / filter  ? help
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement
+            ↵ open  : command  q quit  r repair  / filter  t time  w save  ? help
 
             """#)
         let style = ViewStyle(width: 160, usesColour: true)
@@ -464,7 +464,7 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z  1 diverged
-            ! node-2 has no link with node-3 for 12…
+            ! link-down on node-2: no link with nod…
             ! cart:17 differs on node-3 after the s…
               NODE       STATE  CMDS/S     LAG
             > node-1.eu  up        340  210 ms
@@ -474,7 +474,7 @@ import Testing
 
 
 
-            1 nodes 2 3 4 5 6 7  ↵ open  ? help
+            1 nodes 2 3 4 5 6 7 8 9  ↵ open  ? help
 
             """#)
     }
@@ -486,8 +486,8 @@ import Testing
             #"""
 
             a2 top    1 diverged
-            ! node-2 has no lin>
-              and 1 more: ':top>
+            ! link-down on node>
+              and 1 more: :heal>
               NODE    STATE    >
             1 nodes 2 3 4 5 6 7
 

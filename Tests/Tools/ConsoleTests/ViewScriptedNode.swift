@@ -100,6 +100,8 @@ final class ViewScriptedNode: Sendable {
 extension ViewScriptedNode {
     static func bulk(_ text: String) -> String { "$\(text.utf8.count)\r\n\(text)\r\n" }
 
+    static var healthy: Answer { .bytes("%1\r\n+nodes\r\n*1\r\n%1\r\n+name\r\n+node\r\n") }
+
     /// A node of a2 that lists others as (id, client address).
     static func node(
         _ id: Int, peers: [(id: Int, address: String)] = [],
@@ -121,6 +123,7 @@ extension ViewScriptedNode {
             if command.hasPrefix("HELLO") { return .bytes("%1\r\n+proto\r\n:3\r\n") }
             if command == "INFO" { return .bytes(bulk(information)) }
             if command == "A2.PEERS" { return .bytes(list) }
+            if command == "A2.HEALTH" { return healthy }
             return more(command)
         }
     }

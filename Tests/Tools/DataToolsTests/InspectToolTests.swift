@@ -197,8 +197,7 @@ private struct LogFixture {
         #expect(try run("key", "none", "--node", one).status == 1)
         // Both say that they are node 1, and neither knows the other.
         let doctor = try run("doctor", "--node", one, "--node", two)
-        #expect(doctor.status == 1 && doctor.output.contains("are both node 1"), "\(doctor.output)")
-        #expect(doctor.output.contains("is not connected in both directions"))
+        #expect(doctor.status == 1 && doctor.output.contains("not members of the same cluster"), "\(doctor.output)")
         let log = try LogFixture(frames: 1)
         let local = try run("doctor", "--data-dir", log.path, "--json")
         #expect(local.output.contains(#""check":"disk speed""#) && local.output.contains("node 1 of cluster"))

@@ -9,7 +9,7 @@ import Testing
     private func peer(_ id: Int64, lag: Int64?, _ link: String, _ reason: String? = nil) -> ReplyValue {
         func text(_ value: String) -> ReplyValue { .bulk(Array(value.utf8)) }
         let fields: [(String, ReplyValue)] = [
-            ("id", .integer(id)), ("address", text("10.0.0.\(id):16379")), ("membership", text("member")),
+            ("name", text("node-\(id)")), ("address", text("10.0.0.\(id):16379")), ("membership", text("member")),
             ("health", text("alive")), ("outgoing", text(link)), ("incoming", text(link)),
             ("reason", reason.map(text) ?? .null), ("lag-ms", lag.map { .integer($0) } ?? .null),
         ]
@@ -18,23 +18,12 @@ import Testing
 
     private func row(_ name: String, _ page: NodePage) -> String? { page.rows.first { $0.0 == name }?.1 }
 
-    @Test("The lag of a peer that is not heard is unknown, and the alarm says why there is no link")
+    @Test("The lag of a peer that is not heard is unknown")
     func unknownLag() {
         let info = InfoText("a2_peers:2\r\na2_peers_up:1\r\nmaxmemory:1048576\r\nmaxmemory_human:1.00M\r\n")
         let page = NodePage(info, [peer(2, lag: 1, "up"), peer(3, lag: nil, "down", "connection refused")])
-        #expect(row("peers", page) == "1 of 2 linked, lag at most 1 ms, unknown of peer 3")
+        #expect(row("peers", page) == "1 of 2 linked, lag at most 1 ms, unknown of node-3")
         #expect(row("memory", page)?.contains("at most 1.00M") == true)
-        #expect(
-            page.alarms == [
-                "peer 3 at 10.0.0.3:16379: the outgoing link is down, connection refused",
-                "peer 3 at 10.0.0.3:16379: the incoming link is down",
-            ])
         #expect(row("peers", NodePage(info, [peer(2, lag: 1, "up")])) == "1 of 2 linked, lag at most 1 ms")
-    }
-
-    @Test("A disk that is filling raises an alarm before writes are rejected")
-    func fillingDisk() {
-        #expect(NodePage(InfoText("a2_disk_low:0\r\n"), []).alarms.isEmpty)
-        #expect(NodePage(InfoText("a2_disk_low:1\r\n"), []).alarms.first?.hasPrefix("the disk is nearly full") == true)
     }
 }

@@ -447,7 +447,7 @@ public final class RemoteBatch {
 
     public func fail(_ index: Int, with error: CommandError) {
         if pieces[index].watchRole != .none { hasFailedWatch = true }
-        if !items.isEmpty { error.text.withView(statistics.countError) }
+        if !items.isEmpty { error.text.withView { statistics.countError($0) } }
         answer(index, with: ReplyMerge.line(of: error))
     }
 

@@ -4,6 +4,8 @@
 /// The node asks each holder that may have served its partitions meanwhile for their version vectors. It has caught up
 /// with a holder once it has the writes of an answer within a second of asking. An older answer proves nothing, because
 /// the holder keeps accepting writes.
+///
+/// Without spread data only readiness depends on it, and the first heartbeat in the stream of each peer is enough.
 import A2Base
 import A2Execution
 import A2Membership
@@ -27,6 +29,9 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private let replicator: Replicator<Locking>
     private var questions: [Replica: Question] = [:]
     private var caughtUpWith: Set<Replica> = []
+    /// The peers whose streams have brought the writes from before this node's start.
+    private var streamedBy: Set<Replica> = []
+    private var firstReviewMilliseconds: Int64?
     /// The members that this node lost while it was on the smaller side of a network partition.
     private var separatedFrom: Set<Replica> = []
     /// Quorum rounds use the same messages, and count from 1.
@@ -45,6 +50,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         switch event {
         case .wasAbsent where network.holdings.isSpread: fallBehind()
         case .linkClosed(_, wasCurrent: true), .peerDied: noteSeparation()
+        case .heartbeatApplied(let heartbeat, let link) where isBehind && !network.holdings.isSpread:
+            if heartbeat.fenceTick > 0, let peer = link.peer { streamedBy.insert(peer.replica) }
         case .versionsAnswered(let answer, let link):
             guard let peer = link.peer?.replica, questions[peer]?.round == answer.round else { return }
             questions[peer]?.leads = answer.copies.map(\.contents)
@@ -83,6 +90,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         if !separatedFrom.isEmpty { noteReunion() }
         guard isBehind, network.formation.isMember, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
         nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
+        if !network.holdings.isSpread, isAwaitingStreams(now) { return }
         guard network.holdings.isSpread, !faults.contains(.servesBeforeCatchingUp) else {
             return network.counters.freshness = .current
         }
@@ -91,6 +99,21 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         guard awaited.allSatisfy({ caughtUpWith.contains($0.replica) }) else { return }
         network.counters.freshness = .current
         network.notify(.statusChanged)
+    }
+
+    /// A peer that is down or sends nothing does not delay readiness, and neither does one whose writes are refused.
+    private func isAwaitingStreams(_ now: Moment) -> Bool {
+        let start = firstReviewMilliseconds ?? now.monotonicMilliseconds
+        firstReviewMilliseconds = start
+        let recent = now.monotonicMilliseconds - settings.timing.recoveryMilliseconds
+        return network.members.present.contains { member in
+            if member.replica.node == replica.node || streamedBy.contains(member.replica) { return false }
+            guard let link = network.downstream(from: member.replica) else {
+                return start > recent && !network.targets.contains { $0.address == member.address && $0.isUnreachable }
+            }
+            return max(start, link.receiving.appliedMilliseconds) > recent
+                || replicator.hasHoles(link) && network.counters.framesAhead == 0
+        }
     }
 
     /// The members of this region that are not dead, and those of other regions for the partitions that none of these has.

@@ -20,6 +20,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let pubSub: PubSubRelay
     private let reads: ReadRelay<Locking>
     private let claims: ClaimKeeper<Locking>
+    private let health: HealthRelay
     private let quorums: QuorumExchange<Locking>
     private let freshness: FreshnessCheck<Locking>
     private let floors: FloorKeeper<Locking>
@@ -41,6 +42,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
         reads = ReadRelay(replicator)
+        health = HealthRelay(network)
         reporter = ClusterReporter(replicator)
         let polls = VersionPolls(replicator)
         claims = ClaimKeeper(replicator, polls, recovered: recovered)
@@ -63,6 +65,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(reads)
         network.register(polls)
         network.register(claims)
+        network.register(health)
         network.register(quorums)
         network.register(reporter)
     }

@@ -28,7 +28,7 @@ struct PlacementReport {
     let waits: [MoveWait]
     let cluster: ClusterReport
     private let plan: Placement?
-    private let region: [Member]
+    let region: [Member]
     private let homes: [UInt8]
 
     init(_ node: Node) {
@@ -74,14 +74,23 @@ struct PlacementReport {
         !members.contains { $0.isUp && $0.holding?[partition].takesClients == true }
     }
 
+    var unavailableCount: Int { (0..<Slots.partitionCount).count(where: isUnavailable) }
+
+    var shortCount: Int { isSpread ? (0..<Slots.partitionCount).count { liveCopies($0) < copies } : 0 }
+
+    /// The partitions that this node has to take or to drop.
+    var misplacedCount: Int {
+        let holding = own.holding ?? .everything
+        return (0..<Slots.partitionCount).count {
+            planned($0).contains(own.id) ? holding[$0] != .confirmed : holding[$0].isHeld
+        }
+    }
+
     var fields: InfoReport.Fields {
         let partitions = 0..<Slots.partitionCount
         let holding = own.holding ?? .everything
         let phases = [HoldingPhase.filling, .serving, .confirmed, .leaving].map {
             ("a2_partitions_\($0.name)", "\(holding.partitions(in: $0).count)")
-        }
-        let misplaced = partitions.count {
-            planned($0).contains(own.id) ? holding[$0] != .confirmed : holding[$0].isHeld
         }
         let counts: KeyValuePairs<String, Int> = [
             "a2_spread": isSpread ? 1 : 0, "a2_copies": copies, "a2_weight": Int(own.options.weight),
@@ -89,8 +98,8 @@ struct PlacementReport {
             "a2_catching_up": isSpread && cluster.freshness != .current ? 1 : 0,
             "a2_partitions_planned": partitions.count { planned($0).contains(own.id) },
             "a2_partitions_home": partitions.count { home($0) == own.id },
-            "a2_partitions_short": isSpread ? partitions.count { liveCopies($0) < copies } : 0,
-            "a2_partitions_unavailable": partitions.count(where: isUnavailable), "a2_moves": misplaced,
+            "a2_partitions_short": shortCount,
+            "a2_partitions_unavailable": unavailableCount, "a2_moves": misplacedCount,
             "a2_votes_pending": cluster.claimsPending, "a2_spare_replica_ids": cluster.spareReplicaCount,
             "a2_moves_without_memory": waits.count { $0.reason == .memory },
             "a2_drops_waiting": partitions.count { holding[$0].isHeld && !planned($0).contains(own.id) },

@@ -43,7 +43,7 @@ public struct Command: Sendable {
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, profilingCommands, memoryCommands, configurationCommands, infoCommands, debugCommands,
         accessCommands,
-        a2Commands, historyCommands, digestCommands, peerCommands, formatCommands, placementCommands,
+        a2Commands, historyCommands, healthCommands, digestCommands, peerCommands, formatCommands, placementCommands,
         invitationCommands,
         clusterCommands, metricsCommands,
         keyspaceCommands, versionCommands, replicationCommands, relayCommands,

@@ -139,7 +139,7 @@ struct InfoReport {
     }
 
     private var certificate: Fields {
-        guard let (fingerprint, secondsLeft) = readings.certificate else { return [] }
+        guard let (fingerprint, secondsLeft, _) = readings.certificate else { return [] }
         return [("tls_server_cert_sha256", fingerprint), ("tls_server_cert_expires_in_seconds", "\(secondsLeft)")]
     }
 

@@ -2,6 +2,7 @@
 ///
 /// Names that begin with redis_ match redis_exporter, so that its dashboards and alerts work.
 import A2Base
+import A2Health
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -30,17 +31,9 @@ let metricsCommands: [Command] = [
 
 @Sendable
 private func ready(_ call: inout Invocation) throws(CommandError) {
-    if let waiting = call.node.waitingText { throw .built(waiting) }
-    if call.node.isLoading { throw .loading }
-    if let gate = call.node.shutGate { throw .built(gate.text) }
-    if call.node.cluster.holdings.isSpread {
-        let report = call.node.cluster.withLock { $0 }
-        if report.isDraining { throw .fixed("ERR This node is leaving the cluster") }
-        guard report.hasServedPlan else { throw .fixed("LOADING This node is taking its partitions; see A2.PLACEMENT") }
-        if report.freshness == .behindSinceStart {
-            throw .fixed("LOADING This node is catching up with the other holders of its partitions; see A2.PEERS")
-        }
-    }
+    if !call.node.isLoading, let gate = call.node.shutGate { throw .built(gate.text) }
+    if let obstacle = call.node.startupObstacle { throw .built(obstacle) }
+    if call.node.cluster.withLock({ $0.isDraining }) { throw .fixed("ERR This node is leaving the cluster") }
     let strong = call.node.cluster.keyspaces.contents
     for declared in strong.declared
     where !strong.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(declared) }) {
@@ -105,6 +98,7 @@ private struct Metrics {
         addCommands(report.node)
         addReplication(report)
         addTroubles(report)
+        addFindings(report)
         for (field, value) in report.quotas {
             let isLevel = ["keys", "off", "owners", "joining", "isolated"].contains { field.hasSuffix($0) }
             add(isLevel ? field : field + "_total", "\(field) of INFO quotas.", value)
@@ -134,6 +128,42 @@ private struct Metrics {
         add(
             "redis_commands_failed_calls_total", "Calls that failed during execution.",
             each: used.map { ($0, $1.failed) })
+        addLatencies(node)
+    }
+
+    /// The node counts in powers of two of its own ticks. Prometheus can only add up histograms with the same bounds,
+    /// so a bucket that contains a bound is divided in proportion.
+    private mutating func addLatencies(_ node: Node) {
+        let name = "a2_command_duration_seconds"
+        let bounds: [Int64] = [1, 4, 16, 64, 250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
+        text += "# HELP \(name) Execution time of calls.\n# TYPE \(name) histogram\n"
+        for row in CommandTable.shared.allRows {
+            let sum = node.statistics.sum(of: row.pointee)
+            guard sum.calls > 0 else { continue }
+            let buckets = node.statistics.nanosecondBuckets(sum)
+            let counts = bounds.map { bound in
+                buckets.reduce(0) { count, bucket in
+                    let share = min(max(Double(bound) * 2000 / Double(bucket.upTo) - 1, 0), 1)
+                    return count + Int((Double(bucket.count) * share).rounded())
+                }
+            }
+            addHistogram(
+                name, labels: [("cmd", row.pointee.fullName)], boundsMicroseconds: bounds, counts: counts,
+                sumMicroseconds: Int64(node.statistics.tickRate.microseconds(sum.ticks)))
+        }
+    }
+
+    /// Those of the peers too, because a node in trouble may not be scraped.
+    private mutating func addFindings(_ report: InfoReport) {
+        let health = ClusterHealth(answers: [report.node.healthReports(unixMilliseconds: report.nowMilliseconds)])
+        let series = health.findings.map { finding in
+            Self.labels([
+                ("code", finding.code.description), ("severity", finding.severity.rawValue),
+                ("member", finding.isShared ? "" : finding.place), ("subject", finding.subject),
+            ])
+        }
+        add("a2_healthy", "0 while this node knows of a critical finding or a warning.", health.isHealthy ? 1 : 0)
+        add("a2_health_finding", "1 for each finding of A2.HEALTH.", each: Set(series).sorted().map { ($0, 1) })
     }
 
     private mutating func addReplication(_ report: InfoReport) {
@@ -200,13 +230,24 @@ private struct Metrics {
         let name = "a2_fsync_duration_seconds"
         let syncs = disk.syncDurations
         text += "# HELP \(name) Syncs of the log.\n# TYPE \(name) histogram\n"
-        for (bound, count) in zip(DurationHistogram.boundsMicroseconds, syncs.counts) {
-            text += "\(name)_bucket{le=\"\(bound == .max ? "+Inf" : "\(Double(bound) / 1e6)")\"} \(count)\n"
-        }
-        text += "\(name)_sum \(Double(syncs.sumMicroseconds) / 1e6)\n\(name)_count \(syncs.counts.last ?? 0)\n"
+        addHistogram(
+            name, labels: [], boundsMicroseconds: DurationHistogram.boundsMicroseconds, counts: syncs.counts,
+            sumMicroseconds: syncs.sumMicroseconds)
     }
 
     // MARK: the format
+
+    /// The counts are cumulative.
+    private mutating func addHistogram(
+        _ name: String, labels: [(String, String)], boundsMicroseconds: [Int64], counts: [Int], sumMicroseconds: Int64
+    ) {
+        for (bound, count) in zip(boundsMicroseconds, counts) {
+            let limit = bound == .max ? "+Inf" : "\(Double(bound) / 1e6)"
+            text += "\(name)_bucket\(Self.labels(labels + [("le", limit)])) \(count)\n"
+        }
+        let suffix = labels.isEmpty ? "" : Self.labels(labels)
+        text += "\(name)_sum\(suffix) \(Double(sumMicroseconds) / 1e6)\n\(name)_count\(suffix) \(counts.last ?? 0)\n"
+    }
 
     private mutating func add(_ name: String, _ help: String, _ value: (some CustomStringConvertible)?) {
         if let value { add(name, help, each: [("", value)]) }

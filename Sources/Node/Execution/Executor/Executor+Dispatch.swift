@@ -90,17 +90,18 @@ extension Executor {
         _ error: CommandError, command: Command.Reference?, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) {
+        let user = session.pointee.user
         if let command { statistics.countRejected(command.pointee.index) }
         if let command, command.pointee.flags.contains(.runsTransaction) {
             session.pointee.transaction = nil
             session.pointee.refreshNeedsSlowPath()
             unwatch(session)
-            if error.isOfRouting { return refuse(error, reply) }
+            if error.isOfRouting { return refuse(error, reply, of: command, user: user) }
             let prefix = Array("EXECABORT Transaction discarded because of: ".utf8)
-            return refuse(.bytes(prefix + error.text.drop { $0 == UInt8(ascii: "-") }), reply)
+            return refuse(.bytes(prefix + error.text.drop { $0 == UInt8(ascii: "-") }), reply, of: command, user: user)
         }
         session.pointee.transaction?.breakOff()
-        refuse(error, reply)
+        refuse(error, reply, of: command, user: user)
     }
 
     /// The fast path for a valid command with one key: true only where `route` would return `run`. Sessions and the node

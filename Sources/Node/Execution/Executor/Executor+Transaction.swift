@@ -16,7 +16,7 @@ extension Executor {
         guard let transaction = session.pointee.endTransaction() else { return .none }
         if transaction.isBroken {
             unwatch(session)
-            refuse(.transactionAborted, reply)
+            refuse(.transactionAborted, reply, of: exec, user: session.pointee.user)
             statistics.countFailure(exec.pointee.index)
             return .none
         }

@@ -54,10 +54,15 @@ extension Executor {
         node.memory.report(partitions[index])
         node.memory.reportArena(partitions[index])
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
+        let hasMore = sweeps || drops || moves || frees || compacts
+        if !hasMore {
+            node.health.bigKeys.step(
+                in: partitions[index], databaseCount: node.clientDatabaseCount, dataBytes: node.memory.dataBytes)
+        }
         tellListeners()
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         locking.release(index)
-        return sweeps || drops || moves || frees || compacts
+        return hasMore
     }
 
     public var takesWrites: Bool { node.shutGate == nil && !node.isLoading }

@@ -221,19 +221,22 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(never)
     func fail(_ call: inout Invocation, _ error: CommandError) {
         statistics.countFailure(call.command.pointee.index)
-        refuse(error, call.replyPointer)
+        refuse(error, call.replyPointer, of: call.command, user: call.session.user)
     }
 
     /// The error reply, counted by its code.
-    public func refuse(_ error: CommandError, _ reply: UnsafeMutablePointer<ReplyWriter>) {
+    public func refuse(
+        _ error: CommandError, _ reply: UnsafeMutablePointer<ReplyWriter>, of command: Command.Reference? = nil,
+        user: User? = nil
+    ) {
         switch error {
         case .fixed(let text):
             reply.pointee.error(text)
-            statistics.countError(ByteView(text))
+            statistics.countError(ByteView(text), of: command, user: user)
         case .built, .bytes:
             error.text.withView {
                 reply.pointee.error($0)
-                statistics.countError($0)
+                statistics.countError($0, of: command, user: user)
             }
         }
     }

@@ -164,7 +164,7 @@ extension Executor {
         call.session.database = database
         if outcome == .ended { return }
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
-        if outcome == .failed { statistics.countError(answer.dropFirst(1)) }
+        if outcome == .failed { statistics.countError(answer.dropFirst(1), of: call.command, user: call.session.user) }
         call.reply.append(encoded: answer)
         // A failed script may have run out of memory.
         if outcome == .failed { lua.libraries.unloadIfCrowded() }

@@ -163,7 +163,8 @@ final class ScriptRun: ScriptHost {
     override func clockSeconds() -> Double { Double(ticks()) * node.process.nanosecondsPerTick / 1e9 }
 
     override func log(_ level: Int32, _ text: ByteView) {
-        node.process.log(Int(level), "a script says: \(text.slice(0, min(text.count, Self.loggedBytesMax)).string)")
+        node.process.log(
+            Int(level), RecentEvents.scriptPrefix + text.slice(0, min(text.count, Self.loggedBytesMax)).string)
     }
 }
 
@@ -180,7 +181,7 @@ extension Executor {
         let script = Caller.script(isReadOnly: caller.isReadOnly, isShortOfMemory: caller.isShortOfMemory)
         if case .reject(let error) = route(command, arguments, caller.session, from: script) {
             if let command { statistics.countRejected(command.pointee.index) }
-            refuse(error, reply)
+            refuse(error, reply, of: command, user: caller.session.pointee.user)
             return true
         }
         guard let command else { preconditionFailure("an unknown command was admitted") }

@@ -74,6 +74,8 @@ public final class Access: Sendable {
         ListableKeys(selectors: selectors.filter { $0.commands.allows(command, arguments) })
     }
 
+    public var readsAllKeys: Bool { selectors.contains(where: \.readsAllKeys) }
+
     public func mayRead(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, .read) } }
 
     public func mayHear(_ channel: ByteView, isPattern: Bool) -> Bool {

@@ -70,7 +70,7 @@ public struct ClusterReport: Sendable {
         public var isLinked: Bool { outgoing == "up" && incoming == "up" }
     }
 
-    /// Whether a node of a spread cluster has the writes that the other holders accepted while it was away.
+    /// Whether the node has the writes that the other holders accepted while it was away.
     public enum Freshness: Sendable {
         case behindSinceStart
         /// The node was paused or cut off.

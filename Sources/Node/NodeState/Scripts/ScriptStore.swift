@@ -34,7 +34,7 @@ public enum ScriptKind: Sendable {
 public struct LongScript: Sendable {
     public let kind: ScriptKind
     public let words: [[UInt8]]
-    fileprivate let user: [UInt8]
+    public let user: [UInt8]
     public let startMilliseconds: Int64
 
     public init(_ kind: ScriptKind, _ arguments: Arguments, by user: User?, startMilliseconds: Int64) {

@@ -9,11 +9,16 @@ public final class LoopStatistics: Sendable {
     private let rowCount: Int
     /// Error replies by code ("ERR", "WRONGTYPE" …); rare, so a lock-free list is not worth it.
     private let errors = Guarded<[(code: [UInt8], count: UInt64)]>([])
+    /// Those that applications have got since `takeFailures`.
+    private let failures = Guarded(FrequentValues<CommandFailure>())
 
     /// The counters of the loop's execution context, published once per iteration.
     private let published = LoopCounts()
     /// The counters' values at the last reset.
     private let baseline = LoopCounts()
+
+    /// Client libraries expect these errors, and LOADING has a finding of its own.
+    private static let routineCodes = ["MOVED", "ASK", "NOSCRIPT", "BUSYGROUP", "LOADING"].map { Array($0.utf8) }
 
     public static let histogramBuckets = 44
     private static let wordsPerRow = 4 + histogramBuckets
@@ -47,16 +52,21 @@ public final class LoopStatistics: Sendable {
 
     public func countFailure(_ row: Int) { bump(row * Self.wordsPerRow + 3, 1) }
 
-    public func countError(_ text: ByteView) {
-        let code = text.slice(0, text.firstIndex(of: UInt8(ascii: " ")) ?? text.count)
-        errors.withLock { errors in
-            for index in errors.indices where errors[index].code.withView({ $0 == code }) {
+    public func countError(_ text: ByteView, of command: CommandSpec.Reference? = nil, user: User? = nil) {
+        let view = text.slice(0, text.firstIndex(of: UInt8(ascii: " ")) ?? text.count)
+        let code: [UInt8] = errors.withLock { errors in
+            for index in errors.indices where errors[index].code.withView({ $0 == view }) {
                 errors[index].count += 1
-                return
+                return errors[index].code
             }
+            let code = view.array
             // A defensive bound on the number of distinct codes.
-            if errors.count < 128 { errors.append((code.array, 1)) }
+            if errors.count < 128 { errors.append((code, 1)) }
+            return code
         }
+        guard command?.pointee.isOfApplications != false, !Self.routineCodes.contains(code) else { return }
+        let failure = CommandFailure(code: code, row: command?.pointee.index, user: user?.name)
+        failures.withLock { $0.add(failure) }
     }
 
     /// The number of commands that this loop has run.
@@ -92,6 +102,12 @@ public final class LoopStatistics: Sendable {
         for bucket in 0..<Self.histogramBuckets {
             sum.histogram[bucket] &+= rows[first + 4 + bucket].load(ordering: .relaxed)
         }
+    }
+
+    func rejectedCount(_ row: Int) -> UInt64 { rows[row * Self.wordsPerRow + 2].load(ordering: .relaxed) }
+
+    public func takeFailures() -> FrequentValues<CommandFailure> {
+        failures.withLock { exchange(&$0, with: FrequentValues()) }
     }
 
     public var errorCounts: [(code: [UInt8], count: UInt64)] { errors.withLock { $0 } }

@@ -29,6 +29,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
     public let rates = RateMeter()
     public let hotKeys = HotKeys()
     public let history = FigureHistory()
+    let health = HealthMonitor()
     /// The counters of the process at the last CONFIG RESETSTAT.
     public let baseline = Guarded(ProcessReadings())
 
@@ -113,7 +114,9 @@ public struct NodeStatistics: ~Copyable, Sendable {
     public var applicationSum: LoopStatistics.Row {
         var sum = LoopStatistics.Row()
         for loop in loops {
-            for row in applicationRows where loop.callCount(row) > 0 { loop.add(row, to: &sum) }
+            for row in applicationRows where loop.callCount(row) > 0 || loop.rejectedCount(row) > 0 {
+                loop.add(row, to: &sum)
+            }
         }
         return sum
     }
@@ -166,8 +169,9 @@ public struct NodeStatistics: ~Copyable, Sendable {
 }
 
 extension CommandSpec {
-    fileprivate var isOfApplications: Bool {
+    var isOfApplications: Bool {
         let isOfOperators = flags.contains(.admin) || ByteView(group) == ByteView("server")
-        return flags.contains(.write) || !isOfOperators && ByteView(name) != ByteView("A2.METRICS")
+        let isProbe = ByteView(name) == ByteView("A2.METRICS") || ByteView(name) == ByteView("A2.READY")
+        return flags.contains(.write) || !isOfOperators && !isProbe
     }
 }

@@ -9,6 +9,8 @@ public final class RecentEvents: Sendable {
         public let text: String
     }
 
+    /// Begins the lines of redis.log, which may contain values.
+    public static let scriptPrefix = "a script says: "
     private static let eventsMax = 1000
     /// Scripts can log text of any length.
     private static let textBytesMax = 512

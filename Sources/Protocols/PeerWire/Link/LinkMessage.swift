@@ -40,6 +40,8 @@ public enum LinkMessage: Equatable {
     case quotas([QuotaMessage])
     /// Keys that the sender's clients have read, as `ReadReports` encodes them.
     case reads(ByteView)
+    /// The sender's `NodeHealth`.
+    case health(ByteView)
     /// In a spread cluster it precedes a state: the sender's phase and floor of that partition. None follows if it is absent.
     case statePhase(request: UInt64, HoldingPhase, floor: Stamp)
     /// In a spread cluster they precede each version report, and follow each change of a serving partition's floor.
@@ -79,7 +81,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
     case challenge, consent, welcome, refuse, greeting, proof, introduction, direct
     case frames = 16
-    case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas, reads
+    case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas, reads, health
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply

@@ -73,6 +73,7 @@ extension LinkMessage {
         case .acknowledgement: return .acknowledgement(reader.acknowledgement())
         case .alive: return .alive
         case .reads: return .reads(reader.rest())
+        case .health: return .health(reader.rest())
         case .holding:
             let number = reader.varint()
             return Holding(&reader).map { .holding(number: number, $0) }

@@ -110,7 +110,7 @@ extension ByteBuffer {
         case .heartbeat(let heartbeat): append(heartbeat)
         case .interest(let changes): append(interest: changes)
         case .entrance(let entrance): append(entrance)
-        case .reads(let reports): append(reports)
+        case .reads(let reports), .health(let reports): append(reports)
         case .quotas(let messages):
             append(varint: messages.count)
             for message in messages { message.encode(to: &self) }
@@ -414,6 +414,7 @@ extension LinkMessage {
         case .entrance: .entrance
         case .quotas: .quotas
         case .reads: .reads
+        case .health: .health
         case .probeReply: .probeReply
         case .quorumQuestion: .quorumQuestion
         case .quorumAnswer: .quorumAnswer

@@ -153,6 +153,10 @@ struct Acceptor {
 
     /// `reason` is the short form of the error that the client got.
     private mutating func reportRefusal(_ reason: StaticString, _ descriptor: Int32, _ limits: ConnectionLimits) {
+        if !shared.isDraining.load(ordering: .relaxed) {
+            let failure = ConnectionFailure(reason: "\(reason)", address: Socket.peerAddress(descriptor))
+            shared.node.health.activity.withLock { $0.open.refusals.add(failure) }
+        }
         guard let suppressed = refusals.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         shared.logger.warning(
             "connection refused",

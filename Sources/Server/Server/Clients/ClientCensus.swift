@@ -1,12 +1,14 @@
 /// Measures the buffer memory of a loop's clients, a tenth of them per tick to spread the cost.
 import A2Base
 import A2Commands
+import A2NodeState
 import A2RESP
 import Synchronization
 
 struct ClientCensus {
     private var nextSlot = 0
     private var bytes = 0
+    private var hosts = FrequentValues<[UInt8]>()
     private var inputBytesMax = 0
     private var outputBytesMax = 0
     /// The previous round's maxima, so that a recent peak is still reported.
@@ -16,11 +18,12 @@ struct ClientCensus {
     private static let ticksPerRound = 10
 
     /// Measures the next connections, and publishes the counters at the end of a round.
-    mutating func step(_ connections: borrowing ConnectionTable, _ counters: LoopCounters) {
+    mutating func step(_ connections: borrowing ConnectionTable, _ counters: LoopCounters, countsHosts: Bool) {
         let end = min(nextSlot + connections.slots.count / Self.ticksPerRound + 1, connections.slots.count)
         while nextSlot < end {
             if let connection = connections[nextSlot] {
                 bytes += connection.pointee.memoryBytes
+                if countsHosts { hosts.add(Array(connection.session.pointee.host)) }
                 inputBytesMax = max(inputBytesMax, connection.pointee.query.capacity)
                 outputBytesMax = max(outputBytesMax, connection.reply.pointee.outputBytes)
             }
@@ -30,6 +33,8 @@ struct ClientCensus {
         counters.clientBytes.store(bytes, ordering: .relaxed)
         counters.inputBufferBytesMax.store(max(inputBytesMax, lastInputBytesMax), ordering: .relaxed)
         counters.outputBufferBytesMax.store(max(outputBytesMax, lastOutputBytesMax), ordering: .relaxed)
+        let counted = exchange(&hosts, with: FrequentValues())
+        counters.clientHosts.withLock { $0 = counted }
         lastInputBytesMax = inputBytesMax
         lastOutputBytesMax = outputBytesMax
         nextSlot = 0

@@ -34,7 +34,8 @@ extension EventLoop {
         closeOverdueLogins()
         timedClients.removeAll { connections[$0] == nil }
         counters.tickMilliseconds.store(now, ordering: .relaxed)
-        census.step(connections, counters)
+        let isCrowded = shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax - limits.clientsMax / 10
+        census.step(connections, counters, countsHosts: isCrowded)
         let times = ProcessFacts.threadCPUTimes
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)
         counters.systemCPUMicroseconds.store(times.systemMicroseconds, ordering: .relaxed)

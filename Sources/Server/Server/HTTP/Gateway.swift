@@ -72,7 +72,7 @@ enum Gateway {
         case "ready": return text("A2.READY", type: "text/plain")
         case "metrics": return text("A2.METRICS", type: "text/plain; version=0.0.4; charset=utf-8")
         case "v1" where request.path == words("v1", "status"):
-            return HTTPRoute(commands: [words("INFO"), words("A2.PEERS"), words("A2.HISTORY")]) {
+            return HTTPRoute(commands: [words("INFO"), words("A2.PEERS"), words("A2.HISTORY"), words("A2.HEALTH")]) {
                 HTTPResponse(json.outcomes($0))
             }
         case "stats" where request.path.count == 1: return report(words("INFO"), ServerReports.statistics)

@@ -1,4 +1,4 @@
-/// The status page: one static, read-only file that holds no data itself. Its script queries /v1/status.
+/// The status page of the cluster: one static, read-only file that holds no data itself. Its script queries /v1/status.
 import A2Base
 
 enum StatusPage {
@@ -17,20 +17,21 @@ enum StatusPage {
         <title>a2</title><link rel="icon" href="data:,"><style>\(style)</style>
         <h1 id="title">a2</h1><div id="verdict" role="status"></div>
         <form id="login" hidden><label>Password, or user:password <input id="token" type="password"></label></form>
-        <dl id="facts"></dl><div id="charts"></div>
-        <table><thead><tr><th>Peer<th>Region<th>Outgoing link<th>Incoming link<th>Replication lag<th>Round trip
-        <th>Unacknowledged writes<th>Keys resynced<th></thead><tbody id="peers"></tbody></table>
+        <main id="main" hidden><h2>Nodes</h2><table id="nodes"></table>
+        <section id="strong"><h2>Strong keyspaces</h2><table id="keyspaces"></table></section>
+        <h2 id="own"></h2><dl id="facts"></dl><div id="charts"></div><table id="peers"></table></main>
         <script>\(script)</script></html>
         """
 
     private static let style = """
         :root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif; font-variant-numeric: tabular-nums }
         body { max-width: 70rem; margin: 2rem auto; padding: 0 1rem }
-        #verdict { padding: .7rem 1rem; border-radius: .4rem; background: #2a43; font-weight: 600 }
-        #verdict.bad, tr.bad { background: #e433 }
-        dl { display: flex; flex-wrap: wrap; gap: 1rem 3rem; margin: 2rem 0 }
+        #verdict p { margin: .4rem 0; padding: .6rem 1rem; border-radius: .4rem; overflow-wrap: anywhere }
+        #verdict small { display: block; font-size: inherit; opacity: .75 }
+        .healthy { background: #2a43 } .critical { background: #e434 } .warning { background: #ea24 } .notice { background: #8882 }
+        h2 { font-size: 1.1rem; margin: 2rem 0 .3rem } main { overflow-x: auto }
+        dl { display: flex; flex-wrap: wrap; gap: 1rem 3rem }
         dt, th { opacity: .7; font-weight: 400 } dd { margin: 0; font-size: 1.4rem }
-        #verdict p { margin: .2rem 0 }
         #charts { display: grid; grid-template-columns: repeat(auto-fit, minmax(15rem, 1fr)); gap: 1rem 2rem; margin: 2rem 0 }
         figure { margin: 0 } figcaption { opacity: .7 }
         svg { width: 100%; height: 4rem; border-bottom: 1px solid #8886 } path { fill: #38c }
@@ -41,29 +42,49 @@ enum StatusPage {
     private static let script = #"""
         const find = id => document.getElementById(id);
         const make = (tag, ...children) => { const made = document.createElement(tag); made.append(...children); return made };
-        const time = ms => ms === null ? "–" : ms < 2000 ? ms + " ms" : Math.round(ms / 1000) + " s";
+        const time = ms => ms == null ? "–" : ms < 2000 ? ms + " ms" : ms < 120e3 ? Math.round(ms / 1000) + " s" : Math.round(ms / 60e3) + " min";
         const size = n => n > 1e15 ? "unknown" : n < 1e4 ? n + " B" : n < 1e7 ? Math.round(n / 1024) + " KB" : n < 1e10 ? Math.round(n / 2 ** 20) + " MB" : Math.round(n / 2 ** 30) + " GB";
         const named = flat => Object.fromEntries(flat.flatMap((name, at) => at % 2 ? [] : [[name, flat[at + 1]]]));
-        const isWell = peer => peer.outgoing == "up" && peer.incoming == "up" && peer.health == "alive";
-        const say = (texts, isBad) => { find("verdict").replaceChildren(...[texts].flat().map(text => make("p", text))); find("verdict").className = isBad ? "bad" : "" };
+        const styled = (className, element) => Object.assign(element, { className });
+        const say = text => { find("main").hidden = true; find("verdict").replaceChildren(styled("critical", make("p", text))) };
         let token = "";
         find("login").onsubmit = event => { event.preventDefault(); token = find("token").value };
 
-        // Each problem with its cause and the next step, as in a2 top.
-        function problems(info, peers) {
-            const found = info.a2_write_gate ? ["This node rejects writes: " + info.a2_write_gate] : [];
-            for (const peer of peers) {
-                const since = peer["silent-ms"] === null ? "" : " for " + time(peer["silent-ms"]);
-                if (peer.incoming == "syncing") found.push(`This node is catching up with ${peer.name}.`);
-                else if (!isWell(peer)) found.push(`No link with ${peer.name}${since}: ${peer.reason ?? "check that node and the network"}.`);
-                else if (peer["lag-ms"] >= 1000) found.push(`This node is ${time(peer["lag-ms"])} behind ${peer.name}; check its load and the network.`);
-            }
-            if (info.a2_disk_slow == "1") found.push("Writes are waiting for a slow disk; check its load and the kernel log.");
-            if (info.a2_disk_low == "1") found.push(`Only ${size(+info.a2_disk_free_bytes)} of the disk is free; free some space or enlarge it.`);
-            if (info.maxmemory > 0 && info.maxmemory_policy == "noeviction" && info.used_memory > 0.9 * info.maxmemory) {
-                found.push(`${size(+info.used_memory)} of ${size(+info.maxmemory)} is used; raise maxmemory or delete keys.`);
-            }
-            return found.concat(info.a2_eviction_warning || []);
+        // A column for each property of the rows, except `severity`. Columns without any value are left out.
+        function table(id, rows) {
+            const titles = Object.keys(rows[0] ?? {}).filter(title => title != "severity" && rows.some(row => (row[title] ?? "") !== ""));
+            find(id).replaceChildren(make("tr", ...titles.map(title => make("th", title))),
+                ...rows.map(row => styled(row.severity ?? "", make("tr", ...titles.map(title => make("td", row[title] ?? "–"))))));
+        }
+
+        function showCluster(info, peers, health) {
+            const findings = health.findings.map(named), nodes = health.nodes.map(named);
+            const age = finding => time(Math.max(Math.round(info.server_time_usec / 1000 - finding["since-ms"]), 0));
+            find("verdict").replaceChildren(...health.healthy ? [styled("healthy", make("p", make("b", "The cluster is healthy.")))] : [],
+                ...findings.map(finding => styled(finding.severity, make("p", make("b", finding.code),
+                    ` on ${finding.nodes.join(", ")} for ${age(finding)}: ${finding.evidence}`,
+                    finding.key === null ? "" : ": " + JSON.stringify(finding.key), make("small", "Next: " + finding.next)))));
+            const members = nodes.concat(peers.filter(peer => !nodes.some(node => node.name == peer.name)));
+            const megabytes = count => count == null ? null : count < 1 ? "< 1 MB" : count < 1e4 ? count + " MB" : size(count * 2 ** 20);
+            table("nodes", members.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true })).map(node => {
+                const figures = named(node.figures ?? []), p99 = figures["p99-us"], limit = figures["maxmemory-mb"];
+                const own = findings.filter(finding => finding.shared ? finding.subject == node.name : finding.nodes.includes(node.name));
+                return {
+                    severity: own[0]?.severity, "Node": node.name, "Region": node.region, "Commands/s": figures["commands-per-second"],
+                    "Errors/s": figures["errors-per-second"], "p99": p99 < 1000 ? p99 + " µs" : p99 && time(Math.round(p99 / 1000)),
+                    "Lag": time(figures["lag-ms"]), "Clients": figures.clients,
+                    "Memory": limit ? `${megabytes(figures["memory-mb"])} of ${megabytes(limit)}` : megabytes(figures["memory-mb"]),
+                    "Free disk": megabytes(figures["disk-free-mb"]), "Partitions": figures.partitions,
+                    "Findings": [...new Set(own.map(finding => finding.code))].join(", ") || (node.figures ? "none" : "no report"),
+                };
+            }));
+            const keyspaces = Object.keys(info).filter(name => /^keyspace\d/.test(name)).map(name => named(info[name].split(/[,=]/)));
+            const nameOf = id => id == info.a2_node_id ? info.a2_name : peers.find(peer => peer.id == id)?.name ?? "none";
+            find("strong").hidden = !keyspaces.length;
+            table("keyspaces", keyspaces.map(keyspace => ({
+                "Keyspace": keyspace.name, "Owner": nameOf(keyspace.owner), "Keys": keyspace.keys,
+                "Voters up": `${keyspace.voters_up} of ${keyspace.voters}`, "Nodes that it can lose": Math.max(keyspace.spare_nodes, 0),
+            })));
         }
 
         // The last hour: a bar for each sample of ten seconds, the latest at the right.
@@ -76,10 +97,9 @@ enum StatusPage {
             return make("figure", make("figcaption", `${title}, last hour; peak ${text(Math.round(peak))}`), svg);
         }
 
-        function show(info, peers, samples) {
-            document.title = find("title").textContent = [info.a2_name, info.a2_region, info.a2_cluster].filter(Boolean).join(" · ");
-            const troubles = problems(info, peers);
-            say(troubles.length ? troubles : peers.length ? "Replicating with all peers." : "Running without peers.", troubles.length);
+        function showNode(info, peers, samples) {
+            document.title = find("title").textContent = "Cluster " + info.a2_cluster;
+            find("own").textContent = "This node: " + info.a2_name;
             find("charts").replaceChildren(...samples.length ? [
                 chart("Commands/s", String, samples, sample => sample.commands * 1000 / sample["length-ms"]),
                 chart("Replication lag", time, samples, sample => Math.max(0, ...Object.values(named(sample["behind-ms"])))),
@@ -88,29 +108,31 @@ enum StatusPage {
             const keys = Object.keys(info).filter(name => /^db\d/.test(name)).reduce((sum, name) => sum + parseInt(info[name].slice(5)), 0);
             const facts = {
                 "Keys": keys.toLocaleString(), "Commands per second": info.instantaneous_ops_per_sec, "Clients": info.connected_clients,
-                "Memory": size(+info.used_memory), "Cluster-wide lag": time(+info.a2_stable_ms),
+                "Memory": size(+info.used_memory), "Merge metadata kept for": time(+info.a2_stable_ms),
                 "Digests": `${info.a2_digest_rounds} compared, ${info.a2_keys_diverged} keys differed`,
                 ...info.a2_disk_free_bytes && { "Free disk space": size(+info.a2_disk_free_bytes) },
             };
             find("facts").replaceChildren(...Object.entries(facts).map(([name, value]) => make("div", make("dt", name), make("dd", value))));
-            find("peers").replaceChildren(...peers.map(peer => {
-                const cells = [peer.name, peer.region, peer.outgoing, peer.incoming, time(peer["lag-ms"]), time(peer["rtt-ms"]),
-                    size(peer["pending-bytes"]), peer["keys-repaired"], peer.reason ?? ""];
-                return Object.assign(make("tr", ...cells.map(cell => make("td", cell))), { className: isWell(peer) ? "" : "bad" });
-            }));
+            table("peers", peers.map(peer => ({
+                "Peer": peer.name, "Outgoing link": peer.outgoing, "Incoming link": peer.incoming, "Lag": time(peer["lag-ms"]),
+                "Round trip": time(peer["rtt-ms"]), "Unacknowledged writes": size(peer["pending-bytes"]), "Keys resynced": peer["keys-repaired"],
+            })));
         }
 
         async function ask() {
             try {
                 const headers = token ? { Authorization: "Bearer " + token } : {};
                 const response = await fetch("v1/status", { headers, signal: AbortSignal.timeout(5000) });
-                const answers = [await response.json()].flat(), refused = answers.slice(0, 2).find(answer => answer.error);
+                const answers = [await response.json()].flat(), refused = answers.find(answer => answer.error);
                 find("login").hidden = !refused;
-                if (refused) { token = ""; return say(response.status == 401 ? "Enter the password for this node." : refused.error, true) }
-                const peers = answers[1].result.map(named);
-                show(Object.fromEntries(answers[0].result.split("\r\n").map(line => line.split(/:(.*)/))),
-                    peers.filter(peer => !["left", "expelled"].includes(peer.membership)), (answers[2].result ?? []).map(named));
-            } catch { say("The node is unreachable.", true) } finally { setTimeout(ask, 1000) }
+                if (refused) { token = ""; return say(response.status == 401 ? "Enter the password for this node." : refused.error) }
+                const [text, members, samples, health] = answers.map(answer => answer.result);
+                const info = Object.fromEntries(text.split("\r\n").map(line => line.split(/:(.*)/)));
+                const peers = members.map(named).filter(peer => ["member", "joining"].includes(peer.membership));
+                showCluster(info, peers, named(health));
+                showNode(info, peers, samples.map(named));
+                find("main").hidden = false;
+            } catch { say("The node is unreachable.") } finally { setTimeout(ask, 1000) }
         }
         ask();
         """#

@@ -11,6 +11,7 @@ final class Operations {
     let shared: ProcessState
     private let logger: Logger
     private let notify: SystemNotify
+    private let startup: StartupNotifier
     private var launch: Launch
     /// The settings as last read, including the password. A reload is compared with them.
     private var loaded: Settings
@@ -21,11 +22,12 @@ final class Operations {
     private let startMilliseconds = SystemClock.monotonicMilliseconds
     private var watch: LoopWatch
     private var nextBeatMilliseconds: Int64
+    private var nextHealthCheckMilliseconds: Int64 = 0
     private var nextCertificateLookMilliseconds: Int64 = 0
 
     init(
         _ launch: Launch, loaded: Settings, shared: ProcessState, addresses: [String], peerAddresses: [String],
-        notify: SystemNotify
+        notify: SystemNotify, startup: StartupNotifier
     ) {
         self.launch = launch
         self.loaded = loaded
@@ -33,6 +35,7 @@ final class Operations {
         self.addresses = addresses
         self.peerAddresses = peerAddresses
         self.notify = notify
+        self.startup = startup
         logger = shared.logger
         let now = SystemClock.monotonicMilliseconds
         watch = LoopWatch(loopCount: shared.counters.count, nowMilliseconds: now)
@@ -54,7 +57,24 @@ final class Operations {
                 "maxclients": .number(settings.integer(.maxclients)),
                 "config": .text(launch.configurationPath ?? "none"),
             ])
-        notify.send(.ready, .status("serving on " + addresses.joined(separator: ", ")))
+    }
+
+    /// This thread checks the node's health, because no client or peer can keep it busy. Returns when to be called again.
+    func watchHealth(nowMilliseconds now: Int64) -> Int64 {
+        // The loops of a stopping node end, which is no finding.
+        if shared.isDraining.load(ordering: .relaxed) { return now + 1000 }
+        if now >= nextHealthCheckMilliseconds {
+            nextHealthCheckMilliseconds = now + 1000
+            shared.node.sampleHealth(unixMilliseconds: SystemClock.wallMilliseconds)
+        }
+        guard notify.isSupervised, startup.isWaiting else { return nextHealthCheckMilliseconds }
+        if let obstacle = shared.node.startupObstacle {
+            startup.wait(for: obstacle)
+        } else {
+            startup.end()
+            notify.send(.ready, .status("serving on " + addresses.joined(separator: ", ")))
+        }
+        return now + 50
     }
 
     private func warnIfExposed() {
@@ -70,6 +90,7 @@ final class Operations {
     }
 
     func announceShutdown(_ reason: String) {
+        startup.end()
         notify.send(.stopping)
         logger.notice(
             "shutting down",
@@ -92,8 +113,9 @@ final class Operations {
     /// SIGHUP: applies the settings that have changed in their sources since the last read, so a CONFIG SET stays in
     /// effect until its source changes too. An unreadable source changes nothing.
     func reload() {
-        notify.send(.reloading(monotonicMicroseconds: SystemClock.monotonicNanoseconds / 1000))
-        defer { notify.send(.ready) }
+        let isReady = !startup.isWaiting
+        if isReady { notify.send(.reloading(monotonicMicroseconds: SystemClock.monotonicNanoseconds / 1000)) }
+        defer { if isReady { notify.send(.ready) } }
         nextCertificateLookMilliseconds = 0
         do {
             let fresh = try launch.reloaded()

@@ -41,7 +41,8 @@ extension ProcessInterface {
             readings.migrationConnections = box.shared?.migrations.idleCount ?? 0
             readings.peerPort = peerPort
             readings.freePageBytes = memory.freeBytes
-            readings.certificate = box.certificate.map { ($0.fingerprint, $0.secondsLeft) }
+            readings.certificate = box.certificate.map { ($0.fingerprint, $0.secondsLeft, $0.lifetimeSeconds) }
+            readings.hasStalledLoop = box.shared?.allLoopsTurn == false
             readings.peerInputBytes = box.peers?.inputBytes.load(ordering: .relaxed) ?? 0
             readings.peerOutputBytes = box.peers?.outputBytes.load(ordering: .relaxed) ?? 0
             return readings
@@ -178,6 +179,9 @@ extension ProcessReadings {
             reads &+= loop.reads.load(ordering: .relaxed)
             writes &+= loop.writes.load(ordering: .relaxed)
             clientBytes += loop.clientBytes.load(ordering: .relaxed)
+            clientHosts.merge(loop.clientHosts.withLock { $0 })
+            loopCPUMicroseconds += loop.userCPUMicroseconds.load(ordering: .relaxed)
+            loopCPUMicroseconds += loop.systemCPUMicroseconds.load(ordering: .relaxed)
             loopTurns &+= loop.turns.load(ordering: .relaxed)
             inputBufferBytesMax = max(inputBufferBytesMax, loop.inputBufferBytesMax.load(ordering: .relaxed))
             outputBufferBytesMax = max(outputBufferBytesMax, loop.outputBufferBytesMax.load(ordering: .relaxed))

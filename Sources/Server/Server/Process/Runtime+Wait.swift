@@ -32,7 +32,9 @@ extension Runtime {
         var drain: Drain?
         while true {
             let beat = operations.beat(nowMilliseconds: SystemClock.monotonicMilliseconds)
-            wait(until: [beat, operations.watchCertificates(), drain?.untilMilliseconds].compactMap { $0 }.min())
+            let check = operations.watchHealth(nowMilliseconds: SystemClock.monotonicMilliseconds)
+            wait(
+                until: [beat, check, operations.watchCertificates(), drain?.untilMilliseconds].compactMap { $0 }.min())
             stop.wakeUp.clear()
             let second = answerSignals(operations, isDraining: drain != nil)
             operations.rewriteConfiguration()

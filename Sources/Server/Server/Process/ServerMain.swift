@@ -53,11 +53,15 @@ public enum ServerMain {
         if chosen.store?.remembersPeers == true { try peers.goOnWithPeers(settings) }
         chosen.peers = peers
         let runtime = try Runtime(chosen, logger)
+        // After the runtime has blocked the signals, which would otherwise end the process through this thread.
+        let notify = SystemNotify()
+        let startup = try StartupNotifier(notify)
         try runtime.recover()
         try launch.loadUsers(into: runtime.shared.node.users)
         let operations = Operations(
             launch, loaded: loaded, shared: runtime.shared, addresses: runtime.addresses,
-            peerAddresses: peers.access == .open ? runtime.peerAddresses : [peers.access.text], notify: SystemNotify())
+            peerAddresses: peers.access == .open ? runtime.peerAddresses : [peers.access.text], notify: notify,
+            startup: startup)
         writeProcessID(to: settings.text(.pidfile), logger)
         defer {
             for path in [.pidfile, .unixsocket].map(settings.text) where !path.isEmpty { _ = RawFile.remove(path) }

@@ -72,6 +72,8 @@ extension EventLoop {
 
     func reportHandshake(_ reason: String, _ connection: UnsafeMutablePointer<Connection>) {
         LoopCounters.bump(counters.handshakesFailed, 1)
+        let failure = ConnectionFailure(reason: reason, address: connection.pointee.address)
+        node.health.activity.withLock { $0.open.failedHandshakes.add(failure) }
         warnings.noteFailedHandshake(reason, address: connection.pointee.address)
     }
 }

@@ -66,7 +66,8 @@ extension Subcommand {
         takesOptions: true,
         description:
             "With --region, it creates the secrets, a CA, a certificate and a2.toml, and starts the node in the "
-            + "background. --port is the TLS port for clients, and --password-file sets the password. Without "
+            + "background. --port is the TLS port for clients, and --password-file sets the password. Unless "
+            + "--http is given, metrics and probes are served on port 9121, which moves with --port. Without "
             + "--region, it makes a running node that waits for its peers found a new, empty cluster. That fails "
             + "if a peer is already a member; the data of a missing node never merges with the new cluster.",
         examples: [
@@ -76,12 +77,14 @@ extension Subcommand {
         ])
 
     private static let clusterStatus = Subcommand(
-        "status", "Show the members, their links, and any problem with its next step.",
+        "status", "Show the members, their links, and each finding with its next step.", operands: "[NODE]",
+        operandsMax: 1,
         flags: [CommandFlag("wait", value: "TIME", "Wait up to this long for the cluster to become healthy.")]
             + online + [SharedFlags.json],
         description:
             "The exit status is 0 if the cluster is healthy, 1 if it has a problem, and 3 if the node that was "
-            + "asked does not answer. A member that only its peers can reach counts as healthy.",
+            + "asked does not answer. A member that only its peers can reach sends its findings through them. "
+            + "Notices, such as a hot key or a forecast, leave the cluster healthy. See a2-health(7).",
         examples: [("a2 cluster status --wait 1m --json", "wait for a healthy cluster in a script")])
 
     private static let clusterAdd = Subcommand(

@@ -62,8 +62,9 @@ public struct ConsoleCommand: Sendable {
             "top", "[--interval TIME]",
             "Shows a live overview of all nodes: problems with their cause and the next step, rates, latency, errors, lag, "
                 + "memory, disk space and recent incidents. "
-                + "Press 1 to 7 to select a pane, r to repair, w to save the screen and ? for help. In a script it "
+                + "Press 1 to 9 to select a pane, : for a command, r to repair, w to save the screen and ? for help. In a script it "
                 + "prints once."),
+        ConsoleCommand("health", "Lists the findings of all nodes, with their evidence and the next step."),
         ConsoleCommand("nodes", "Lists the nodes with their state, keys, load and memory."),
         ConsoleCommand(
             "lag", "[--watch TIME]", "Shows the replication lag between each pair of nodes, in time and in frames."),

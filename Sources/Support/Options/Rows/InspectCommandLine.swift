@@ -23,7 +23,7 @@ extension Subcommand {
             environment: [SharedFlags.passwordVariable]))
 
     private static let directory = CommandFlag(
-        "data-dir", value: "DIR", "Data directory. Default: that of a2.toml, or ./a2-data.")
+        "data-dir", value: "DIR", "Data directory. Default: that of a2.toml, ./a2-data, or that of the systemd unit.")
 
     private static let online = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
 
@@ -108,13 +108,15 @@ extension Subcommand {
         examples: [("a2 inspect peers --node localhost:6379", "show the state and lag of every link")])
 
     private static let inspectNode = Subcommand(
-        "node", "Print a health summary of a node.", operands: "[URI]", operandsMax: 1, flags: online,
-        examples: [("a2 inspect node localhost:6379", "show memory, links, lag and alarms")])
+        "node", "Print a health summary of a node.", operands: "[NODE]", operandsMax: 1, flags: online,
+        examples: [("a2 inspect node localhost:6379", "show memory, links, lag and findings")])
 
     private static let inspectDoctor = Subcommand(
-        "doctor", "Check nodes and this machine for likely problems.", flags: [directory] + online,
+        "doctor", "Check nodes and this machine for likely problems.", operands: "[NODE...]", operandsMax: .max,
+        flags: [directory] + online,
         description:
-            "Checks the clocks, versions, node ids and links of the given nodes, and the resource limits of "
+            "Shows the findings of all members of the cluster, which a2-health(7) explains. Checks that the given "
+            + "nodes are in one cluster, and the clock and the resource limits of "
             + "this machine. With --data-dir it also checks free disk space, and measures fsync latency with a "
             + "small temporary file.",
         examples: [("a2 inspect doctor --node paris:6379 --node tokyo:6379", "check two nodes and this machine")])

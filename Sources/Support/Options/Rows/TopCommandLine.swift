@@ -15,23 +15,30 @@ extension Subcommand {
             ("a2 top --json", "print the state once, for a script"),
         ],
         manual: ManualNotes(
-            exitStatuses: [(1, "A node or a link is down, a node rejects writes, or data has diverged.")],
-            environment: SharedFlags.connectionEnvironment, sections: topSections))
+            exitStatuses: [
+                (1, "There is a critical finding or a warning, a node does not answer, or data has diverged.")
+            ],
+            environment: SharedFlags.connectionEnvironment, seeAlso: ["a2-health(7)"], sections: topSections))
 
     private static let topFlags = [
         CommandFlag(
             "database", letter: "n", value: "N", section: "Connection", "Database of the memory pane. Default: 0."),
         CommandFlag("interval", letter: "i", value: "TIME", "Time between refreshes. Default: 1s."),
         CommandFlag("timeout", letter: "t", value: "TIME", "Time to wait for a node. Default: 2s."),
-        CommandFlag("read-only", "Disable the keys that repair, save a snapshot or close a client."),
+        CommandFlag(
+            "read-only",
+            "Disable the keys that repair, save a snapshot or close a client, and writes in the command bar."),
     ]
 
     private static let topSections: [(heading: String, paragraphs: [String])] = [
         (
             "Keys",
             [
-                "1 to 7 or Tab select a pane: nodes, lag, memory, hot keys, clients, slow commands, events. ? lists "
-                    + "all keys, and q quits.",
+                "1 to 9 or Tab select a pane: nodes, lag, memory, hot keys, clients, slow commands, events, keyspaces, "
+                    + "placement. ? lists all keys, and q quits.",
+                ": opens the command bar, where Tab completes. The name of a pane shows it. Anything else runs as "
+                    + "in a2 console, and then returns: a view such as health or diff KEY, or a command such as @us "
+                    + "SCRIPT KILL. connect NODE switches to another cluster.",
                 "Enter opens the selected row, and Esc goes back. On a node, Enter shows its graphs and actions. On "
                     + "a prefix in the memory pane it shows its keys, then a value, that value on each node, and "
                     + "its history. The full history is read from the write-ahead log, so it is shown only on the "

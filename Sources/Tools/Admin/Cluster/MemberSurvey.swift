@@ -3,6 +3,7 @@
 /// Peers cannot distinguish a stopped node from one behind a network partition, so each member is also asked as a
 /// client.
 import A2Base
+import A2Health
 import A2OS
 import A2Options
 import A2RESP
@@ -51,7 +52,7 @@ struct PeerLine: Sendable {
 
 struct SurveyedMember: Sendable {
     enum Contact: Sendable {
-        case answers(InfoText, peers: [PeerLine])
+        case answers(InfoText, peers: [PeerLine], health: [NodeHealth])
         /// No connection, or another node has its address.
         case silent(reason: String)
         /// Something listens at its address, but does not let this client ask.
@@ -65,23 +66,15 @@ struct SurveyedMember: Sendable {
     let endpoint: Endpoint?
     var contact = Contact.silent(reason: "its client address is unknown")
 
-    var info: InfoText? { if case .answers(let info, _) = contact { info } else { nil } }
-    var peers: [PeerLine] { if case .answers(_, let peers) = contact { peers } else { [] } }
+    var info: InfoText? { if case .answers(let info, _, _) = contact { info } else { nil } }
+    var peers: [PeerLine] { if case .answers(_, let peers, _) = contact { peers } else { [] } }
+    var healthReports: [NodeHealth] { if case .answers(_, _, let health) = contact { health } else { [] } }
 
     var isSpread: Bool { info?["a2_spread"] == "1" }
     var partitionCount: Int? { info.map { PartitionSet(phaseLetters: $0["a2_partition_phases"]).count } }
 
     /// Without the connection that asked.
     var clientCount: Int? { info?.integer("connected_clients").map { max(Int($0) - 1, 0) } }
-
-    /// The strong keyspaces whose requests fail on this member.
-    var keyspacesWithoutQuorum: [String] {
-        (info?.section("strong")?.fields ?? []).compactMap { field in
-            let parts = InfoText.parts(of: field.value)
-            guard parts.contains(where: { $0.name == "spare_nodes" && $0.value == "-1" }) else { return nil }
-            return parts.first { $0.name == "name" }?.value
-        }
-    }
 
     var keyCount: Int? {
         info.map { info in
@@ -108,14 +101,14 @@ struct MemberSurvey {
     }
 
     init(_ endpoint: Endpoint) throws {
-        let (info, peers) = try Self.ask(endpoint)
+        let (info, peers, health) = try Self.ask(endpoint)
         guard let id = info.integer("a2_node_id") else { throw ToolFailure.refused("\(endpoint) is not an a2 node") }
         let clusterID = info["a2_cluster_id"] ?? ""
         clusterName = info["a2_cluster"] ?? ""
         self.clusterID = clusterID
         first = SurveyedMember(
             id: Int(id), name: info["a2_name"] ?? "", region: info["a2_region"] ?? "", peerAddress: "",
-            endpoint: endpoint, contact: .answers(info, peers: peers))
+            endpoint: endpoint, contact: .answers(info, peers: peers, health: health))
         var listed: [SurveyedMember] = []
         // While a node changes its replica id, both may be listed.
         for peer in peers.reversed() where peer.id != Int(id) && !listed.contains(where: { $0.id == peer.id }) {
@@ -147,11 +140,11 @@ struct MemberSurvey {
 
     private static func contact(_ endpoint: Endpoint, id: Int, _ clusterID: String) -> SurveyedMember.Contact {
         do {
-            let (info, peers) = try ask(endpoint)
+            let (info, peers, health) = try ask(endpoint)
             guard info.integer("a2_node_id") == Int64(id), info["a2_cluster_id"] == clusterID else {
                 return .silent(reason: "another server answers at \(endpoint)")
             }
-            return .answers(info, peers: peers)
+            return .answers(info, peers: peers, health: health)
         } catch {
             // A frozen process still accepts TCP connections, and may resume.
             let listens =
@@ -160,14 +153,19 @@ struct MemberSurvey {
         }
     }
 
-    private static func ask(_ endpoint: Endpoint) throws -> (InfoText, [PeerLine]) {
+    private static func ask(_ endpoint: Endpoint) throws -> (InfoText, [PeerLine], [NodeHealth]) {
         let connection = try Connection(endpoint, timeoutMilliseconds: timeoutMilliseconds, clientName: "a2-cluster")
         let info = InfoText(
             try connection.ask("INFO", "everything", timeoutMilliseconds: timeoutMilliseconds).text ?? "")
-        guard info["a2_node_id"] != nil else { return (info, []) }
+        guard info["a2_node_id"] != nil else { return (info, [], []) }
         let peers = try connection.ask("A2.PEERS", timeoutMilliseconds: timeoutMilliseconds).elements ?? []
-        return (info, peers.map(PeerLine.init).filter(\.isPresent))
+        let health = try connection.call("A2.HEALTH", timeoutMilliseconds: timeoutMilliseconds)
+        return (
+            info, peers.map(PeerLine.init).filter(\.isPresent), NodeHealth.all(in: health, of: info["a2_name"] ?? "")
+        )
     }
+
+    var health: ClusterHealth { ClusterHealth(answers: members.map(\.healthReports)) }
 
     /// By its name, its id or its address.
     func member(_ text: String) throws(ToolFailure) -> SurveyedMember {
@@ -201,11 +199,7 @@ struct MemberSurvey {
 
     /// "for 12 s", or empty if no member has heard from it since its own start.
     func silence(of member: SurveyedMember) -> String {
-        guard let seconds = reports(on: member).compactMap(\.silentMilliseconds).min().map({ $0 / 1000 }) else {
-            return ""
-        }
-        return seconds < 120
-            ? " for \(seconds) s" : seconds < 7200 ? " for \(seconds / 60) min" : " for \(seconds / 3600) h"
+        reports(on: member).compactMap(\.silentMilliseconds).min().map { " for " + String(roughMilliseconds: $0) } ?? ""
     }
 
     /// The writes that exist only on a member that answers but has no link.

@@ -1,6 +1,7 @@
 /// `a2 inspect versions`, `peers` and `node`: the state that running nodes report.
 import A2Base
 import A2DataTools
+import A2Health
 import A2Options
 import A2RESP
 import A2RESPClient
@@ -10,8 +11,15 @@ enum VersionsVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let names = try NodeAccess.nodes(tool.arguments)
         var seen: [(node: String, latest: VersionVector, partitions: [(Int, VersionVector)])] = []
+        var authors: [Int: String] = [:]
         for name in names {
-            let reply = try NodeAccess.connect(name, tool.arguments).ask("A2.VERSIONS")
+            let connection = try NodeAccess.connect(name, tool.arguments)
+            let reply = try connection.ask("A2.VERSIONS")
+            let info = try connection.info("a2")
+            authors[Int(info.integer("a2_node_id") ?? 0)] = info["a2_name"]
+            for peer in (try connection.ask("A2.PEERS").elements ?? []).map(PeerLine.init) {
+                authors[peer.id] = peer.name
+            }
             var latest = VersionVector()
             var partitions: [(Int, VersionVector)] = []
             for entry in reply.entries ?? [] {
@@ -43,12 +51,14 @@ enum VersionsVerb {
                 }
             }
         } else {
-            printText(seen.map { ($0.node, $0.latest, $0.partitions.count) }, tool)
+            printText(seen.map { ($0.node, $0.latest, $0.partitions.count) }, authors: authors, tool)
         }
         return ExitStatus.success
     }
 
-    private static func printText(_ seen: [(node: String, latest: VersionVector, partitions: Int)], _ tool: Tool) {
+    private static func printText(
+        _ seen: [(node: String, latest: VersionVector, partitions: Int)], authors: [Int: String], _ tool: Tool
+    ) {
         var newest = VersionVector()
         for node in seen { newest.formUnion(node.latest) }
         for node in seen {
@@ -58,7 +68,8 @@ enum VersionsVerb {
                 let behind = stamp.unixMilliseconds - here.unixMilliseconds
                 let note = here == stamp ? "" : here.isZero ? "" : "  \(behind) ms behind the latest seen anywhere"
                 let text = here.isZero ? "nothing seen" : TimeText.utc(here.unixMilliseconds) + "  \(here)" + note
-                tool.print("    replica \(stamp.replica)  \(text)")
+                let author = authors[Int(stamp.replica.node)].map { " (\($0))" } ?? ""
+                tool.print("    replica \(stamp.replica)\(author)  \(text)")
             }
         }
     }
@@ -122,20 +133,19 @@ extension JSONWriter {
 /// A one-page health summary.
 enum NodeVerb {
     static func run(_ tool: Tool) throws -> Int32 {
-        if !tool.arguments.operands.isEmpty, NodeAccess.namesNode(tool.arguments) {
-            throw UsageError("give the node either as a URI or with --node, not both")
-        }
-        let names = tool.arguments.operands.isEmpty ? try NodeAccess.nodes(tool.arguments) : tool.arguments.operands
+        let names = try NodeAccess.operandOrNodes(tool.arguments)
         var status = ExitStatus.success
         for name in names {
             let connection = try NodeAccess.connect(name, tool.arguments)
             let page = NodePage(try connection.info(), try connection.ask("A2.PEERS").elements ?? [])
-            if !page.alarms.isEmpty { status = ExitStatus.negative }
+            let findings = NodeHealth.all(in: try connection.call("A2.HEALTH"), of: name)[0].findings
+            let isHealthy = !findings.contains(where: \.isProblem)
+            if !isHealthy { status = ExitStatus.negative }
             if tool.isJSON {
                 tool.printJSON { json in
                     json.field("node", name)
-                    json.field("healthy", page.alarms.isEmpty)
-                    json.array("alarms") { json in for alarm in page.alarms { json.value(alarm) } }
+                    json.field("healthy", isHealthy)
+                    json.field("findings", JSONValue.list(findings.map(\.json)))
                     json.object("info") { json in
                         for section in page.info.sections {
                             json.key(section.name.lowercased())
@@ -149,16 +159,16 @@ enum NodeVerb {
                     }
                 }
             } else {
-                tool.print("\(name): " + (page.alarms.isEmpty ? "healthy" : "needs attention"))
+                tool.print("\(name): " + (isHealthy ? "healthy" : "needs attention"))
                 tool.print(page.rows.map { ("  " + $0.0, $0.1) })
-                for alarm in page.alarms { tool.print("  ! " + alarm) }
+                for finding in findings { tool.print(finding.paragraph) }
             }
         }
         return status
     }
 }
 
-/// A node's key figures and alarms.
+/// A node's key figures.
 struct NodePage {
     let info: InfoText
     private let peers: [ReplyValue]
@@ -200,19 +210,6 @@ struct NodePage {
             + "a part; home of \(text("a2_partitions_home")), \(text("a2_moves")) moving, \(text("a2_copies")) copies"
     }
 
-    /// Every node of the region reports the same.
-    var regionAlarms: [String] {
-        var alarms: [String] = []
-        if let count = info.integer("a2_partitions_unavailable"), count > 0, info["loading"] != "1" {
-            alarms.append("\(count) partitions have no copy in reach, so their commands fail: start their nodes")
-        }
-        if let count = info.integer("a2_partitions_short"), count > 0 {
-            alarms.append(
-                "\(count) partitions have fewer than \(text("a2_copies")) live copies: see :placement in a2 console")
-        }
-        return alarms
-    }
-
     private var memoryLimit: String {
         info.integer("maxmemory") == 0 ? "no limit" : "at most \(text("maxmemory_human"))"
     }
@@ -225,63 +222,7 @@ struct NodePage {
     private var lag: String {
         let unknown = presentPeers.filter { $0["lag-ms"]?.integer == nil }
         let most = presentPeers.compactMap { $0["lag-ms"]?.integer }.max()
-        let names = unknown.map { $0["id"].map { ReplyText.short($0) } ?? "?" }.joined(separator: ", ")
-        return (most.map { ", lag at most \($0) ms" } ?? "") + (unknown.isEmpty ? "" : ", unknown of peer \(names)")
-    }
-
-    var alarms: [String] {
-        var alarms = regionAlarms
-        if let count = info.integer("a2_moves_without_memory"), count > 0 {
-            alarms.append("no memory for \(count) planned partitions: raise maxmemory, lower its weight or add a node")
-        }
-        if let gate = info["a2_write_gate"], !gate.isEmpty {
-            let following = gate.hasPrefix("READONLY") ? FollowingNode.state(in: info) : nil
-            alarms.append("writes are refused: \(following ?? gate)")
-        }
-        if let warning = info["a2_eviction_warning"], !warning.isEmpty { alarms.append(warning) }
-        if let forks = info.integer("a2_forks"), forks > 0 {
-            alarms.append(
-                "\(forks) frames conflict with earlier ones from the same node id: check that no two nodes share a --node-id or a copied data directory"
-            )
-        }
-        if let ahead = info.integer("a2_frames_ahead"), ahead > 0 {
-            alarms.append("\(ahead) frames have timestamps far in the future: synchronize the clocks of all nodes")
-        }
-        if let diverged = info.integer("a2_keys_diverged"), diverged > 0 {
-            alarms.append(
-                "\(diverged) keys had diverged and were repaired: this indicates a bug or faulty memory, please report it"
-            )
-        }
-        if info["rdb_last_bgsave_status"] == "err" {
-            alarms.append("the last snapshot failed: see the node's log for the cause, then run BGSAVE")
-        }
-        if info["aof_last_write_status"] == "err" {
-            alarms.append("the write-ahead log cannot be written: free disk space")
-        }
-        if info.integer("strong_keyspaces_disk_full") ?? 0 > 0 {
-            alarms.append("the disk is full, so this node cannot vote in strong keyspaces: free space or enlarge it")
-        } else if info["a2_disk_low"] == "1" {
-            alarms.append("the disk is nearly full, and writes are rejected once it is full: free space or enlarge it")
-        }
-        if info["a2_disk_slow"] == "1" {
-            alarms.append("writes are waiting for a slow disk: check its load and the kernel log")
-        }
-        if info["loading"] == "1" { alarms.append("still loading") }
-        if let used = info.integer("used_memory"), let most = info.integer("maxmemory"), most > 0, used > most / 10 * 9
-        {
-            alarms.append("memory is nearly full: raise maxmemory or delete keys")
-        }
-        for peer in presentPeers {
-            let name = "peer \(peer["id"].map { ReplyText.short($0) } ?? "?") at \(peer["address"]?.text ?? "?")"
-            if let health = peer["health"]?.text, health != "alive" {
-                alarms.append("\(name) is \(health == "dead" ? "unreachable, but may still serve clients" : health)")
-            }
-            for link in ["outgoing", "incoming"] {
-                guard let state = peer[link]?.text, state != "up" else { continue }
-                let reason = link == "outgoing" ? peer["reason"]?.text : nil
-                alarms.append("\(name): the \(link) link is \(state)" + (reason.map { ", \($0)" } ?? ""))
-            }
-        }
-        return alarms
+        let names = unknown.map { $0["name"]?.text ?? "?" }.joined(separator: ", ")
+        return (most.map { ", lag at most \($0) ms" } ?? "") + (unknown.isEmpty ? "" : ", unknown of \(names)")
     }
 }

@@ -26,19 +26,6 @@ struct FollowingNode {
         self.sources = sources
     }
 
-    /// For status reports; nil unless the node's cluster follows a source.
-    static func state(in info: InfoText) -> String? {
-        guard let source = info["a2_source"] else { return nil }
-        guard let failure = info["a2_source_failure"] else {
-            return "node \(info["a2_source_follower"] ?? "?") follows \(source) for the cluster"
-        }
-        if !failure.isEmpty { return "it has STOPPED following \(source), and the data is stale: \(failure)" }
-        if let error = info["a2_source_link_error"], !error.isEmpty {
-            return "it has NO LINK to \(source), and the data is stale: \(error)"
-        }
-        return "it \(info["master_link_status"] == "up" ? "follows" : "is copying") \(source). a2 migrate ends the move"
-    }
-
     /// Throws if the node has stopped following, or has had no link since `linkedMilliseconds` for too long.
     private func shards(_ linkedMilliseconds: inout Int64) throws -> [Shard] {
         let info = try connection.info("replication")

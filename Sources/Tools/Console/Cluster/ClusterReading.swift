@@ -1,6 +1,7 @@
 /// The state that a cluster's nodes reported at one moment, which is the input of the views.
 ///
 /// These are plain values: `ClusterPoll` builds them from replies, and tests build them by hand.
+import A2Health
 
 enum NodeCondition: Equatable {
     /// A node of a2.
@@ -86,8 +87,8 @@ struct NodeReading: Equatable {
     var stableMilliseconds: Int64 = 0
     /// Why it rejects writes; empty if it accepts them.
     var writeGate = ""
-    /// Set if the node evicts keys that others have room for.
-    var evictionWarning = ""
+    /// Its own report, and then those of its peers.
+    var healthReports: [NodeHealth] = []
     var keysRepaired: Int64 = 0
     var keysDiverged: Int64 = 0
     var comparisons: Int64 = 0
@@ -120,6 +121,12 @@ struct NodeReading: Equatable {
         let total = number("a2_disk_total_bytes")
         return total > 0 ? (min(max(number("a2_disk_free_bytes"), 0), total), total, number("a2_disk_low") == 1) : nil
     }
+
+    var findings: [Finding] { healthReports.first?.findings ?? [] }
+
+    var rejectsWrites: Bool { !writeGate.isEmpty || findings.contains(where: \.code.stopsWrites) }
+
+    var isMemoryNearlyFull: Bool { findings.contains { $0.code == .memoryLow || $0.code == .memoryFull } }
 
     var isReplica: Bool { information["role"] == "slave" }
 
@@ -205,8 +212,9 @@ struct ClusterReading: Equatable {
     /// Every node answers, and every link between nodes of a2 is up.
     var isWhole: Bool { !nodes.contains { $0.condition.isSilent } && areAllLinksUp && unaddressed.isEmpty }
 
-    /// The cluster is whole, and every node accepts writes.
-    var isHealthy: Bool { isWhole && nodes.allSatisfy(\.writeGate.isEmpty) && keyspaces.allSatisfy(\.hasQuorum) }
+    var health: ClusterHealth { ClusterHealth(answers: nodes.filter { !$0.condition.isSilent }.map(\.healthReports)) }
+
+    var isHealthy: Bool { isWhole && health.isHealthy }
 }
 
 extension PeerReading {
@@ -274,11 +282,7 @@ extension NodeReading {
         windowCapacityBytes = number("a2_window_capacity_bytes")
         stableMilliseconds = number("a2_stable_ms")
         writeGate = fields["a2_write_gate"] ?? ""
-        evictionWarning = fields["a2_eviction_warning"] ?? ""
-        let limit = number("maxmemory")
-        if writeGate.isEmpty, limit > 0, usedBytes > limit, fields["maxmemory_policy"] == "noeviction" {
-            writeGate = "its memory is full, \(ViewNumber.bytes(usedBytes)) of \(ViewNumber.bytes(limit))"
-        }
+        if condition.isForeign { healthReports = [foreignHealth] }
         keysRepaired = number("a2_keys_repaired")
         keysDiverged = number("a2_keys_diverged")
         comparisons = number("a2_digest_rounds")

@@ -3,6 +3,7 @@
 /// Refreshed from the prompt's poll loop at most once a second, without blocking. A server other than a2 is queried
 /// only once.
 import A2Base
+import A2Health
 import A2OS
 import A2RESPClient
 
@@ -62,19 +63,9 @@ final class ClusterStatus {
         } else if !reading.cuts.isEmpty {
             cells.append("link down" + duration(reading.cuts.compactMap(\.silentMilliseconds).max()))
         }
-        let gated = reading.nodes.filter { $0.isAnswering && !$0.writeGate.isEmpty }
-        if !gated.isEmpty {
-            cells.append((gated.count == 1 ? gated[0].label + " rejects" : "\(gated.count) nodes reject") + " writes")
-        }
-        let evicting = reading.nodes.filter { $0.isAnswering && !$0.evictionWarning.isEmpty }
-        if !evicting.isEmpty {
-            cells.append(
-                evicting.count == 1 ? "\(evicting[0].label) evicts keys" : "\(evicting.count) nodes evict keys")
-        }
-        let filling = reading.nodes.filter { $0.isAnswering && $0.disk?.isLow == true }
-        if !filling.isEmpty {
-            cells.append("disk low on " + (filling.count == 1 ? filling[0].label : "\(filling.count) nodes"))
-        }
+        let problems = reading.health.findings.filter { $0.isProblem && !$0.code.isAboutLinks }
+        if let worst = problems.first { cells.append("\(worst.code) on \(worst.place)") }
+        if problems.count > 1 { cells.append("\(problems.count - 1) more in :health") }
         let diverged = digests?.count(.diverged) ?? 0
         if diverged > 0 { cells.append("\(diverged) diverged") }
         if cells.isEmpty { cells.append("\(count) nodes") }

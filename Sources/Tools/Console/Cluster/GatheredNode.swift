@@ -1,11 +1,12 @@
 /// One node of a `ClusterGatherer`: its latest reading, and whether it is asked directly or through a peer.
+import A2Health
 import A2OS
 import A2RESPClient
 
 final class GatheredNode {
     private(set) var link: ClusterLink
     var reading: NodeReading
-    /// The commands that list its peers, set once its type is known, because a server counts unknown commands as
+    /// The commands for its peers and health, set once its type is known, because a server counts unknown commands as
     /// errors.
     private(set) var peerRequests: [String] = []
     /// The user named this address, so it stays whatever the peers report.
@@ -86,8 +87,15 @@ final class GatheredNode {
             if !isNamed, reading.id != nil, new.isOutside(cluster: clusterID) {
                 return fail("another server answers at this address")
             }
-            if replies.count > 2 { new.information.merge(replies[2].informationFields) { $1 } }
-            peerRequests = new.isAnswering ? ["A2.PEERS"] : new.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
+            if replies.count > 2, new.isAnswering {
+                new.healthReports = NodeHealth.all(in: replies[2].value, of: new.label)
+            }
+            if replies.count > 2, new.isShard {
+                new.information.merge(replies[2].informationFields) { $1 }
+                new.healthReports = [new.foreignHealth]
+            }
+            peerRequests =
+                new.isAnswering ? ["A2.PEERS", "A2.HEALTH"] : new.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
             let sent = link.sentNanoseconds
             let received = link.firstReplyNanoseconds
             let since = (SystemClock.monotonicNanoseconds - (sent + received) / 2) / 1000

@@ -1,4 +1,4 @@
-/// A strong keyspace as the INFO of the nodes describes it, for `:top` and the exit status of the views.
+/// A strong keyspace as the INFO of the nodes describes it, for `:top`.
 
 struct KeyspaceHealth {
     private let fields: [Substring: Substring]
@@ -17,11 +17,6 @@ struct KeyspaceHealth {
 
     /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
     fileprivate var authority: (Int, Int) { (number("ballot"), fields["role"] == "owner" ? 1 : 0) }
-
-    var alert: ViewCell? {
-        guard !hasQuorum else { return nil }
-        return ViewCell("keyspace \(name) has no quorum, so its commands fail; run :keyspaces to see its voters", .bad)
-    }
 
     func line(_ reading: ClusterReading) -> ViewLine {
         let owner = reading.nodes.first { $0.id.map { Int($0) } == number("owner") }?.label ?? "node \(number("owner"))"

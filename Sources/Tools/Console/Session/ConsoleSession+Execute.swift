@@ -208,7 +208,7 @@ extension ConsoleSession {
     /// Why a command is not sent; nil when it may be.
     func refusal(of words: [[UInt8]], on connection: Connection) throws(CallFailure) -> String? {
         if settings.isReadOnly, let reason = try writes(words, on: connection) { return reason }
-        guard isInteractive, !settings.isSure, let askLine else { return nil }
+        guard !settings.isSure, let askLine else { return nil }
         var danger = Caution.danger(words, isCluster: catalog.isOfA2)
         if danger == nil, words.count > 1, String(decoding: words[0], as: UTF8.self).uppercased() == "KEYS",
             !prompt.isInTransaction

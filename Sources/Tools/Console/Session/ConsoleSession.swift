@@ -19,7 +19,7 @@ final class ConsoleSession {
     var settings: ConsoleSettings
     let nodes: NamedNodes
     /// The nodes given with --node, for views and @all.
-    let givenNodes: [Endpoint]
+    private(set) var givenNodes: [Endpoint]
     private(set) var endpoint: Endpoint
     let version: Connection.ProtocolVersion
     /// The connect timeout.
@@ -108,6 +108,7 @@ final class ConsoleSession {
         others = [:]
         shardNodes = []
         if !cluster.nodes.contains(where: { $0.endpoint.description == other.description }) {
+            if !givenNodes.contains(where: { $0.description == other.description }) { givenNodes = [] }
             cluster.forgetAll()
             colour = nil
         }

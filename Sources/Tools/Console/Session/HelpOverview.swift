@@ -10,11 +10,10 @@ enum HelpOverview {
             ":probe": "time a write's way",
         ],
         "Look": [
-            ":top": "what is wrong and why", ":events": "what happened when", ":past": "the last hour's figures",
+            ":top": "what is wrong and why", ":health": "all findings",
+            ":events": "what happened when", ":past": "the last hour's figures",
             ":memory": "what fills it, by prefix", ":hot": "the keys used most", ":clients": "connected and blocked",
             ":slow": "the slowest commands", ":keyspaces": "owners and voters",
-        ],
-        "Cluster": [
             ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",
             ":placement": "copies and moves",
             ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its CRDT metadata",

@@ -16,13 +16,7 @@ enum InteractiveConsole {
         defer { editor.close() }
         a2_console_signals_suspend()
         session.showPushes = { pushes in editor.printAbove(text(of: pushes, session)) }
-        session.askLine = { question in
-            // Switch to canonical mode first, in case the user answers at once.
-            a2_terminal_cook()
-            Terminal.print(question)
-            defer { a2_terminal_quieten() }
-            return readAnswer(session)
-        }
+        session.askLine = { ask($0, session) }
         do throws(ClientError) { try session.connect() } catch {
             Terminal.printError("\(error)\n")
             if error.exitStatus == ExitStatus.authentication { return error.exitStatus }
@@ -37,6 +31,14 @@ enum InteractiveConsole {
         let history = HistoryFile.standard(Environment.all)
         for line in history?.load() ?? [] { editor.remember(line) }
         return loop(session, editor, history)
+    }
+
+    static func ask(_ question: String, _ session: ConsoleSession) -> String? {
+        // Switch to canonical mode first, in case the user answers at once.
+        a2_terminal_cook()
+        Terminal.print(question)
+        defer { if session.isInteractive { a2_terminal_quieten() } }
+        return readAnswer(session)
     }
 
     private static func loop(_ session: ConsoleSession, _ editor: LineEditor, _ history: HistoryFile?) -> Int32 {

@@ -118,30 +118,4 @@ extension NodeReading {
 
 extension ClusterReading {
     var isSpread: Bool { nodes.contains { $0.isAnswering && $0.isSpread } }
-
-    /// For `:top`.
-    var placementAlerts: [ViewCell] {
-        let spread = nodes.filter { $0.isAnswering && $0.isSpread }
-        func most(_ field: String) -> Int { Int(clamping: spread.map { $0.number(field) }.max() ?? 0) }
-        var alerts: [ViewCell] = []
-        if case let count = most("a2_partitions_unavailable"), count > 0 {
-            let text = "\(ViewNumber.count(count, "partition")) without a copy in reach: commands fail; run :placement"
-            alerts.append(ViewCell(text, .bad))
-        } else if case let count = most("a2_partitions_short"), count > 0 {
-            alerts.append(ViewCell("\(ViewNumber.count(count, "partition")) short of copies; run :placement", .warning))
-        }
-        let drops = spread.reduce(0) { $0 + Int(min(max($1.number("a2_drops_waiting"), 0), 256)) }
-        for peer in spread.first?.peers ?? [] where peer.isPresent && peer.health == "dead" {
-            let time = peer.silentMilliseconds.map { " for " + ViewNumber.duration(milliseconds: $0) } ?? ""
-            let waiting = drops == 0 ? "" : drops == 1 ? ", 1 drop waits" : ", \(drops) drops wait"
-            alerts.append(ViewCell("\(peer.name) has been away\(time): nothing settles\(waiting)", .warning))
-        }
-        for node in spread where node.number("a2_moves_without_memory") > 0 {
-            alerts.append(
-                ViewCell(
-                    "\(node.label) has no memory for its partitions; raise its maxmemory or lower its weight", .warning)
-            )
-        }
-        return alerts
-    }
 }

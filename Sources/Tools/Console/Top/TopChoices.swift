@@ -3,7 +3,7 @@ import A2Base
 
 struct TopChoices {
     enum Pane: String, CaseIterable {
-        case nodes, lag, memory, hot, clients, slow, events
+        case nodes, lag, memory, hot, clients, slow, events, keyspaces, placement
     }
 
     enum Mode: Equatable {
@@ -13,6 +13,9 @@ struct TopChoices {
         /// A row's details, as of when it was selected.
         case reading(JSONValue)
         case confirming(NodeOrder)
+        case commanding(CommandBar)
+        /// The screen gives way to a line of the console.
+        case running(String)
     }
 
     var pane = Pane.nodes

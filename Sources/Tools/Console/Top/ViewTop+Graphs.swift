@@ -142,11 +142,3 @@ extension ViewTop {
         return (matrix.allSatisfy { $0.width <= style.width } ? matrix + [.empty] : []) + table.lines(style)
     }
 }
-
-extension NodeReading {
-    /// Writes will soon fail. With another policy, a full memory is the normal state of a cache.
-    var isMemoryNearlyFull: Bool {
-        let limit = number("maxmemory")
-        return limit > 0 && usedBytes > limit / 10 * 9 && information["maxmemory_policy"] == "noeviction"
-    }
-}

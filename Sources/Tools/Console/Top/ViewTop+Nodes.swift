@@ -1,5 +1,6 @@
 /// The node table of `:top`, and its JSON.
 import A2Base
+import A2Health
 
 extension ViewTop {
     private func isAway(_ node: Int) -> Bool {
@@ -44,7 +45,9 @@ extension ViewTop {
             case .name: 0
             case .state:
                 reading.nodes[node].condition.isSilent
-                    ? 3 : reading.nodes[node].isCutOff ? 2 : reading.nodes[node].writeGate.isEmpty ? 0 : 1
+                    ? 3
+                    : reading.nodes[node].isCutOff
+                        ? 2 : reading.nodes[node].findings.contains(where: \.isProblem) ? 1 : 0
             case .lag: lag(node) ?? -1
             case .operations: rate(node)
             case .latency: latency(node).nanoseconds(percentile: 99) ?? -1
@@ -130,6 +133,7 @@ extension ViewTop {
             [
                 "unix_ms": .integer(unixMilliseconds), "whole": .boolean(reading.isWhole),
                 "sentences": .list(sentences(hasKeys: false).map { .text($0.text) }),
+                "findings": .list(reading.health.findings.map(\.json)),
                 "diverged_keys": .list(divergedKeys.map { .bytes($0.name) }), "pane": list?.json ?? .null,
                 "nodes": .list(reading.nodes.indices.map(document)), "links": ViewLag.links(reading),
                 "partitions": digest.map {

@@ -88,7 +88,7 @@ struct ViewTop: ClusterView {
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
         let sentences = sentences(hasKeys: false)
-        let head = [ViewLine([verdict(sentences)])] + sentences.map { ViewLine("! " + $0.text, $0.tone) }.wrapped(style)
+        let head = [ViewLine([verdict(sentences)])] + marked(sentences).wrapped(style)
         return head + [.empty] + nodeTable(style).lines(style)
             + (reading.keyspaceLines + reading.relayRemarks).wrapped(style)
             + incidentLines(room: 12, style)
@@ -96,16 +96,16 @@ struct ViewTop: ClusterView {
 
     private func frame(height: Int, _ style: ViewStyle) -> (top: [ViewLine], foot: [ViewLine], room: Int) {
         let alerts = sentences(hasKeys: true)
-        let sentences = alerts.map { ViewLine("! " + $0.text, $0.tone) }
+        let sentences = marked(alerts)
         // The pane keeps more than half of the screen.
         let most = max(height / 3, 1)
         var shown = sentences.wrapped(style)
         if shown.count > most { shown = sentences }
         if shown.count > most {
-            shown = shown.prefix(most) + [ViewLine("  and \(shown.count - most) more: ':top | cat' lists them", .dim)]
+            shown = shown.prefix(most) + [ViewLine("  and \(shown.count - most) more: :health lists them", .dim)]
         }
         let top = [head(verdict(alerts), style)] + shown + (height > 12 ? [.empty] : [])
-        let foot = (notice.map { [ViewLine($0, .strong)] } ?? []) + [keys(style)]
+        let foot = (notice.map { [ViewLine($0, .strong)] } ?? []) + keys(style)
         return (top, foot, max(height - top.count - foot.count, 0))
     }
 
@@ -144,28 +144,34 @@ struct ViewTop: ClusterView {
         return ["Esc back", enter + (level.next?.title ?? "open"), "/ filter", "w save", "q quit", "? help"]
     }
 
-    private func keys(_ style: ViewStyle) -> ViewLine {
+    private func keys(_ style: ViewStyle) -> [ViewLine] {
+        if case .commanding(let bar) = choices.mode { return bar.lines(style) }
         if var keys = keysOfLevel(style) {
             while ViewText.width(keys.joined(separator: "  ")) > style.width, keys.count > 1 { keys.removeLast() }
-            return ViewLine(keys.joined(separator: "  "), .dim)
+            return [ViewLine(keys.joined(separator: "  "), .dim)]
         }
         let panes = TopChoices.Pane.allCases.enumerated().flatMap { number, pane in
             let isShown = pane == choices.pane
             return [
                 ViewCell(
-                    "\(number + 1)" + (isShown || style.width >= 70 ? " " + pane.rawValue : ""),
+                    "\(number + 1)" + (isShown || style.width >= Self.paneNamesWidth ? " " + pane.rawValue : ""),
                     isShown ? .marked : .dim), ViewCell(" "),
             ]
         }
         let own =
             choices.pane == .clients
             ? ["k kill", "s sort", "b blocked"] : reading.directions.isEmpty ? [] : ["r repair"]
-        var keys = [style.sign("↵", "Enter") + " open", "q quit"] + own + ["/ filter", "t time", "w save"]
+        var keys =
+            [style.sign("↵", "Enter") + " open", ": command", "q quit"] + own + ["/ filter", "t time", "w save"]
         if choices.pane == .clients { keys = own + keys.filter { !own.contains($0) } }
-        var line: ViewLine { ViewLine(panes + [ViewCell(" " + (keys + ["? help"]).joined(separator: "  "), .dim)]) }
+        let hasTwoLines = Self.paneNamesWidth..<120 ~= style.width
+        let lead = hasTwoLines ? [] : panes + [ViewCell(" ")]
+        var line: ViewLine { ViewLine(lead + [ViewCell((keys + ["? help"]).joined(separator: "  "), .dim)]) }
         while line.width > style.width, !keys.isEmpty { keys.removeLast() }
-        return line
+        return hasTwoLines ? [ViewLine(panes), line] : [line]
     }
+
+    private static let paneNamesWidth = 79
 
     // MARK: Panes
 
@@ -226,7 +232,8 @@ struct ViewTop: ClusterView {
     }
 
     private static let help = [
-        "q, Esc      quit; Esc first goes back from what Enter has opened", "1 to 7, Tab choose a pane",
+        "q, Esc      quit; Esc first goes back from what Enter has opened", "1 to 9, Tab choose a pane",
+        ":           a pane, a view or any line of the console: health, @us INFO",
         "Up, Down    select a row", "Enter       on a node: its graphs and actions",
         "            on a prefix: its keys, a value, the value on each node, its history",
         "/           filter the list", "s           change the order", "p, space    pause",

@@ -49,6 +49,11 @@ enum ViewTopScreen {
                     screen = again
                 } else if session.press(key, on: view, height: height, style) {
                     return status
+                } else if case .running(let line) = session.choices.mode {
+                    session.choices.mode = .browsing
+                    screen.restore()
+                    guard session.context.runLine(line), let again = ViewScreen() else { return status }
+                    screen = again
                 }
                 draw()
             }

@@ -18,6 +18,15 @@ extension ViewTopSession {
         case (.confirming(let order), _):
             choices.mode = .browsing
             if key == .character(UInt8(ascii: "y")) { send(order) }
+        case (.commanding(var bar), .character(let byte)):
+            switch bar.type(byte) {
+            case nil: choices.mode = .commanding(bar)
+            case .cancelled: choices.mode = .browsing
+            case .quit: return true
+            case .pane(let pane): show(pane, of: nil)
+            case .line(let line): choices.mode = .running(line)
+            }
+        case (.commanding, .left), (.commanding, .right): break
         case (.filtering, .character(let byte)): type(byte)
         case (.browsing, .escape) where choices.filter.isEmpty:
             if choices.path.isEmpty { return true }
@@ -33,7 +42,7 @@ extension ViewTopSession {
         case (_, .left): show(paneNumber + TopChoices.Pane.allCases.count - 1)
         case (_, .right), (_, .character(9)): show(paneNumber + 1)
         case (_, .character(let byte)):
-            if "qQ:".utf8.contains(byte) { return true }
+            if "qQ".utf8.contains(byte) { return true }
             press(letter: Unicode.Scalar(byte), on: view, height: height, style)
         }
         return false
@@ -41,7 +50,8 @@ extension ViewTopSession {
 
     private func press(letter: Unicode.Scalar, on view: ViewTop?, height: Int, _ style: ViewStyle) {
         switch letter {
-        case "1"..."7": show(Int(letter.value) - 0x31)
+        case "1"..."9": show(Int(letter.value) - 0x31)
+        case ":": choices.mode = .commanding(CommandBar())
         case "?", "h":
             choices.mode = choices.mode == .help ? .browsing : .help
             choices.row = 0

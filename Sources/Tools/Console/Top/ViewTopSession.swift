@@ -1,4 +1,4 @@
-/// The queries and state of `:top` between redraws. Only the visible pane queries, so `:top` costs a node under five
+/// The queries and state of `:top` between redraws. Only the visible pane queries, so `:top` costs a node about five
 /// commands a second.
 import A2Base
 import A2OS
@@ -41,6 +41,8 @@ final class ViewTopSession {
             .clients: SurveyRun(clients, gatherer, repeatMilliseconds: 2000),
             .slow: SurveyRun(SlowSurvey(), gatherer, repeatMilliseconds: 2000),
             .events: SurveyRun(EventSurvey(), gatherer, repeatMilliseconds: 2000),
+            .keyspaces: SurveyRun(KeyspaceSurvey(), gatherer, repeatMilliseconds: 1000),
+            .placement: SurveyRun(PlacementSurvey(), gatherer, repeatMilliseconds: 2000),
         ]
     }
 

@@ -35,10 +35,22 @@ enum ColonViews {
         }
         let stopping = Int32(A2_SIGNALLED_INTERRUPT | A2_SIGNALLED_END)
         context.isStopped = { a2_console_signals_peek() & stopping != 0 }
+        var hasOtherNodes = false
+        context.runLine = { [viewed = context.endpoints.map(\.description)] line in
+            // Somebody is typing, so dangerous commands ask first, also in `a2 top`.
+            let former = exchange(&session.askLine, with: { InteractiveConsole.ask($0, session) })
+            defer { session.askLine = former }
+            _ = session.run(line: line)
+            session.output.flush()
+            hasOtherNodes = session.viewedNodes.map(\.description) != viewed
+            if !hasOtherNodes, !session.isQuitting { _ = session.askLine?("Press Enter to return. ") }
+            return !hasOtherNodes && !session.isQuitting
+        }
         let status: Int32
         do throws(ViewUsage) {
             status = try command.run(words, context)
         } catch { return session.fail(error.description, ExitStatus.usage) }
+        if hasOtherNodes { return run(name, words, session) }
         session.finishOutput()
         let bits = a2_console_signals_take()
         if bits & Int32(A2_SIGNALLED_END) != 0 {

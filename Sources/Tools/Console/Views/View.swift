@@ -1,5 +1,7 @@
 /// A view: text for a given width, a JSON document, and whether it reports a problem.
 import A2Base
+import A2Health
+import A2OS
 import A2Options
 
 protocol ClusterView {
@@ -34,8 +36,9 @@ extension NodeReading {
     var stateCell: ViewCell {
         switch condition {
         case .answering where isCutOff: ViewCell("cut off", .bad)
-        case .answering:
-            writeGate.isEmpty ? ViewCell("up", .good) : ViewCell("read-only", .warning)
+        case .answering where rejectsWrites: ViewCell("read-only", .warning)
+        case .answering where findings.contains { $0.severity == .critical }: ViewCell("failing", .bad)
+        case .answering: ViewCell("up", .good)
         case .foreign where information["role"] != nil: ViewCell(isReplica ? "replica" : "primary")
         case .foreign: ViewCell("not a2", .dim)
         case .silent where isOutOfReach && !isRefusing: ViewCell("unreachable", .warning)
@@ -55,11 +58,7 @@ extension NodeReading {
     /// Details for the lines under a table.
     var remark: ViewLine? {
         switch condition {
-        case .answering where writeGate.isEmpty:
-            evictionWarning.isEmpty
-                ? diskWarning.map { ViewLine("\(label) \($0)", .warning) }
-                : ViewLine("\(label): \(evictionWarning)", .warning)
-        case .answering: ViewLine("\(label) rejects writes: \(writeGate)", .warning)
+        case .answering: nil
         case .foreign where isShard: nil
         case .foreign(let version): ViewLine("\(label) is \(version), not an a2 node: it has no peers", .dim)
         case .silent(let reason):
@@ -68,13 +67,6 @@ extension NodeReading {
     }
 
     var labelWithAddress: String { label == address ? label : "\(label) (\(address))" }
-
-    var diskWarning: String? {
-        guard let disk, disk.isLow else { return nil }
-        return
-            "has only \(ViewNumber.bytes(disk.freeBytes)) of \(ViewNumber.bytes(disk.totalBytes)) free on its disk, and "
-            + "rejects writes once it is full; free some space or enlarge the disk"
-    }
 }
 
 extension ClusterReading {
@@ -88,9 +80,11 @@ extension ClusterReading {
         }
     }
 
-    /// Under every table: which nodes did not answer and why, which have no link, and which could not be asked.
+    /// Under every table: which nodes did not answer and why, which have no link, other problems, and unasked nodes.
     var remarks: [ViewLine] {
-        nodes.compactMap(\.remark) + cuts.map { $0.line(self) } + relayRemarks
+        let problems = health.findings.filter { $0.isProblem && !$0.code.isAboutLinks }
+            .map { ViewLine([$0.sentence(nowUnixMilliseconds: SystemClock.wallMilliseconds)]) }
+        return nodes.compactMap(\.remark) + cuts.map { $0.line(self) } + problems + relayRemarks
             + unaddressed.map { peer in
                 ViewLine(
                     "node \(peer.id)\(peer.name.isEmpty ? "" : " (\(peer.name))") is known at \(peer.address) only, its "

@@ -19,6 +19,8 @@ struct ViewContext {
     var isTerminal = false
     var isReadOnly = false
     var isStopped: () -> Bool = { false }
+    /// Runs a line of the console for the command bar. Returns whether the view continues.
+    var runLine: (String) -> Bool = { _ in true }
     var print: (String) -> Void = { Terminal.draw($0) }
 
     /// The address of the first named node.
@@ -54,6 +56,7 @@ struct ViewCommand: Sendable {
 
     static let all: [ViewCommand] = [
         ViewCommand("top", valued: ["interval"], run: top),
+        ViewCommand("health", run: { $0.run(HealthSurvey(), rowsMax: .max) }),
         ViewCommand("nodes", run: { $0.show($0.questions.nodes()) }),
         ViewCommand("lag", valued: ["watch"], run: lag),
         ViewCommand("digest", flags: ["partitions", "all"], run: SurveyCommands.digest),

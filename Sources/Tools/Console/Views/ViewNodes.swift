@@ -1,5 +1,6 @@
 /// `:nodes`: the nodes, with their addresses and health.
 import A2Base
+import A2Health
 
 struct ViewNodes: ClusterView {
     let reading: ClusterReading
@@ -61,7 +62,7 @@ struct ViewNodes: ClusterView {
                 "round_trip_ms": .optional(node.roundTripMilliseconds),
                 "clock_offset_ms": .optional(node.clockOffsetMilliseconds),
                 "write_gate": .text(node.writeGate.isEmpty ? nil : node.writeGate),
-                "eviction_warning": .text(node.evictionWarning.isEmpty ? nil : node.evictionWarning),
+                "findings": .list(isKnown ? node.findings.map(\.json) : []),
                 "stable_ms": node.isAnswering ? .integer(node.stableMilliseconds) : .null,
                 "keys_repaired": node.isAnswering ? .integer(node.keysRepaired) : .null,
                 "keys_diverged": node.isAnswering ? .integer(node.keysDiverged) : .null,

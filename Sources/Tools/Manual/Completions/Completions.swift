@@ -1,4 +1,6 @@
 /// Completions for bash, zsh and fish, rendered from the tables. The repository keeps the output.
+import A2Commands
+import A2NodeState
 import A2Options
 
 public enum Completions {
@@ -95,9 +97,13 @@ struct CompletedCommand {
         flags =
             command.allFlags.map { CompletedFlag($0) }
             + (command.takesOptions ? OptionTable.rows.map(CompletedFlag.init) : [])
-        // The subcommand table cannot refer to itself.
+        // The subcommand table cannot refer to itself, or to the command table.
         let words =
-            command.name == "help" ? Subcommand.visible.map(\.name) + Guide.all.map(\.name) : command.operandWords
+            switch command.name {
+            case "help": Subcommand.visible.map(\.name) + Guide.all.map(\.name)
+            case "console": CommandTable.shared.commands.map { $0.fullName.uppercased() }.sorted()
+            default: command.operandWords
+            }
         operand = command.operandsMax == 0 ? nil : CompletedValue(command.operands, words: words)
         stopsAtOperand = command.stopsAtOperand
         verbs = command.visibleVerbs.map(CompletedCommand.init)

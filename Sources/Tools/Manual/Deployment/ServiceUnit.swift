@@ -62,8 +62,9 @@ public enum ServiceUnit {
 
     private static let rest = """
         ExecReload=/bin/kill -HUP $MAINPID
-        # Loading a long log may take a while, and so may bringing the last writes to disk and to peers.
-        TimeoutStartSec=infinity
+        # The node extends this until it has loaded its data, joined its cluster and caught up.
+        TimeoutStartSec=90
+        # Bringing the last writes to disk and to peers may take a while.
         TimeoutStopSec=90
         WatchdogSec=30
         Restart=on-failure
@@ -79,6 +80,7 @@ public enum ServiceUnit {
         WorkingDirectory=%S/a2
         ConfigurationDirectory=a2
         ConfigurationDirectoryMode=0755
+        # CONFIG REWRITE needs a user a2 that owns the file: useradd --system a2 && chown -R a2 /etc/a2
         UMask=0077
         # To keep a secret readable only by root, load it here and pass --password-file=%d/password.
         #LoadCredential=password:/etc/a2/password

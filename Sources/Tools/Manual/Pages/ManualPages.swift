@@ -10,10 +10,10 @@ public enum ManualPages {
 
     public static let generated =
         ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" }
-        + ["a2-serve.8", "a2.toml.5", "a2-commands.7", "a2-switching.7"] + Guide.all.map(\.pageName)
+        + ["a2-serve.8", "a2.toml.5", "a2-commands.7", "a2-health.7", "a2-switching.7"] + Guide.all.map(\.pageName)
 
     private static let tools = [
-        Subcommand.demo, .console, .bench, .snapshot, .inspect, .cluster, .certificates, .generate,
+        Subcommand.demo, .console, .top, .bench, .snapshot, .inspect, .report, .cluster, .certificates, .generate,
     ]
 
     /// A generated page by its file name, with or without the section.
@@ -22,6 +22,7 @@ public enum ManualPages {
         return switch name {
         case "a2-commands.7": CommandPages.manual
         case "a2-switching.7": SwitchingPage.manual
+        case "a2-health.7": HealthPage.manual
         case "a2.1": overview
         case "a2-serve.8": serve
         case "a2.toml.5": configuration

@@ -19,9 +19,7 @@ enum SwitchingPage {
         "uptime_seconds": "redis_uptime_in_seconds.",
         "commands_total": "redis_commands_processed_total.",
         "commands": "redis_commands_total, with the label cmd instead of type.",
-        "command_duration_microseconds":
-            "redis_commands_duration_seconds_total divided by redis_commands_total is the mean. INFO latencystats has "
-            + "the percentiles.",
+        "command_duration_microseconds": "The histogram a2_command_duration_seconds.",
         "errors_total":
             "redis_commands_rejected_calls_total and redis_commands_failed_calls_total, for known commands. INFO "
             + "errorstats counts all errors by their code.",

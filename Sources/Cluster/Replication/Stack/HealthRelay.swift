@@ -1,0 +1,59 @@
+/// Sends this node's health report to its peers, so that a node which admits no client can still be diagnosed.
+import A2Base
+import A2Health
+import A2Membership
+import A2NodeState
+import A2PeerWire
+
+final class HealthRelay: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.health]
+    private var sent: (number: Int, codes: [Finding.Code], milliseconds: Int64)?
+    private var dueMilliseconds = Int64.min
+
+    /// The relay has no timer, because `ClusterReporter` causes a turn this often.
+    private static let lookMilliseconds: Int64 = 100
+    /// A report with the same codes is sent only to refresh its figures.
+    private static let refreshMilliseconds: Int64 = 3000
+
+    init(_ network: PeerNetwork) { self.network = network }
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        guard case .health(let bytes) = message, !link.isUpstream, let peer = link.peer else {
+            return network.reject(message, link)
+        }
+        guard let health = NodeHealth(decoding: bytes) else { return network.fail(link, "a malformed health report") }
+        node.health.receive(
+            health, from: peer.replica, nowMilliseconds: now.monotonicMilliseconds,
+            unixMilliseconds: now.unixMilliseconds)
+    }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .streamStarted: sent = nil
+        case .linkClosed(let link, wasCurrent: true) where !link.isUpstream:
+            if let peer = link.peer { node.health.noteLinkClosed(from: peer.replica) }
+        default: break
+        }
+    }
+
+    func tick(_ now: Moment) {
+        guard now.monotonicMilliseconds >= dueMilliseconds else { return }
+        dueMilliseconds = now.monotonicMilliseconds + Self.lookMilliseconds
+        // A joiner's report may be older than its name.
+        guard let (health, number) = node.health.latest, number != sent?.number, health.name == node.name else {
+            return
+        }
+        let codes = health.findings.map(\.code)
+        if let sent, sent.codes == codes, now.monotonicMilliseconds - sent.milliseconds < Self.refreshMilliseconds {
+            return
+        }
+        sent = (number, codes, now.monotonicMilliseconds)
+        health.encoded.withView { bytes in
+            // A peer with a full disk reads nothing for hours.
+            for link in network.upstreams where link.unsentByteCount < settings.bounds.linkOutputBytesMax / 4 {
+                link.send(.health(bytes))
+            }
+        }
+    }
+}

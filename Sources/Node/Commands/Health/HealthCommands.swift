@@ -1,0 +1,170 @@
+/// A2.HEALTH and A2.REPORT, and the type of the rules from which all findings come.
+import A2Base
+import A2Health
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
+import Synchronization
+
+private let flags: CommandFlags = [.admin, .noScript, .loading, .stale, .allowBusy, .informative, .relayable]
+
+let healthCommands: [Command] = [
+    Command(
+        name: "A2.HEALTH", arity: 1, flags: flags,
+        summary:
+            "Reports the findings of this node and of the peers that it hears: code, severity, since when, evidence and next step. See a2-health(7).",
+        since: "0.10.0", group: "a2", complexity: "O(N) for N members.",
+        conflict: "the reports of peers are up to a few seconds old", tips: "nondeterministic_output", handler: health),
+    Command(
+        name: "A2.REPORT", arity: 1, flags: flags.union(.readsAllKeys),
+        summary:
+            "Returns this node's settings, recent log and slow log as texts without secrets or values, for a2 report. Requires read access to all keys.",
+        since: "0.10.0", group: "a2", complexity: "O(N) for N lines.", conflict: "covers only this node",
+        tips: "nondeterministic_output", handler: report),
+]
+
+/// One kind of finding. Its entry in a2-health(7) and its alert follow from the row.
+public struct FindingRule: Sendable {
+    public let code: Finding.Code
+    public let severity: Finding.Severity
+    public var timing = FindingHistory.Timing.immediate
+    /// See `Finding.isShared`.
+    var isShared = false
+    public let meaning: String
+    public let nextStep: String
+    let check: @Sendable (HealthFacts) -> [Observation]
+
+    /// Within a severity, causes come before their symptoms.
+    public static let all = resourceRules + replicationRules + placementRules + clientRules
+
+    func findings(_ facts: HealthFacts) -> [Finding] {
+        check(facts).map { seen in
+            var finding = Finding(
+                code, seen.severity ?? severity, node: facts.name, evidence: seen.evidence,
+                nextStep: seen.nextStep ?? nextStep)
+            finding.subject = seen.subject
+            finding.sinceUnixMilliseconds = facts.unixMilliseconds - seen.ageMilliseconds
+            finding.key = seen.key
+            finding.isShared = isShared
+            return finding
+        }
+    }
+}
+
+extension Node {
+    /// Measures the last period, and publishes a report for the peers. Call once a second.
+    public func sampleHealth(unixMilliseconds: Int64) {
+        let now = process.steadyMilliseconds()
+        let latency = statistics.applicationSum
+        let totals = activityTotals(latency)
+        let failures = statistics.loops.map { $0.takeFailures() }
+        health.activity.withLock { activity in
+            for ofLoop in failures { activity.open.failures.merge(ofLoop) }
+            activity.closePeriod(totals: totals, latency: latency, nowMilliseconds: now)
+        }
+        let facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
+        let free = (memory: facts.freeMemoryBytes, disk: facts.reclaimableDiskBytes)
+        health.forecasts.withLock { forecasts in
+            forecasts.memory.note(freeBytes: free.memory, nowMilliseconds: now)
+            forecasts.disk.note(freeBytes: free.disk, nowMilliseconds: now)
+        }
+        health.publish(facts.judge())
+    }
+
+    private func activityTotals(_ commands: LoopStatistics.Row) -> [RecentActivity.Counter: UInt64] {
+        let readings = process.readings()
+        let report = cluster.withLock { $0 }
+        let forwarded = UInt64(cluster.routing.forwardedRequests.load(ordering: .relaxed))
+        let uncertainStrong = UInt64(cluster.keyspaces.uncertainErrors.load(ordering: .relaxed))
+        let uncertainSpread = UInt64(cluster.routing.uncertainErrors.load(ordering: .relaxed))
+        return [
+            .commands: commands.calls + commands.rejected, .forwardedRequests: forwarded,
+            .connections: readings.connectionsReceived,
+            .loopCPUMicroseconds: UInt64(clamping: readings.loopCPUMicroseconds),
+            .writesWithoutMemory: memory.writesRefused.load(ordering: .relaxed),
+            .uncertainWrites: uncertainStrong + uncertainSpread + report.quorumUncertainWrites,
+            .forks: report.forks, .framesAhead: report.framesAhead, .divergedKeys: report.divergedKeys,
+            .clusterConflicts: report.clusterConflicts,
+        ]
+    }
+
+    /// This node's report, made now so that a script sees the effect of its last step, and then those of the peers.
+    func healthReports(unixMilliseconds: Int64) -> [NodeHealth] {
+        let facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
+        return [facts.judge()] + facts.peerHealth
+    }
+}
+
+@Sendable
+private func health(_ call: inout Invocation) throws(CommandError) {
+    let reports = call.node.healthReports(unixMilliseconds: call.nowMilliseconds)
+    let cluster = ClusterHealth(answers: [reports])
+    let showsKeys = call.session.user.access?.readsAllKeys ?? true
+    call.reply.map(3)
+    call.reply.field("healthy", cluster.isHealthy ? 1 : 0)
+    call.reply.findings(cluster.findings, showsKeys: showsKeys)
+    call.reply.bulk("nodes")
+    call.reply.array(reports.count)
+    for report in reports {
+        call.reply.map(4)
+        call.reply.field("name", report.name)
+        call.reply.field("region", report.region)
+        call.reply.findings(report.findings, showsKeys: showsKeys)
+        call.reply.bulk("figures")
+        call.reply.map(report.figures.count)
+        for (name, figure) in report.figures.sorted(by: <) {
+            call.reply.bulk(name)
+            call.reply.integer(figure)
+        }
+    }
+}
+
+extension ReplyWriter {
+    fileprivate mutating func findings(_ findings: [Finding], showsKeys: Bool) {
+        bulk("findings")
+        array(findings.count)
+        for finding in findings {
+            map(9)
+            field("code", finding.code.description)
+            field("severity", finding.severity.rawValue)
+            bulk("nodes")
+            array(finding.nodes.count)
+            for name in finding.nodes { bulk(name) }
+            field("subject", finding.subject)
+            field("since-ms", finding.sinceUnixMilliseconds)
+            field("evidence", finding.evidence)
+            field("next", finding.nextStep)
+            field("shared", finding.isShared ? 1 : 0)
+            bulk("key")
+            if showsKeys, let key = finding.key { bulk(bytes: key) } else { null() }
+        }
+    }
+}
+
+/// The node redacts, so that no secret crosses the network or depends on the version of the tool.
+@Sendable
+private func report(_ call: inout Invocation) throws(CommandError) {
+    let log = call.node.process.events().map { event in
+        let isOfScript = event.text.hasPrefix(RecentEvents.scriptPrefix)
+        let text = isOfScript ? RecentEvents.scriptPrefix + "(redacted)" : event.text
+        return "\(String(unixMilliseconds: event.unixMilliseconds)) \(event.level) \(text)\n"
+    }
+    let slowLog = call.node.statistics.slowLog.latest(1000).map { entry in
+        "\(String(unixMilliseconds: entry.unixSeconds * 1000)) \(entry.amount) us \(entry.commandName) "
+            + "client=\(entry.clientAddress.text)\n"
+    }
+    call.reply.map(3)
+    call.reply.field("settings", call.node.settings.report)
+    call.reply.field("log", log.joined())
+    call.reply.field("slowlog", slowLog.joined())
+}
+
+extension SlowLog.Entry {
+    /// With its subcommand. It comes from the table, so it has no byte of the client's.
+    var commandName: String {
+        guard let row = arguments.first?.withView({ CommandTable.shared.find($0) }) else { return "?" }
+        let second = row.pointee.isContainer ? arguments.dropFirst().first : nil
+        return (second?.withView { row.pointee.subcommand(named: $0) } ?? row).pointee.fullName.uppercased()
+    }
+}

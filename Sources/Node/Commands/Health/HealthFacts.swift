@@ -1,0 +1,113 @@
+/// Everything that the rules of health read, collected at one moment and without locking a partition.
+import A2Base
+import A2Health
+import A2NodeState
+import A2Options
+import A2PeerWire
+
+struct HealthFacts {
+    let node: Node
+    let name: String
+    let unixMilliseconds: Int64
+    let settings: Settings
+    let readings: ProcessReadings
+    let cluster: ClusterReport
+    let disk: PersistenceReport
+    let recent: RecentActivity.Period
+    let keyspaces: [KeyspaceReport]
+    /// Nil unless the data is spread and the node has joined.
+    let placement: PlacementReport?
+    /// The other members, each once.
+    let peers: [ClusterReport.Peer]
+    let peerReports: [Replica: HealthMonitor.PeerReport]
+
+    /// Options whose difference makes the nodes treat the same client differently, or weakens what the others promise.
+    private static let comparedOptions: [Option] = [
+        .ephemeral, .fsync, .maxmemoryPolicy, .databases, .consistency, .notifyKeyspaceEvents, .scripts,
+        .protoMaxBulkLen, .stabilityTimeout, .replaceAfter,
+    ]
+
+    init(_ node: Node, unixMilliseconds: Int64) {
+        self.node = node
+        self.unixMilliseconds = unixMilliseconds
+        name = node.name
+        settings = node.settings
+        readings = node.process.readings()
+        cluster = node.cluster.withLock { $0 }
+        disk = node.persistence.withLock { $0 }
+        recent = node.health.activity.withLock { $0 }.sum
+        keyspaces = KeyspaceReport.all(on: node).filter(\.keyspace.isOpen)
+        placement = node.cluster.holdings.isSpread && !node.isLoading ? PlacementReport(node) : nil
+        peerReports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds())
+        // While a node changes its replica id, both are listed.
+        let present = cluster.peers.filter { $0.isPresent && $0.replica.node != node.replica.node }
+        peers = Dictionary(present.map { ($0.replica.node, $0) }) { $0.hasAnyLink ? $0 : $1 }.values
+            .sorted { $0.replica < $1.replica }
+    }
+
+    var comparedSettings: [String: String] {
+        let options = Self.comparedOptions + (node.cluster.holdings.isSpread ? [] : [.maxmemory])
+        let pairs = options.map { ($0.name, settings[$0].text) } + [("version", Version.number)]
+        return Dictionary(uniqueKeysWithValues: pairs)
+    }
+
+    /// Without the last report of a peer that has fallen silent, which would pass for a sign of life.
+    var peerHealth: [NodeHealth] { peers.filter { !$0.isSilent }.compactMap { peerReports[$0.replica]?.health } }
+
+    var recentText: String { "in \(max((recent.milliseconds + 500) / 1000, 1)) s" }
+
+    private var figures: [String: Int64] {
+        func rate(_ count: Int) -> Int64 { Int64(count) * 1000 / max(recent.milliseconds, 1000) }
+        var figures: [String: Int64] = [
+            "commands-per-second": rate(recent[.commands]), "errors-per-second": rate(recent.failures.total),
+            "clients": Int64(readings.connectedClients), "memory-mb": Int64(node.memory.dataBytes >> 20),
+            "maxmemory-mb": Int64(node.memory.limitBytes >> 20),
+        ]
+        if recent.latency.calls > 0 {
+            figures["p99-us"] = Int64(node.statistics.percentile(99, recent.latency).rounded(.up))
+        }
+        figures["lag-ms"] = peers.compactMap(\.lagMilliseconds).max()
+        figures["disk-free-mb"] = disk.diskSpace.map { Int64($0.freeBytes >> 20) }
+        figures["partitions"] = placement?.own.holding.map { Int64($0.held.count) }
+        return figures
+    }
+
+    /// Applies the rules.
+    func judge() -> NodeHealth {
+        let observed = FindingRule.all.flatMap { rule in rule.findings(self).map { ($0, rule.timing) } }
+        let now = node.process.steadyMilliseconds()
+        var health = NodeHealth(name: name)
+        health.region = settings.text(.region)
+        health.unixMilliseconds = unixMilliseconds
+        health.findings = node.health.history.withLock { $0.update(observed, nowMilliseconds: now) }
+        health.settings = comparedSettings
+        health.figures = figures
+        return health
+    }
+}
+
+/// One case of a rule's condition.
+struct Observation {
+    let evidence: String
+    var subject = ""
+    /// These replace the rule's own.
+    var nextStep: String?
+    var severity: Finding.Severity?
+    var key: [UInt8]?
+    /// How long the condition had held before it was noticed.
+    var ageMilliseconds: Int64 = 0
+}
+
+extension [Observation] {
+    static func when(_ condition: Bool, _ evidence: @autoclosure () -> String) -> [Observation] {
+        condition ? [Observation(evidence: evidence())] : []
+    }
+}
+
+extension ClusterReport.Peer {
+    var hasAnyLink: Bool { outgoing == "up" || incoming != "down" }
+}
+
+func percentText(_ part: Int, of whole: Int) -> String { "\(Int(Double(part) * 100 / Double(max(whole, part, 1))))%" }
+
+func countText(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }

@@ -1,0 +1,112 @@
+/// The findings about data that not every node has: strong keyspaces and spread partitions.
+import A2Base
+import A2Consensus
+import A2Health
+import A2NodeState
+import A2PeerWire
+
+let placementRules: [FindingRule] = [
+    FindingRule(
+        code: "no-quorum", severity: .critical, isShared: true,
+        meaning: "The node reaches no owner with a quorum for a strong keyspace, so the commands for its keys fail.",
+        nextStep: "bring its voters back; :keyspaces lists them. See: a2 help strong"
+    ) { facts in
+        facts.keyspaces.filter { $0.status != nil && !$0.hasQuorum }.map { $0.observation("has no quorum") }
+    },
+    FindingRule(
+        code: "keyspace-loading", severity: .warning, meaning: "The node has not opened a strong keyspace yet.",
+        nextStep: "wait; if it lasts, see :events"
+    ) { facts in facts.keyspaces.filter { $0.status == nil }.map { $0.observation("is not open yet") } },
+    FindingRule(
+        code: "voter-down", severity: .warning, isShared: true,
+        meaning: "A voter does not answer the owner of a strong keyspace, which therefore survives fewer failures.",
+        nextStep: "start or replace that node before you stop another"
+    ) { facts in
+        facts.keyspaces.filter { $0.status?.role == .owner && $0.hasQuorum }.compactMap { keyspace in
+            let names = keyspace.voters.filter { !$0.isResponsive }.map { facts.name(of: $0.voter.node) }
+            guard !names.isEmpty else { return nil }
+            let spare = countText(keyspace.spareNodes, "more node")
+            return keyspace.observation("has no vote from \(names.joined(separator: ", ")), and can lose \(spare)")
+        }
+    },
+    FindingRule(
+        code: .partitionsUnavailable, severity: .critical, isShared: true,
+        meaning: "The node reaches no copy of some partitions, so the commands for their keys fail.",
+        nextStep: "start the nodes that :placement shows as down"
+    ) { facts in
+        let count = facts.placement?.unavailableCount ?? 0
+        return .when(count > 0, countText(count, "partition") + " without a copy in reach")
+    },
+    FindingRule(
+        code: "copies-missing", severity: .warning, isShared: true,
+        meaning: "Partitions have fewer live copies in a region than planned.",
+        nextStep: "see :placement, and stop no further node"
+    ) { facts in
+        guard let placement = facts.placement, case let count = placement.shortCount, count > 0 else { return [] }
+        let evidence = "\(countText(count, "partition")) short of \(placement.copies) live copies"
+        return [Observation(evidence: evidence, subject: placement.own.region)]
+    },
+    FindingRule(
+        code: "moves-without-memory", severity: .warning,
+        meaning: "The node has no memory for partitions that the plan gives it.",
+        nextStep: "raise its maxmemory, lower its weight, or add a node"
+    ) { facts in
+        let count = facts.placement?.waits.count { $0.reason == .memory } ?? 0
+        return .when(count > 0, "it has no memory for " + countText(count, "planned partition"))
+    },
+    FindingRule(
+        code: "partitions-moving", severity: .warning, meaning: "The node has partitions to take or to drop.",
+        nextStep: "wait; :placement shows what the moves wait for"
+    ) { facts in
+        guard let count = facts.placement?.misplacedCount else { return [] }
+        if count == 0 { return .when(facts.cluster.isPlanPending, "it is about to follow a new plan") }
+        let purpose = facts.cluster.isDraining ? " before it leaves" : ""
+        return [Observation(evidence: "it has \(countText(count, "partition")) to take or drop\(purpose)")]
+    },
+    FindingRule(
+        code: "placement-uneven", severity: .notice, isShared: true,
+        meaning: "The copies, zones and weights of a region do not let the plan spread the data well.",
+        nextStep: "see: a2 help spread"
+    ) { facts in
+        guard let placement = facts.placement, !facts.cluster.isPlanPending, let (evidence, step) = placement.weakness
+        else { return [] }
+        return [Observation(evidence: evidence, subject: placement.own.region, nextStep: step)]
+    },
+]
+
+extension KeyspaceReport {
+    fileprivate var hasQuorum: Bool { ownerNode != 0 && spareNodes >= 0 }
+
+    fileprivate func observation(_ text: String) -> Observation {
+        Observation(evidence: "the keyspace \(keyspace.definition.name) \(text)", subject: keyspace.definition.name)
+    }
+}
+
+extension PlacementReport {
+    /// The most serious one in this node's region.
+    fileprivate var weakness: (evidence: String, nextStep: String)? {
+        let holders = region.filter { $0.options.weight > 0 }
+        guard region.contains(where: { $0.options.copies != nil }), !holders.isEmpty else { return nil }
+        if copies == 1 { return ("each partition has one copy in this region", "raise copies, or add a node") }
+        if let member = region.first(where: { $0.options.copies == nil }) {
+            return ("\(member.name) does not set copies", "set it on every node, or the number depends on which remain")
+        }
+        let zones = Set(holders.map(\.options.zone))
+        if zones == [""] { return nil }
+        if let member = holders.first(where: \.options.zone.isEmpty) {
+            return ("\(member.name) has no zone, unlike other nodes", "set its zone")
+        }
+        if zones.count < copies {
+            return ("\(copies) copies share \(countText(zones.count, "zone")), whose loss takes several", "add a zone")
+        }
+        // Each node checks its own share.
+        let totalWeight = holders.reduce(0) { $0 + Int($1.options.weight) }
+        let given = (0..<Slots.partitionCount).count { planned($0).prefix(copies).contains(own.id) }
+        let share = Slots.partitionCount * copies * Int(own.options.weight) / totalWeight
+        guard given > share + share / 5 + 2 else { return nil }
+        return (
+            "\(own.name) is given \(given) partitions, and its weight asks for \(share)",
+            "the zones are unequal: add a node to zone '\(own.options.zone)'"
+        )
+    }
+}

@@ -1,0 +1,192 @@
+/// The findings about a node's peers: links, lag, and differences.
+import A2Backlog
+import A2Base
+import A2Health
+import A2Membership
+import A2NodeState
+
+let replicationRules: [FindingRule] = [
+    FindingRule(
+        code: .isolated, severity: .critical,
+        meaning: "The node has several peers and reaches none. It serves on, and has the only copy of its new writes.",
+        nextStep: "if its peers run, repair the network, and do not remove this node. See: a2 help partition",
+        check: isolation),
+    FindingRule(
+        code: .nodeUnreachable, severity: .warning, isShared: true,
+        meaning: "No node in reach has heard a member for three seconds. It may still serve clients elsewhere.",
+        nextStep: "start that node, or repair the network. If its machine or disk is lost, run a2 cluster replace"
+    ) { facts in
+        facts.peers.filter(facts.isUnreachable).map { peer in
+            var seen = facts.missingLink(with: peer)
+            seen.nextStep =
+                "start \(peer.name), or repair the network. If its machine or disk is lost: a2 cluster replace \(peer.name)"
+            return seen
+        }
+    },
+    FindingRule(
+        code: .linkDown, severity: .warning,
+        meaning: "Two members have no link. Both accept writes, and merge them later.",
+        nextStep: ClusterHealth.linkAdvice
+    ) { facts in facts.peers.filter { !$0.isInTouch && !facts.isUnreachable($0) }.map(facts.missingLink) },
+    FindingRule(
+        code: .memberJoining, severity: .warning, isShared: true, meaning: "Not every member counts a new node yet.",
+        nextStep: "wait, and check that all members reach it"
+    ) { facts in
+        facts.peers.filter { $0.membership == "joining" }.map {
+            Observation(evidence: "\($0.name) is joining", subject: $0.name)
+        }
+    },
+    FindingRule(
+        code: "catching-up", severity: .warning, meaning: "The node is fetching writes that it has missed.",
+        nextStep: "wait; :lag shows the progress"
+    ) { facts in
+        let names = facts.peers.filter { $0.incoming == "syncing" }.map(\.name)
+        return .when(
+            !names.isEmpty || facts.cluster.freshness == .behindSinceAbsence,
+            "it is catching up with " + (names.isEmpty ? "the other holders" : names.joined(separator: ", ")))
+    },
+    FindingRule(
+        code: "replication-lag", severity: .warning,
+        meaning: "The node is five seconds or more behind a peer, so its clients read old values.",
+        nextStep: "check the load and the clocks of both nodes, and the bandwidth between them"
+    ) { facts in
+        facts.peers.compactMap { peer in
+            guard peer.isInTouch, let lag = peer.lagMilliseconds, lag >= 5000 else { return nil }
+            return Observation(
+                evidence: "it is \(String(roughMilliseconds: lag)) behind \(peer.name)", subject: peer.name,
+                nextStep: facts.causeOfDelay(with: peer))
+        }
+    },
+    FindingRule(
+        code: .healthUnknown, severity: .warning, timing: .after(seconds: 10), isShared: true,
+        meaning: "A linked member sends no health report, or a tool was not allowed to read one.",
+        nextStep: "ask that node directly, and read its log"
+    ) { facts in
+        // With a full disk this node reads nothing from its peers.
+        let silent = facts.peers.filter {
+            $0.isInTouch && facts.peerReports[$0.replica] == nil && facts.node.diskGate == nil
+        }
+        return silent.map { Observation(evidence: "\($0.name) sends no health report", subject: $0.name) }
+    },
+    FindingRule(
+        code: "stability-stalled", severity: .warning, timing: .after(seconds: 60), isShared: true,
+        meaning: "A member has not confirmed the writes of the last minute, so merge metadata grows on all nodes.",
+        nextStep: "bring that member back, or remove it with a2 cluster remove"
+    ) { facts in
+        guard let slowest = facts.cluster.slowest, facts.cluster.stableUnixMilliseconds > 0 else { return [] }
+        return .when(
+            facts.unixMilliseconds - facts.cluster.stableUnixMilliseconds > 60_000,
+            "merge metadata is kept for \(facts.name(of: slowest.node))")
+    },
+    FindingRule(
+        code: "clock-ahead", severity: .warning, isShared: true,
+        meaning:
+            "A member's clock leads by two seconds or more, so its writes win conflicts and its keys expire early.",
+        nextStep: "synchronize the clocks of all nodes. See Clocks in a2-replication(7)"
+    ) { facts in
+        let leading: [Observation] = facts.peers.compactMap { peer in
+            guard let lead = facts.peerReports[peer.replica]?.clockLeadMilliseconds, lead >= 2000 else { return nil }
+            let evidence = "the clock of \(peer.name) is \(String(roughMilliseconds: lead)) ahead"
+            return Observation(evidence: evidence, subject: peer.name)
+        }
+        if !leading.isEmpty { return leading }
+        return .when(
+            facts.recent[.framesAhead] > 0, "writes of a peer wait, because their timestamps are in the future")
+    },
+    FindingRule(
+        code: "history-forked", severity: .critical, timing: .lingering(seconds: 300),
+        meaning: "Two nodes have written under one identity, or a node has lost writes that it had sent.",
+        nextStep: "check that no two nodes share a node-id or a copied data directory; :events names the node"
+    ) { .when($0.recent[.forks] > 0, "a peer's writes conflict with its earlier ones") },
+    FindingRule(
+        code: "other-cluster", severity: .critical, timing: .after(seconds: 12),
+        meaning: "The node keeps meeting a node that has founded another cluster. Their data does not merge.",
+        nextStep: "its log names both clusters, and explains how to copy the keys"
+    ) { .when($0.recent[.clusterConflicts] > 0, "a node with another cluster id contacts it") },
+    FindingRule(
+        code: "keys-diverged", severity: .warning, timing: .lingering(seconds: 600),
+        meaning: "Keys differed between nodes that had the same writes. They have been repaired.",
+        nextStep: "this is a bug or faulty memory: please send the output of a2 report to the maintainers"
+    ) { .when($0.recent[.divergedKeys] > 0, "it has repaired " + countText($0.recent[.divergedKeys], "diverged key")) },
+    FindingRule(
+        code: "settings-differ", severity: .notice, isShared: true,
+        meaning: "The nodes differ in their version, or in an option that clients depend on, such as fsync.",
+        nextStep: "unless a change is being rolled out, give all nodes the same value", check: differingSettings),
+]
+
+extension ClusterReport.Peer {
+    fileprivate var isInTouch: Bool { outgoing == "up" && incoming != "down" && !isSuspected }
+    fileprivate var isSuspected: Bool { health == PeerCondition.suspect.name || health == PeerCondition.dead.name }
+    fileprivate var isDisabled: Bool { reason?.hasPrefix("A2.LINK") == true }
+}
+
+extension HealthFacts {
+    fileprivate func isUnreachable(_ peer: ClusterReport.Peer) -> Bool {
+        peer.isSuspected && !peer.isDisabled && node.diskGate == nil && !hadFullDisk(peer)
+    }
+
+    /// A node with a full disk stops reading, and so loses its links.
+    private func hadFullDisk(_ peer: ClusterReport.Peer) -> Bool {
+        node.health.lastReport(of: peer.replica)?.has(.diskFull) == true
+    }
+
+    fileprivate func missingLink(with peer: ClusterReport.Peer) -> Observation {
+        Observation(
+            evidence: "no link with \(peer.name)" + (peer.reason.map { ": " + firstSentence(of: $0) } ?? ""),
+            subject: peer.name, nextStep: commandsToEnable([peer]) ?? causeOfDelay(with: peer),
+            ageMilliseconds: peer.silentMilliseconds ?? 0)
+    }
+
+    fileprivate func commandsToEnable(_ peers: [ClusterReport.Peer]) -> String? {
+        let commands = peers.filter(\.isDisabled).map { "@\(name) A2.LINK \($0.name) UP" }
+        return commands.isEmpty ? nil : "to end it: " + commands.joined(separator: ", ")
+    }
+
+    /// A node with a sick disk or a refused clock looks like a bad network.
+    fileprivate func causeOfDelay(with peer: ClusterReport.Peer) -> String? {
+        // A node that rejects writes does not advance its fence, from which lag is measured.
+        let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady] : []
+        for case let end? in [node.health.latest?.health, peerReports[peer.replica]?.health] {
+            guard let code = ([.diskFull, .diskSlow] + codes).first(where: end.has) else { continue }
+            return "this follows from \(code) on \(end.name)"
+        }
+        return hadFullDisk(peer) ? "\(peer.name) last reported disk-full, which ends its links: free its disk" : nil
+    }
+}
+
+/// The reason for a missing link is a line of the log, which ends with advice of its own.
+private func firstSentence(of text: String) -> String {
+    String(text[..<(text.firstRange(of: ". Check ")?.lowerBound ?? text.endIndex)])
+}
+
+@Sendable
+private func isolation(_ facts: HealthFacts) -> [Observation] {
+    guard facts.peers.count > 1, !facts.peers.contains(where: \.hasAnyLink), facts.node.startupObstacle == nil,
+        facts.node.diskGate == nil
+    else {
+        return []
+    }
+    let pending = facts.peers.map { facts.node.cluster.pendingBytes(of: $0, backlogEnd: facts.node.backlog.end) }
+    let bytes = String(humanBytes: Int(clamping: pending.min() ?? 0))
+    let reason = facts.peers.compactMap(\.reason).first.map { ": " + firstSentence(of: $0) } ?? ""
+    return [
+        Observation(
+            evidence: "it has \(bytes) of unreplicated writes, and reaches no peer\(reason)",
+            nextStep: facts.commandsToEnable(facts.peers),
+            ageMilliseconds: facts.peers.compactMap(\.silentMilliseconds).min() ?? 0)
+    ]
+}
+
+@Sendable
+private func differingSettings(_ facts: HealthFacts) -> [Observation] {
+    let peers = facts.peerHealth
+    return facts.comparedSettings.sorted(by: <).compactMap { option, own in
+        let values = peers.compactMap { peer in peer.settings[option].map { (value: $0, node: peer.name) } }
+        guard values.contains(where: { $0.value != own }) else { return nil }
+        let groups = Dictionary(grouping: values + [(value: own, node: facts.name)], by: \.value).map { value, group in
+            let names = group.count > 3 ? "\(group.count) nodes" : group.map(\.node).sorted().joined(separator: ", ")
+            return "'\(value)' on \(names)"
+        }
+        return Observation(evidence: "\(option) is " + groups.sorted().joined(separator: " and "), subject: option)
+    }
+}

@@ -1,0 +1,146 @@
+/// The findings about one node's own state: its readiness, memory and disk.
+import A2Base
+import A2Health
+import A2Keyspace
+import A2NodeState
+import A2Options
+
+let resourceRules: [FindingRule] = [
+    FindingRule(
+        code: .notReady, severity: .warning,
+        meaning: "The node has not yet loaded its data, joined its cluster and caught up with the reachable peers.",
+        nextStep: "wait; its log shows the progress"
+    ) { $0.node.startupObstacle.map { [Observation(evidence: withoutCode($0))] } ?? [] },
+    FindingRule(
+        code: .writesRefused, severity: .critical,
+        meaning: "The node rejects all writes, because of its clock or its membership.",
+        nextStep: "see its log with :events, and a2-replication(7)"
+    ) { facts in
+        guard let gate = facts.node.writeGate, !gate.text.hasPrefix("LOADING") else { return [] }
+        return [Observation(evidence: withoutCode(gate.text))]
+    },
+    FindingRule(
+        code: .memoryFull, severity: .critical,
+        meaning: "The node has reached maxmemory and cannot evict, so writes fail. A cache that evicts is healthy.",
+        nextStep: memoryAdvice
+    ) { .when($0.isMemoryFull, "it rejects writes, with \($0.memoryText)") },
+    FindingRule(
+        code: .memoryLow, severity: .warning,
+        meaning: "The node has used 90% of maxmemory under the policy noeviction, or of the machine's without a limit.",
+        nextStep: memoryAdvice
+    ) { .when($0.freeMemoryBytes != nil && $0.isNearMemoryLimit && !$0.isMemoryFull, "it has \($0.memoryText)") },
+    FindingRule(
+        code: "memory-running-out", severity: .notice,
+        meaning: "The data has grown steadily for a quarter of an hour, and will fill the memory within a day.",
+        nextStep: memoryAdvice
+    ) { shortage(of: "memory", $0.node.health.forecasts.withLock { $0.memory }) },
+    FindingRule(
+        code: "evicting-early", severity: .warning,
+        meaning: "The node evicts keys for which its peers have room. An eviction deletes a key on every node.",
+        nextStep: "change the limit with CONFIG SET maxmemory, then CONFIG REWRITE"
+    ) { .when(!$0.cluster.evictionWarning.isEmpty, $0.cluster.evictionWarning) },
+    FindingRule(
+        code: .diskFull, severity: .critical,
+        meaning: "The node cannot write to its disk. It rejects writes, and replication to it pauses.",
+        nextStep: diskAdvice
+    ) { facts in
+        var effects = facts.node.diskGate == nil ? [] : ["rejects writes and pauses replication"]
+        if facts.keyspaces.contains(where: \.isDiskFull) { effects.append("cannot vote in strong keyspaces") }
+        return .when(!effects.isEmpty, "its disk is full, so it " + effects.joined(separator: ", and "))
+    },
+    FindingRule(
+        code: "disk-low", severity: .warning,
+        meaning: "Less than a tenth of the disk and 16 GB is free, or less than the next snapshot needs.",
+        nextStep: diskAdvice
+    ) { facts in
+        guard let space = facts.disk.diskSpace else { return [] }
+        return .when(
+            space.isLow && facts.node.diskGate == nil,
+            "only \(String(humanBytes: space.freeBytes)) of \(String(humanBytes: space.totalBytes)) is free on its disk"
+        )
+    },
+    FindingRule(
+        code: "disk-running-out", severity: .notice,
+        meaning: "The disk has filled steadily for a quarter of an hour, and will be full within a day. History that "
+            + "the node can drop does not count.", nextStep: diskAdvice
+    ) { shortage(of: "disk", $0.node.health.forecasts.withLock { $0.disk }) },
+    FindingRule(
+        code: .diskSlow, severity: .critical, meaning: "Writes have waited seconds for the disk.",
+        nextStep: "check the load of the disk, and the kernel log"
+    ) { .when($0.disk.diskIsSlow, "writes are waiting for its disk") },
+    FindingRule(
+        code: .snapshotFailed, severity: .warning, meaning: "The last snapshot has failed, so the log keeps growing.",
+        nextStep: "see the cause with :events, then run BGSAVE"
+    ) { .when($0.disk.lastSaveFailed, "its last snapshot has failed") },
+    FindingRule(
+        code: .sourceLost, severity: .critical,
+        meaning: "The cluster follows a Redis server, but no longer receives its writes.",
+        nextStep: "see: a2 help moving-from-redis"
+    ) { facts in
+        let source = facts.node.cluster.source.report
+        guard let address = source.order?.address else { return [] }
+        guard source.failure.isEmpty else {
+            return [
+                Observation(evidence: "it has STOPPED following \(address), and the data is stale: \(source.failure)")
+            ]
+        }
+        guard let error = source.shards.map(\.linkError).first(where: { !$0.isEmpty }) else { return [] }
+        return [Observation(evidence: "it has NO LINK to \(address), and the data is stale: \(error)")]
+    },
+    FindingRule(
+        code: .followingRedis, severity: .warning, isShared: true,
+        meaning: "The cluster follows a Redis server, and rejects the writes of clients.",
+        nextStep: "a2 migrate ends the move"
+    ) { facts in
+        guard let order = facts.node.cluster.source.report.order else { return [] }
+        return [
+            Observation(evidence: "writes are rejected while \(facts.name(of: order.node)) follows \(order.address)")
+        ]
+    },
+]
+
+private let memoryAdvice = "see what fills it with :memory; raise maxmemory, choose a maxmemory-policy, or delete keys"
+private let diskAdvice = "free space in the file system of its data directory, enlarge it, or delete keys"
+
+private func withoutCode(_ error: String) -> String { String(error.drop { $0 != " " }.dropFirst()) }
+
+private func shortage(of resource: String, _ forecast: Forecast) -> [Observation] {
+    guard let (rate, left) = forecast.shortage else { return [] }
+    let time = String(roughMilliseconds: left)
+    return [Observation(evidence: "at \(String(humanBytes: rate)) a minute, its \(resource) is full in \(time)")]
+}
+
+extension HealthFacts {
+    private var memoryLimitBytes: Int {
+        node.memory.limitBytes > 0 ? node.memory.limitBytes : node.identity.usableMemoryBytes
+    }
+
+    private var usedBytes: Int { node.memory.usedAndPeakBytes().used }
+
+    fileprivate var isNearMemoryLimit: Bool { usedBytes > memoryLimitBytes / 10 * 9 }
+
+    /// Expiry makes room for a moment, so a full node is not always above its limit.
+    fileprivate var isMemoryFull: Bool {
+        node.memory.isExhausted || recent[.writesWithoutMemory] > 0 && isNearMemoryLimit
+    }
+
+    fileprivate var memoryText: String {
+        "\(String(humanBytes: usedBytes)) of \(String(humanBytes: memoryLimitBytes)) of memory in use"
+    }
+
+    /// Nil for a cache, which is meant to be full.
+    var freeMemoryBytes: Int? {
+        node.memory.limitBytes > 0 && node.memory.evictionPolicy != .noEviction ? nil : memoryLimitBytes - usedBytes
+    }
+
+    /// With the log and the older snapshots, which the node drops under pressure.
+    var reclaimableDiskBytes: Int? {
+        let historyBytes =
+            Int(disk.logEnd - min(disk.logStart, disk.logEnd)) + max(disk.snapshotCount - 1, 0) * disk.snapshotBytes
+        return disk.diskSpace.map { $0.freeBytes &+ historyBytes }
+    }
+
+    func name(of id: UInt8) -> String {
+        id == node.replica.node ? name : cluster.peers.last { $0.replica.node == id }?.name ?? "node \(id)"
+    }
+}

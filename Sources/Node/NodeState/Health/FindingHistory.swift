@@ -1,0 +1,43 @@
+/// Remembers since when each condition has held, so that findings neither flicker nor lose their age.
+import A2Health
+
+public struct FindingHistory: Sendable {
+    public enum Timing: Sendable {
+        /// A finding for as long as the condition holds.
+        case immediate
+        /// The condition is normal for a moment.
+        case after(seconds: Int64)
+        /// The condition is an event, which somebody has to get the chance to see.
+        case lingering(seconds: Int64)
+    }
+
+    private struct Entry {
+        var finding: Finding
+        let timing: Timing
+        let firstMilliseconds: Int64
+        let lastMilliseconds: Int64
+    }
+
+    private var entries: [Entry] = []
+
+    /// Takes the conditions that hold now, and returns the findings. The time is monotonic.
+    public mutating func update(_ observed: [(Finding, Timing)], nowMilliseconds now: Int64) -> [Finding] {
+        var former = entries
+        entries = observed.map { finding, timing in
+            let index = former.firstIndex { $0.finding.code == finding.code && $0.finding.subject == finding.subject }
+            let known = index.map { former.remove(at: $0) }
+            var entry = Entry(
+                finding: finding, timing: timing, firstMilliseconds: known?.firstMilliseconds ?? now,
+                lastMilliseconds: now)
+            if let known { entry.finding.sinceUnixMilliseconds = known.finding.sinceUnixMilliseconds }
+            return entry
+        }
+        entries += former.filter {
+            if case .lingering(let seconds) = $0.timing { now - $0.lastMilliseconds < seconds * 1000 } else { false }
+        }
+        let due = entries.filter {
+            if case .after(let seconds) = $0.timing { now - $0.firstMilliseconds >= seconds * 1000 } else { true }
+        }
+        return due.map(\.finding)
+    }
+}

@@ -1,0 +1,98 @@
+/// Something that a node has found wrong, with what to do about it. `FindingRule` has the rules; all else displays.
+import A2Base
+
+public struct Finding: Equatable, Sendable {
+    /// A text, so that a tool can show the findings of a newer node. Only the codes that code depends on have a name.
+    public struct Code: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
+        public let description: String
+
+        public init(_ text: String) { description = text }
+        public init(stringLiteral text: String) { description = text }
+
+        public static let nodeUnreachable: Code = "node-unreachable"
+        public static let linkDown: Code = "link-down"
+        public static let isolated: Code = "isolated"
+        public static let healthUnknown: Code = "health-unknown"
+        public static let notReady: Code = "not-ready"
+        public static let memberJoining: Code = "member-joining"
+        public static let connectionsRefused: Code = "connections-refused"
+        public static let writesRefused: Code = "writes-refused"
+        public static let memoryFull: Code = "memory-full"
+        public static let memoryLow: Code = "memory-low"
+        public static let diskFull: Code = "disk-full"
+        public static let diskSlow: Code = "disk-slow"
+        public static let snapshotFailed: Code = "snapshot-failed"
+        public static let followingRedis: Code = "following-redis"
+        public static let sourceLost: Code = "source-lost"
+        public static let partitionsUnavailable: Code = "partitions-unavailable"
+
+        public var isAboutLinks: Bool { [.nodeUnreachable, .linkDown, .isolated].contains(self) }
+        public var stopsWrites: Bool {
+            [.writesRefused, .memoryFull, .diskFull, .followingRedis, .sourceLost].contains(self)
+        }
+    }
+
+    /// The worst first.
+    public enum Severity: String, CaseIterable, Sendable {
+        /// Clients get errors or wrong answers.
+        case critical
+        /// Clients are served, but late or with less redundancy, or that is about to end.
+        case warning
+        /// Advice. The cluster counts as healthy.
+        case notice
+
+        var rank: Int { Self.allCases.firstIndex(of: self) ?? 0 }
+    }
+
+    public var code: Code
+    public var severity: Severity
+    /// The names of the nodes that report it.
+    public var nodes: [String]
+    /// A peer, keyspace, region or option; empty for the node itself. Metrics show it, so it is never a key or a client.
+    public var subject = ""
+    public var sinceUnixMilliseconds: Int64 = 0
+    public var evidence: String
+    public var nextStep: String
+    /// The key that it is about. It is not part of the evidence, because not every reader may see it.
+    public var key: [UInt8]?
+    /// Several nodes see the same problem, so their findings for one subject count as one.
+    public var isShared = false
+
+    public init(_ code: Code, _ severity: Severity, node: String, evidence: String, nextStep: String) {
+        self.code = code
+        self.severity = severity
+        nodes = [node]
+        self.evidence = evidence
+        self.nextStep = nextStep
+    }
+
+    public var isProblem: Bool { severity != .notice }
+
+    /// "eu, us", or "eu and 11 more".
+    public var place: String {
+        nodes.count > 3 ? "\(nodes[0]) and \(nodes.count - 1) more" : nodes.joined(separator: ", ")
+    }
+
+    public var json: JSONValue {
+        [
+            "code": .text(code.description), "severity": .text(severity.rawValue),
+            "nodes": .list(nodes.map { .text($0) }), "subject": .text(subject),
+            "since-ms": .integer(sinceUnixMilliseconds), "evidence": .text(evidence), "next": .text(nextStep),
+            "key": key.map { .bytes($0) } ?? .null,
+        ]
+    }
+}
+
+extension String {
+    /// "12 s", "5 min", "3 h" or "6 days", rounded down.
+    public init(roughMilliseconds milliseconds: Int64) {
+        let seconds = Swift.max(milliseconds, 0) / 1000
+        self =
+            switch seconds {
+            case ..<120: "\(seconds) s"
+            case ..<7200: "\(seconds / 60) min"
+            case ..<172_800: "\(seconds / 3600) h"
+            default: "\(seconds / 86_400) days"
+            }
+    }
+}

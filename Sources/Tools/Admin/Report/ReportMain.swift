@@ -1,0 +1,113 @@
+/// `a2 report`: the state of all members in one archive, without secrets or values.
+import A2Base
+import A2DataTools
+import A2Health
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
+
+public enum ReportMain {
+    /// INFO errorstats is left out, because a script can make a value the code of its error.
+    private static let questions: KeyValuePairs<String, String> = [
+        "report": "A2.REPORT", "peers": "A2.PEERS", "history": "A2.HISTORY", "keyspaces": "A2.KEYSPACE LIST",
+        "placement": "A2.PLACEMENT", "metrics": "A2.METRICS",
+        "info":
+            "INFO server clients memory persistence stats replication a2 quotas strong placement cpu commandstats latencystats keyspace",
+    ]
+    private static let timeoutMilliseconds = 10_000
+
+    public static func run(_ arguments: ParsedArguments) -> Int32 {
+        Tool.run(arguments) { tool in
+            guard let path = tool.value("out") else { throw arguments.usage("report needs -o FILE") }
+            let survey = try survey(tool)
+            var archive = TarArchive(unixSeconds: Int(SystemClock.wallMilliseconds / 1000))
+            let gaps = survey.members.flatMap { collect(from: $0, survey, into: &archive) }
+            var findings = survey.health.findings
+            // The name of a key may be a session token.
+            for index in findings.indices { findings[index].key = nil }
+            let title =
+                "Cluster '\(survey.clusterName)' at \(String(unixMilliseconds: SystemClock.wallMilliseconds)), "
+                + "collected by a2 \(Version.number): \(survey.members.count) members, \(findings.count) findings"
+            archive.add(
+                "a2-report/summary.txt", ([title] + findings.map(\.paragraph) + gaps).map { $0 + "\n" }.joined())
+            archive.add("a2-report/findings.json", JSONValue.list(findings.map(\.json)).indentedText)
+            let isCompressed = path.hasSuffix(".gz") || path.hasSuffix(".tgz")
+            try Files.replace(
+                path, with: isCompressed ? compressed(archive.bytes) : archive.bytes, permissions: 0o600, isSecret: true
+            )
+            for gap in gaps { tool.warn(gap) }
+            tool.note("wrote \(path). It has addresses and user names, and log lines may name keys")
+            return ExitStatus.success
+        }
+    }
+
+    /// From the first of the named nodes that answers.
+    private static func survey(_ tool: Tool) throws -> MemberSurvey {
+        let endpoints = try NodeAccess.operandOrNodes(tool.arguments).map {
+            try NodeAccess.endpoint($0, tool.arguments)
+        }
+        for endpoint in endpoints.dropLast() {
+            do { return try MemberSurvey(endpoint) } catch { tool.warn("\(error)") }
+        }
+        return try MemberSurvey(endpoints[endpoints.count - 1])
+    }
+
+    /// Returns a line for each part that is missing.
+    private static func collect(from member: SurveyedMember, _ survey: MemberSurvey, into archive: inout TarArchive)
+        -> [String]
+    {
+        let safeName = member.name.prefix(40).map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "-" }
+        let folder = "a2-report/\(member.id)-\(String(safeName))/"
+        var gaps: [String] = []
+        do {
+            let ask = try route(to: member, survey)
+            for (name, command) in questions {
+                let reply = try ask(command.split(separator: " ").map(String.init))
+                if let error = reply.errorText {
+                    gaps.append("missing from \(member.name): \(name): \(error)")
+                } else if name == "report" {
+                    for part in ["settings", "log", "slowlog"] {
+                        archive.add(folder + part + ".txt", reply[part]?.text ?? "")
+                    }
+                } else if let text = reply.text {
+                    archive.add(folder + name + ".txt", text)
+                } else {
+                    var json = JSONWriter()
+                    json.reply(reply)
+                    archive.add(folder + name + ".json", json.bytes.view.string + "\n")
+                }
+            }
+        } catch { gaps.append("missing from \(member.name): \(error)") }
+        return gaps
+    }
+
+    /// A member that has not answered is asked through one of its peers.
+    private static func route(to member: SurveyedMember, _ survey: MemberSurvey) throws -> ([String]) throws ->
+        ReplyValue
+    {
+        let gateway = survey.members.first { $0.peers.contains { $0.id == member.id && $0.isConnected } }
+        guard let endpoint = (member.info != nil ? member : gateway)?.endpoint else {
+            throw ToolFailure.unreachable("everything, because it answers neither clients nor peers")
+        }
+        let connection = try NodeAccess.connect(endpoint, tool: "report")
+        return { words in
+            let prefix = member.info == nil ? ["A2.RELAY", "\(member.id)", "\(words.count)"] : []
+            let reply = try connection.call(
+                (prefix + words).map { Array($0.utf8) }, timeoutMilliseconds: timeoutMilliseconds)
+            return prefix.isEmpty ? reply : reply.elements?.first ?? reply
+        }
+    }
+
+    private static func compressed(_ bytes: [UInt8]) throws -> [UInt8] {
+        let scratch = try ScratchDirectory(prefix: "a2-report")
+        defer { scratch.remove() }
+        let path = scratch.path + "/report.tar"
+        try Files.create(path, bytes, permissions: 0o600)
+        guard (try? Subprocess("gzip", ["-n", "--", path], output: 2).wait()) == 0 else {
+            throw ToolFailure.refused("gzip is missing or has failed: choose a file name that ends in .tar")
+        }
+        return try Files.read(path + ".gz")
+    }
+}

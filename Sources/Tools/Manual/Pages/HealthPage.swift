@@ -1,0 +1,50 @@
+/// a2-health(7): the findings, from the rows of `FindingRule`.
+import A2Commands
+import A2Health
+import A2NodeState
+
+enum HealthPage {
+    private static let description = [
+        "Each node checks itself once a second and whenever it is asked, and sends the result to its peers. "
+            + "A2.HEALTH returns the findings of a node and of the peers that it hears. a2 top, :health, a2 cluster "
+            + "status, a2 inspect doctor, a2 report, the status page and the metric a2_health_finding all show these "
+            + "findings. The tools ask every member, so they also see both sides of a network partition.",
+        "A critical finding means that clients get errors or wrong answers. A warning means that they are served "
+            + "late or with less redundancy, or that this is about to end. With either, the cluster is not healthy. "
+            + "A notice is advice, and changes no exit status.",
+        "The reply has the fields healthy, findings and nodes. findings lists each problem once, the worst first. "
+            + "nodes has the name, region, own findings and load figures of each node, beginning with the one that "
+            + "was asked. A finding has a code, a severity, the nodes that report it, a subject such as a peer or a "
+            + "keyspace, since-ms as a Unix time, its evidence, and the next step. shared is 1 if several nodes can "
+            + "see the same problem. key is null unless the finding is about a key and the user may read all keys. "
+            + "Scripts should depend on the code, because the texts can change.",
+    ]
+
+    private static let readiness = [
+        "A node is ready once it has loaded its data, joined its cluster, and caught up with the peers that it "
+            + "reaches. It then notifies systemd, whose start timeout it extends until then. A new node waits for "
+            + "its peers, so start the first of several with systemctl start --no-block.",
+        "A2.READY and /ready also fail while the node rejects all writes or leaves the cluster, before the keyspaces "
+            + "of its option strong exist, and as ready-lag-seconds says. Overload, a network partition or a keyspace "
+            + "without a quorum is only a finding: removing such nodes from a load balancer would remove them all.",
+    ]
+
+    static var manual: String {
+        var text = Mdoc.head("a2-health", "7", "findings and readiness of a2 nodes")
+        for (heading, paragraphs) in [("DESCRIPTION", description), ("READINESS", readiness)] {
+            text += ".Sh \(heading)\n" + paragraphs.map { Mdoc.text($0) + "\n" }.joined(separator: ".Pp\n")
+        }
+        text += ".Sh FINDINGS\n.Bl -tag -width Ds\n"
+        for rule in FindingRule.all.sorted(by: { $0.code.description < $1.code.description }) {
+            let timing =
+                switch rule.timing {
+                case .immediate: ""
+                case .after(let seconds): " It is reported after \(seconds) s."
+                case .lingering(let seconds): " It remains for \(seconds) s."
+                }
+            text += ".It Li \(rule.code.description.mdocEscaped) Pq \(rule.severity.rawValue)\n"
+            text += Mdoc.text("\(rule.meaning)\(timing) Next: \(rule.nextStep).") + "\n"
+        }
+        return text + ".El\n" + Mdoc.seeAlso(["a2-cluster(1)", "a2-report(1)", "a2-top(1)", "a2-guide-monitoring(7)"])
+    }
+}

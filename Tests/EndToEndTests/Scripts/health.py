@@ -1,0 +1,262 @@
+"""Stages incidents on real nodes, and checks that every display gives the same code: health.py BINARY NAME.
+
+The gate runs a few, without a bound on time. `incidents` and `healthy_load` are part of .ci/nightly."""
+import json, pathlib, re, shutil, tarfile, threading, urllib.request
+from nodes import *
+
+DETECTION_SECONDS_MAX = 15
+
+
+def start(count=2, flags=""):
+    def make_node(flags, number, peer_port, **options):
+        port = free_port()
+        node = Node(f"{flags} --http 127.0.0.1:{port} --log-segment-bytes 1mb", number, peer_port, **options)
+        node.get = lambda path: urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}", timeout=40).read().decode()
+        return node
+
+    nodes = Cluster(count, flags, peers="earlier", make_node=make_node).nodes
+    await_health(nodes[0])
+    return nodes
+
+
+def await_health(node):
+    ended = a2(f"cluster status :{node.port} --wait 40s")
+    assert ended.returncode == 0, ended
+
+
+def named(flat):
+    return dict(zip(flat[::2], flat[1::2]))
+
+
+def findings(node):
+    """As the status page gets them."""
+    return [named(each) for each in named(json.loads(node.get("/v1/status"))[3]["result"])["findings"]]
+
+
+def expect(node, code, evidence="", status=1):
+    """Returns the seconds until all displays, asked at `node`, have shown the code."""
+    began = time.monotonic()
+    until(lambda: any(each["code"] == code and evidence in each["evidence"] for each in findings(node)), pause_seconds=0.2)
+    until(lambda: f'a2_health_finding{{code="{code}"' in node.get("/metrics"))
+    assert f'a2_health_finding{{code="{code}"}}' in a2("generate alerts").stdout
+
+    def shows(tool):
+        ended = a2(f"{tool} --node :{node.port} --json")
+        return code in [each["code"] for each in json.loads(ended.stdout)["findings"]] and ended.returncode == status
+
+    for tool in "top", "cluster status", "inspect doctor":
+        until(lambda: shows(tool))
+    return time.monotonic() - began
+
+
+@contextlib.contextmanager
+def repeating(client, commands, pause_seconds=0.05):
+    stop = threading.Event()
+
+    def repeat():
+        while not stop.wait(pause_seconds):
+            client.wire.send_packed_command(client.wire.pack_commands(commands))
+            for _ in commands:
+                client.read()
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set(), thread.join()
+
+
+def dead_node():
+    first, second = start()
+    second.kill()
+    return expect(first, "node-unreachable", "node-2")
+
+
+def memory_full():
+    first, second = start(flags="--maxmemory 2mb")
+    until(lambda: second.call("RPUSH list", "x" * 50_000) not in range(1000))
+    return expect(first, "memory-full")
+
+
+def full_cache():
+    first, second = start(flags="--maxmemory 4mb --maxmemory-policy allkeys-lru")
+    for number in range(1000):
+        assert first.call(f"SET page:{number}", "x" * 8000) == b"OK"
+    assert int(info(first)["evicted_keys"]) > 0
+    await_health(second)
+    assert not findings(second) and "\na2_healthy 1" in second.get("/metrics")
+    assert [a2(f"{tool} :{first.port}").returncode for tool in ("top", "inspect doctor")] == [0, 0]
+    return 0
+
+
+def hot_key():
+    first, second = start()
+    with repeating(second.call, [("GET", "hot" if number < 76 else number) for number in range(100)]):
+        return expect(first, "hot-key", status=0)
+
+
+def big_key():
+    first, second = start()
+    for number in range(100):
+        second.call(f"SET small:{number} v"), second.call(f"HSET big {number}", "x" * 60_000)
+    return expect(first, "big-key", status=0)
+
+
+def failing_commands():
+    first, second = start()
+    second.call("HSET h f v"), second.call("ACL SETUSER shop on >pass ~* +@all")
+    with repeating(second.user("shop"), [("INCR", "h")] * 22 + [("GET", "k")] * 3):
+        return expect(first, "commands-failing", "for INCR of user shop")
+
+
+def refusing_node():
+    first, second = start(flags="--maxclients 20")
+    for _ in range(25):
+        cleanup.enter_context(socket.create_connection(("127.0.0.1", second.port), source_address=("127.0.0.9", 0)))
+    return expect(first, "connections-refused", "from 127.0.0.9")
+
+
+def certificate():
+    first, second = start()
+    write("ca.conf", "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\ndefault_md=sha256\npolicy=any\n[any]\ncommonName=supplied\n")
+    write("index", "")
+    end = time.time() + 20
+    dates = [time.strftime("%y%m%d%H%M%SZ", time.gmtime(moment)) for moment in (end - 86400, end)]
+    subprocess.run(
+        "openssl req -new -key certificates/localhost.key -subj /CN=localhost -out request && openssl ca -batch -config ca.conf -in request "
+        f"-cert certificates/ca.crt -keyfile certificates/ca.key -startdate {dates[0]} -enddate {dates[1]} -out short.crt",
+        shell=True, check=True, capture_output=True)
+    assert second.call("CONFIG SET tls-cert-file short.crt") == b"OK"
+    seconds = expect(first, "certificate-expiring")
+    until(lambda: time.time() > end)
+    return max(seconds, expect(first, "certificate-expired"))
+
+
+def lost_quorum():
+    first, *others = start(3)
+    until(lambda: first.call("A2.KEYSPACE CREATE s PREFIX s: VOTERS node-1 node-2 node-3") == b"OK")
+    await_health(first)
+    for node in others:
+        node.kill()
+    for node in others:
+        shutil.rmtree(node.directory + "/strong"), node.start()
+    seconds = expect(first, "no-quorum")
+    assert first.call("A2.READY") == b"OK"
+    return seconds
+
+
+def lag():
+    first, second = start()
+    for milliseconds in range(500, 6001, 500):
+        assert second.call(f"A2.LINK 1 DELAY {milliseconds}") == b"OK"
+        until(lambda: int(info(second, "a2")["a2_lag_max_ms"]) >= milliseconds)
+    return expect(first, "replication-lag")
+
+
+def slow_commands():
+    first, second = start()
+    second.call("SET a", "ab" * 4000)
+    with repeating(second.call, [("LCS", "a", "a", "LEN")]):
+        return expect(first, "latency-high", "LCS")
+
+
+def differing_settings():
+    first, second = start()
+    second.call("CONFIG SET fsync always")
+    return expect(first, "settings-differ", "'always' on node-2", status=0)
+
+
+def incidents():
+    for incident in (dead_node, memory_full, full_cache, hot_key, big_key, failing_commands, refusing_node, certificate,
+                     lost_quorum, lag, slow_commands, differing_settings):
+        seconds = incident()
+        print(f"{incident.__name__}: {seconds:.1f} s", flush=True)
+        assert seconds <= DETECTION_SECONDS_MAX
+        cleanup.close()
+        for path in pathlib.Path().glob("data*"):
+            shutil.rmtree(path)
+
+
+def healthy_load():
+    """No finding under load, and none after a rolling restart. A2_SECONDS sets the length."""
+    nodes = start(3, "--maxmemory 32mb --maxmemory-policy allkeys-lru")
+    until(lambda: nodes[0].call("A2.KEYSPACE CREATE s PREFIX s:") == b"OK")
+    await_health(nodes[0])
+    numbers = iter(range(1 << 60))
+
+    def work(node):
+        commands = [command for _, number in zip(range(25), numbers) for command in [
+            ("SET", number, "x" * 500, "EX", 300), ("GET", number // 2), ("HINCRBY", f"h{number % 500}", number % 7, 1), ("INCR", f"s:{number % 100}")]]
+        node.call.wire.send_packed_command(node.call.wire.pack_commands(commands))
+        return [reply for _ in commands if isinstance(reply := node.call.read(), str)]
+
+    def is_quiet():
+        return not any([work(node) + findings(node) for node in nodes])
+
+    end = time.monotonic() + (SECONDS or 600)
+    while time.monotonic() < end:
+        for node in nodes:
+            assert not (found := work(node) + findings(node)), found
+        time.sleep(0.1)
+    for node in nodes:
+        node.stop()
+        for other in set(nodes) - {node}:
+            work(other)
+        node.start(), await_health(node)
+    began = time.monotonic()
+    until(is_quiet, DETECTION_SECONDS_MAX)
+    print(f"{4 * next(numbers)} commands; no finding {time.monotonic() - began:.1f} s after the restarts")
+
+
+def report():
+    secrets = ["planted-password", "planted-login", "planted-peer-secret-0123456789abcdef", "planted-user-password", "PLANTEDVALUE"]
+    os.chmod(write("secret", secrets[2]), 0o600)
+    first, second, third = start(3, f"--peer-secret-file secret --masterauth {secrets[1]} --slowlog-log-slower-than 0")
+    for node in first, second:
+        node.call(f"SET k {secrets[4]}"), node.call(f"ACL SETUSER u on >{secrets[3]}"), node.call(secrets[4]), node.call(f"CONFIG {secrets[4]}")
+        for _ in range(30):
+            node.call("EVAL", "local value = redis.call('GET', 'k') redis.log(3, value) return {err = value .. ' x'}", 1, "k")
+    until(lambda: "commands-failing" in str(findings(first)))
+    for node in first, second:
+        assert node.call(f"CONFIG SET requirepass {secrets[0]}") == b"OK"
+    second.call("CONFIG SET maxclients 1"), third.kill()
+    ended = a2(f"report :{third.port} :{first.port} -a {secrets[0]} -o report.tgz")
+    assert ended.returncode == 0 and os.stat("report.tgz").st_mode & 0o077 == 0, ended
+    with tarfile.open("report.tgz", "r:gz") as archive:
+        files = {member.name.removeprefix("a2-report/"): archive.extractfile(member).read().decode() for member in archive}
+    assert set(re.findall("missing from (.*?):", files["summary.txt"])) == {"node-3"}, files["summary.txt"]
+    for folder in "1-node-1/", "2-node-2/":
+        assert "serving" in files[folder + "log.txt"] and " us EVAL " in files[folder + "slowlog.txt"]
+        assert "fsync" in files[folder + "settings.txt"] and "a2_healthy" in files[folder + "metrics.txt"]
+        assert len(json.loads(files[folder + "peers.json"])) == 2
+    for secret in secrets + open("certificates/localhost.key").read().splitlines():
+        assert not (leaks := [name for name, text in files.items() if secret.lower() in text.lower()]), (secret, leaks)
+
+
+def systemd():
+    manager = cleanup.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
+    manager.bind("notify"), manager.settimeout(40)
+    port = free_port()
+    joiner = Node(f"--peer 127.0.0.1:{port}", 2, variables={"NOTIFY_SOCKET": os.path.abspath("notify")})
+    joiner.process.send_signal(signal.SIGHUP), joiner.logs("configuration reloaded")
+    while b"LOADING" not in (message := manager.recv(4096)):
+        assert b"READY" not in message
+    assert message.startswith(b"EXTEND_TIMEOUT_USEC=")
+    Node(peer_port=port)
+    until(lambda: b"READY=1" in manager.recv(4096))
+    assert joiner.call("SET k v") == b"OK"
+
+
+def histogram():
+    (node,) = start(1)
+    for _ in range(50):
+        node.call("GET k")
+    node.call("SET a", "ab" * 1000), node.call("LCS a a LEN")
+    text = node.get("/metrics")
+    counts = [int(each) for each in re.findall(r'a2_command_duration_seconds_bucket\{cmd="get".* (\d+)', text)]
+    assert counts == sorted(counts) and counts[-1] == 50, counts
+    assert '_bucket{cmd="lcs",le="0.00025"} 0' in text
+
+
+run(globals())

@@ -1,0 +1,93 @@
+/// Findings begin and end with their cause, reach the peers, and leave a node ready.
+import A2Health
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+extension SimulatedCluster {
+    /// As a tool sees them that asks these nodes.
+    fileprivate func findings(at ids: [Int]) -> [Finding] {
+        ClusterHealth(answers: ids.map { NodeHealth.all(in: ask(self[$0], "A2.HEALTH"), of: "") }).findings
+    }
+
+    /// Waits until there are exactly these codes.
+    @discardableResult
+    fileprivate func awaitFindings(_ codes: Set<Finding.Code>, at ids: [Int] = [1]) -> [Finding] {
+        var found: [Finding] = []
+        wait(milliseconds: 15_000) {
+            found = findings(at: ids)
+            return Set(found.map(\.code)) == codes ? nil : "instead of \(codes) there are \(found)"
+        }
+        return found
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct HealthTests {
+    @Test("A network partition and a stopped node are told apart, and the nodes stay ready") func links() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.awaitFindings([])
+            cluster.cutting(cluster.paths(cluster[3])) {
+                let found = cluster.awaitFindings([.isolated, "no-quorum", "voter-down"], at: [1, 2, 3])
+                cluster.expect(found.prefix(2).allSatisfy { $0.nodes == ["node-3"] }, "\(found)")
+                for id in 1...3 { cluster.expect(!cluster.client(id).call("A2.READY").isError, "\(id) is not ready") }
+            }
+            cluster.awaitFindings([])
+            cluster.stop(cluster[3])
+            cluster.awaitFindings([.nodeUnreachable, "voter-down"])
+            cluster.start(cluster[3])
+            cluster.awaitFindings([])
+        }
+    }
+
+    @Test("The symptoms of one node's clients show on its peer") func clients() {
+        simulate(Layout(regions: [2], fsync: "everysec")) { cluster in
+            let client = cluster.client(2)
+            client.run(["HSET h f v".words] + Array(repeating: "INCR h".words, count: 2500))
+            let found = cluster.awaitFindings(["commands-failing", "hot-key"])
+            cluster.expect(found[0].evidence.contains("WRONGTYPE") && found[1].key == Array("h".utf8), "\(found)")
+            let limited = cluster.client(1)
+            limited.run(["ACL SETUSER watcher on nopass +@admin".words, "AUTH watcher x".words])
+            let shown = NodeHealth.all(in: limited.call("A2.HEALTH"), of: "").flatMap(\.findings)
+            cluster.expect(shown.map(\.key) == [nil, nil], "a user without keys sees \(shown)")
+            cluster.expect(limited.call("A2.REPORT").isError, "a user without keys reads the log")
+            client.run(Array(repeating: ["EVALSHA", String(repeating: "0", count: 40), "0"], count: 100))
+            client.call("SETRANGE big 5000000 x")
+            cluster.awaitFindings(["big-key"])
+            client.call("CONFIG SET maxmemory 1mb")
+            cluster.awaitFindings(["big-key", .memoryFull, "settings-differ"])
+            client.run(["DEL big".words, "CONFIG SET maxmemory 0".words])
+            cluster.awaitFindings([])
+        }
+    }
+
+    @Test("The network is not blamed for a full disk") func fullDisk() {
+        simulate(Layout(regions: [2], fsync: "everysec")) { cluster in
+            cluster.expectedErrors += ["No space left", "the disk is full"]
+            cluster[2].machine.disk.capacityBytes = cluster[2].machine.disk.usedBytes + 300_000
+            for number in 0..<150 {
+                cluster.ask(cluster[1], "SET key\(number) \(String(repeating: "x", count: 20_000))")
+                cluster.pass(milliseconds: 150)
+            }
+            for ids in [[2], [1, 2]] {
+                let found = cluster.findings(at: ids)
+                cluster.expect(
+                    found.first?.code == .diskFull && !found.contains(where: \.code.isAboutLinks), "\(found)")
+            }
+            let atPeer = cluster.awaitFindings([.linkDown])
+            cluster.expect(atPeer[0].nextStep.contains("disk-full"), "\(atPeer)")
+        }
+    }
+
+    @Test("A restarted node is ready only when it has the writes that it missed") func readiness() {
+        simulate(Layout(regions: [2], fsync: "everysec")) { cluster in
+            cluster.stop(cluster[2])
+            _ = cluster.ask(cluster[1], (0..<80).map { ["SET", "key\($0)", String(repeating: "x", count: 10_000)] })
+            for path in cluster.paths(cluster[2]) { path.bytesPerMillisecond = 100 }
+            cluster.start(cluster[2])
+            cluster.awaitReady([cluster[2]])
+            cluster.expect(cluster.ask(cluster[2], "DBSIZE") == .integer(80), "a ready node lacks keys")
+        }
+    }
+}
