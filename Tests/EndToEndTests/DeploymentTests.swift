@@ -8,6 +8,7 @@ extension EndToEnd {
             arguments: [
                 "gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy",
                 "careful_console", "unauthenticated_bodies", "links_only_read", "monitoring_only", "second_address",
+                "bench_workloads",
             ])
         func steps(name: String) throws { try runSteps(name, of: "operation.py") }
     }

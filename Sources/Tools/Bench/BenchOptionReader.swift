@@ -153,6 +153,13 @@ struct BenchOptionReader {
         case "keyspace": options.keyCount = try integer(name, value, 1...999_999_999_999)
         case "tests": options.tests = try tests(value)
         case "mix": options.mix = try mix(value)
+        case "command": options.weightedRequests.append(try weightedRequest(value))
+        case "workload":
+            options.workload = ApplicationWorkload.all.first { $0.name == value }
+            let names = ApplicationWorkload.all.map(\.name).joined(separator: ", ")
+            if options.workload == nil { throw bad(name, value, "one of " + names) }
+        case "ttl": options.lifetimeSeconds = try lifetimes(value)
+        case "cluster": options.routesBySlot = true
         case "dist":
             guard let distribution = KeyDistribution(value) else { throw bad(name, value, KeyDistribution.spelling) }
             options.distribution = distribution
@@ -226,6 +233,22 @@ struct BenchOptionReader {
             throw bad(name, value, "a size or a range of sizes, as in 64 or 16-1kb")
         }
         return low...high
+    }
+
+    private func lifetimes(_ value: String) throws(BenchFailure) -> ClosedRange<Int> {
+        let ends = value.split(separator: "-", omittingEmptySubsequences: false).map {
+            Quantity.seconds(String($0)).flatMap { Int32(exactly: $0) }
+        }
+        guard 1...2 ~= ends.count, let low = ends[0], let high = ends[ends.count - 1], 1 <= low, low <= high else {
+            throw bad("ttl", value, "a time or a range of times in whole seconds, as in 60s or 5m-1h")
+        }
+        return Int(low)...Int(high)
+    }
+
+    private func weightedRequest(_ value: String) throws(BenchFailure) -> (CommandTemplate, Int) {
+        let digits = value.prefix(while: \.isNumber)
+        let weight = digits.isEmpty ? 1 : try integer("command", String(digits), 1...1_000_000)
+        return (try CommandTemplate(line: String(value.dropFirst(digits.count))), weight)
     }
 
     private func tests(_ value: String) throws(BenchFailure) -> [String] {

@@ -25,6 +25,11 @@ public struct BenchOptions: Sendable {
     var pipeline = 1
     var tests: [String] = []
     var mix: [(test: CatalogTest, weight: Int)] = []
+    /// From --command or --workload.
+    var weightedRequests: [(template: CommandTemplate, weight: Int)] = []
+    var workload: ApplicationWorkload?
+    var lifetimeSeconds: ClosedRange<Int>?
+    var routesBySlot = false
     var output = Output.text
     var threads = 1
     var keepsAlive = true
@@ -70,11 +75,21 @@ public struct BenchOptions: Sendable {
         given = values
         var reader = BenchOptionReader(environment: environment)
         for (name, value) in values { try reader.read(name, value, into: &self) }
+        if let workload {
+            if !weightedRequests.isEmpty { throw Self.usage("--workload and --command cannot be combined") }
+            for (name, value) in workload.defaults + [("key-prefix", "bench:\(workload.name):")]
+            where !values.contains(where: { $0.name == name }) {
+                try reader.read(name, value, into: &self)
+            }
+            for (name, weight, line) in workload.requests {
+                weightedRequests.append((try CommandTemplate(line: line, name: name), weight))
+            }
+        }
         targets = try reader.targets()
         if verb == .versus {
             targets = try operands.prefix(2).map { text throws(BenchFailure) in try reader.target(text) }
             self.operands = Array(operands.dropFirst(2))
-            if self.operands.isEmpty, tests.isEmpty, mix.isEmpty {
+            if self.operands.isEmpty, tests.isEmpty, mix.isEmpty, weightedRequests.isEmpty {
                 try reader.read("mix", "get=50,set=50", into: &self)
             }
         }
@@ -129,6 +144,17 @@ public struct BenchOptions: Sendable {
             throw Self.usage("a command to send and -t or --mix cannot be combined")
         }
         if !tests.isEmpty, !mix.isEmpty { throw Self.usage("-t and --mix cannot be combined") }
+        if !weightedRequests.isEmpty, !operands.isEmpty || !tests.isEmpty || !mix.isEmpty {
+            throw Self.usage("--command and --workload cannot be combined with -t, --mix or a command to send")
+        }
+        if routesBySlot {
+            let others =
+                ["targets", "spread", "connections-per-node", "grpc", "socket", "idle"]
+                + (keepsAlive ? [] : ["keepalive"])
+            if let flag = given.first(where: { others.contains($0.name) }) {
+                throw Self.usage("--cluster finds the nodes and connects to each: leave --\(flag.name) out")
+            }
+        }
         if rates != nil, !keepsAlive { throw Self.usage("-k 0 is for the closed loop, without --rate or --ramp") }
     }
 
@@ -141,6 +167,11 @@ public struct BenchOptions: Sendable {
         {
             throw Self.usage("--local starts its own nodes, and cannot be combined with an address")
         }
+    }
+
+    /// A built-in request, as --ttl changes it.
+    func expiring(_ template: CommandTemplate) -> CommandTemplate {
+        lifetimeSeconds == nil ? template : template.withLifetime
     }
 
     /// Clients over all targets.
@@ -167,6 +198,7 @@ public struct BenchOptions: Sendable {
         plan.shape.valueSizes = valueSizes
         plan.shape.verifies = verifies
         plan.shape.keyCount = keyCount ?? (usesKeysByDefault ? Self.defaultMixKeys : 0)
+        if let lifetimeSeconds { plan.shape.lifetimeSeconds = lifetimeSeconds }
         if let keyPrefix { plan.shape.keyPrefix = keyPrefix }
         if let rates { plan.mode = .open(rates, arrival) }
         // Steps are reported from intervals, so intervals must align with steps.
@@ -178,5 +210,8 @@ public struct BenchOptions: Sendable {
     }
 
     /// Without -r, redis-benchmark's tests use one key; options that need several keys get a default range.
-    private var usesKeysByDefault: Bool { !mix.isEmpty || distribution != .uniform || verb != .run || verifies }
+    private var usesKeysByDefault: Bool {
+        !mix.isEmpty || !weightedRequests.isEmpty || routesBySlot || distribution != .uniform || verb != .run
+            || verifies
+    }
 }

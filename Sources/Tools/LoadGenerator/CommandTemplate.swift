@@ -1,4 +1,6 @@
 /// A request with placeholders: `SET user:{key} {value}` or, as in redis-benchmark, `SET user:__rand_int__ __data__`.
+///
+/// It may be a sequence of commands, such as a transaction, which is sent together and measured as one request.
 
 public struct CommandTemplate: Sendable, Equatable {
     public enum Piece: Sendable, Equatable {
@@ -10,6 +12,8 @@ public struct CommandTemplate: Sendable, Equatable {
         /// The same, but zero if no keys are drawn, because a score must be a number.
         case score
         case value
+        /// A TTL in seconds.
+        case lifetime
         /// A number from `low` to `high`, inclusive.
         case number(low: Int, high: Int)
     }
@@ -20,28 +24,45 @@ public struct CommandTemplate: Sendable, Equatable {
 
     /// The command's name in reports.
     public let name: String
-    /// The pieces of each argument.
-    public let arguments: [[Piece]]
+    /// For each command, the pieces of each argument.
+    public private(set) var commands: [[[Piece]]]
     /// Sent as a line instead of an array of bulk strings.
     public let isInline: Bool
 
     public init(name: String, arguments: [[Piece]], isInline: Bool = false) {
         self.name = name
-        self.arguments = arguments
+        commands = [arguments]
         self.isInline = isInline
     }
 
-    /// From arguments already split by the shell.
-    public init(words: [String]) throws(Malformed) {
-        var arguments: [[Piece]] = []
-        for word in words { arguments.append(try Self.pieces(word)) }
-        self.init(name: words.joined(separator: " "), arguments: arguments)
+    /// From arguments already split by the shell. A lone semicolon separates commands.
+    public init(words: [String], name: String? = nil) throws(Malformed) {
+        self.name = name ?? words.joined(separator: " ")
+        isInline = false
+        commands = []
+        for command in words.split(separator: ";") { commands.append(try command.map(Self.pieces)) }
+        if commands.isEmpty { throw Malformed(description: "there is no command to send") }
     }
 
-    /// The command name, in upper case.
-    public var commandName: String {
-        guard case .text(let bytes)? = arguments.first?.first else { return "" }
-        return String(decoding: bytes, as: UTF8.self).uppercased()
+    /// In upper case.
+    public var commandNames: [String] {
+        commands.map { arguments in
+            guard case .text(let bytes)? = arguments.first?.first else { return "" }
+            return String(decoding: bytes, as: UTF8.self).uppercased()
+        }
+    }
+
+    /// That of the last command, whose reply is the request's.
+    public var commandName: String { commandNames[commands.count - 1] }
+
+    public var usesLifetime: Bool { commands.joined().joined().contains(.lifetime) }
+
+    /// The built-in SET and EXPIRE, for a run with --ttl.
+    public var withLifetime: CommandTemplate {
+        var changed = self
+        if commandNames == ["SET"] { changed.commands[0] += [[.text(Array("EX".utf8))], [.lifetime]] }
+        if commandNames == ["EXPIRE"] { changed.commands[0][2] = [.lifetime] }
+        return changed
     }
 
     private static func pieces(_ word: String) throws(Malformed) -> [Piece] {
@@ -75,6 +96,7 @@ public struct CommandTemplate: Sendable, Equatable {
         switch (words.first, words.count) {
         case ("key", 1): return (.key, count)
         case ("value", 1): return (.value, count)
+        case ("ttl", 1): return (.lifetime, count)
         case ("rand", 2):
             guard let bound = Int(words[1]), bound > 0 else {
                 throw Malformed(description: "{rand N} needs a number above 0, not '\(words[1])'")
@@ -86,7 +108,8 @@ public struct CommandTemplate: Sendable, Equatable {
             }
             return (.number(low: low, high: high), count)
         case ("key", _), ("value", _), ("rand", _):
-            throw Malformed(description: "unknown placeholder '\(text[...end])'; there are {key}, {value}, {rand N}")
+            throw Malformed(
+                description: "unknown placeholder '\(text[...end])'; there are {key}, {value}, {ttl}, {rand N}")
         // Anything else in braces is text: hash tags, JSON, Lua.
         default: return nil
         }

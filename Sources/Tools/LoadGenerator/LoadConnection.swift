@@ -88,6 +88,9 @@ struct LoadConnection: ~Copyable {
     var carry = ByteBuffer(capacity: 16)
     var scanner = ReplyScanner()
     var pending: PendingQueue
+    /// The replies to the first pending request so far, and the code of the first error among them.
+    var sequenceReplies = 0
+    var sequenceError: String?
     var prologueLeft = 0
     /// Rendered and not yet handed to the system.
     var unmarked = 0

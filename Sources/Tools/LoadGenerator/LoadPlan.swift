@@ -71,6 +71,8 @@ public struct LoadPlan: Sendable {
     public var clients = 50
     /// A client has a connection to every target and takes turns.
     public var takesTurns = false
+    /// With it, a client that has all these connections uses the one that serves the key of the request.
+    public var routes: SlotRoutes?
     public var pipeline = 1
     /// Nil: until the time is over.
     public var requests: Int?

@@ -102,7 +102,7 @@ extension LoadWorker {
         drop(index)
         connections[index].retryAt = SystemClock.monotonicNanoseconds + Self.retryNanoseconds
         // A round-robin client continues with its other connections.
-        if startAt > 0, isClosedLoop, plan.takesTurns {
+        if startAt > 0, isClosedLoop || isRouted, plan.takesTurns {
             var other = connections[index].successor
             while other != index, connections[other].state != .open { other = connections[other].successor }
             if other != index { mayStart(other) }
@@ -120,6 +120,8 @@ extension LoadWorker {
         connections[index].carry.removeAll()
         connections[index].scanner = ReplyScanner()
         connections[index].prologueLeft = 0
+        connections[index].sequenceReplies = 0
+        connections[index].sequenceError = nil
         connections[index].unmarked = 0
     }
 

@@ -9,17 +9,19 @@ extension LoadWorker {
     @inline(__always)
     func mayStart(_ index: Int) {
         guard !connections[index].isQueued, connections[index].state == .open else { return }
-        if isClosedLoop, plan.takesTurns, !clientIsIdle(index) { return }
+        if isClosedLoop || isRouted, plan.takesTurns, !clientMaySend(index) { return }
         if recordedIndices.isEmpty == false { return }
         connections[index].isQueued = true
-        queues[isClosedLoop ? 0 : connections[index].node].append(index)
+        queues[queueCount == 1 ? 0 : connections[index].node].append(index)
     }
 
-    /// Whether none of a client's connections is busy or queued.
-    private func clientIsIdle(_ index: Int) -> Bool {
+    /// Whether none of a client's connections is queued, and together they have room for a request.
+    private func clientMaySend(_ index: Int) -> Bool {
+        var room = isClosedLoop ? 1 : plan.pipeline
         var other = index
         repeat {
-            if connections[other].isQueued || connections[other].pending.count > 0 { return false }
+            room -= connections[other].pending.count
+            if connections[other].isQueued || room <= 0 { return false }
             other = connections[other].successor
         } while other != index
         return true
@@ -67,20 +69,39 @@ extension LoadWorker {
                 if plan.countsThroughKeys { renderer.seek(to: claimed.first) }
             }
             for _ in 0..<wanted { append(index, intendedAt: now, isMeasured: isMeasured) }
-            flush(index)
+            flushTouched()
         }
     }
 
     @inline(__always)
-    private func append(_ index: Int, intendedAt: Int64, isMeasured: Bool) {
+    private func append(_ free: Int, intendedAt: Int64, isMeasured: Bool) {
         let command = commandCount == 1 ? 0 : drawCommand()
-        renderer.render(command, into: &connections[index].output)
+        var index = free
+        if isRouted {
+            index = renderRouted(command, forClientOf: free)
+        } else {
+            renderer.render(command, into: &connections[index].output)
+        }
+        touch(index)
         connections[index].pending.append(
             PendingRequest(
                 sentAt: intendedAt, intendedAt: intendedAt, command: Int32(truncatingIfNeeded: command),
                 isMeasured: isMeasured, key: renderer.lastKey))
         connections[index].unmarked += 1
         pendingTotal += 1
+    }
+
+    /// Returns the client's connection that has got the request. While the right one is down, another gets it, so that
+    /// the server's error counts.
+    private func renderRouted(_ command: Int, forClientOf free: Int) -> Int {
+        unrouted.removeAll()
+        renderer.render(command, into: &unrouted)
+        let node = plan.routes?.target(of: unrouted.view, command: command) ?? connections[free].node
+        var index = free
+        while connections[index].node != node { index = connections[index].successor }
+        if connections[index].state != .open { index = free }
+        connections[index].output.append(unrouted.view)
+        return index
     }
 
     @inline(__always)
@@ -119,7 +140,6 @@ extension LoadWorker {
                     continue
                 }
                 schedules[node].advance()
-                touch(index)
                 append(index, intendedAt: intendedAt, isMeasured: isMeasured)
                 if connections[index].pending.count < plan.pipeline { mayStart(index) }
             }

@@ -17,13 +17,14 @@ public final class LoadWorker {
 
     let connections: UnsafeMutablePointer<LoadConnection>
     let connectionCount: Int
-    /// The ready connections: one queue in a closed loop, one per node in an open one.
+    /// The ready connections: one queue per node in an open loop without routes, and otherwise one.
     let queues: UnsafeMutablePointer<ConnectionQueue>
     let queueCount: Int
     let schedules: UnsafeMutableBufferPointer<ArrivalSchedule>
     let counts: UnsafeMutableBufferPointer<LoadCounts>
     let cumulativeWeights: UnsafeMutableBufferPointer<Int>
     let replyTypes: UnsafeMutableBufferPointer<UInt8>
+    let replyCounts: UnsafeMutableBufferPointer<Int>
     let repliesValue: UnsafeMutableBufferPointer<Bool>
     let acknowledged: UnsafeMutableBufferPointer<UInt32>
     let unacknowledged: UnsafeMutableBufferPointer<UInt32>
@@ -33,6 +34,9 @@ public final class LoadWorker {
     private let receiveBuffer: UnsafeMutablePointer<UInt8>
 
     var renderer: RequestRenderer
+    /// A request whose connection depends on its key.
+    var unrouted = ByteBuffer(capacity: 1024)
+    let isRouted: Bool
     let isOpen: Bool
     let isClosedLoop: Bool
     let commandCount: Int
@@ -75,7 +79,8 @@ public final class LoadWorker {
         }
         isOpen = plan.isOpen
         if case .closed = plan.mode { isClosedLoop = true } else { isClosedLoop = false }
-        queueCount = isClosedLoop ? 1 : nodes
+        isRouted = plan.routes != nil
+        queueCount = isClosedLoop || plan.routes != nil ? 1 : nodes
         queues = .allocate(capacity: queueCount)
         for queue in 0..<queueCount { (queues + queue).initialize(to: ConnectionQueue(capacity: connectionCount)) }
         schedules = copiedBuffer(Self.schedules(plan, number))
@@ -88,6 +93,7 @@ public final class LoadWorker {
                 return total
             })
         replyTypes = copiedBuffer(plan.commands.map(\.replyType))
+        replyCounts = copiedBuffer(plan.commands.map(\.template.commands.count))
         repliesValue = copiedBuffer(plan.commands.map(\.repliesValue))
         let keys = plan.tracksKeys ? plan.shape.keyCount : 0
         acknowledged = copiedBuffer([UInt32](repeating: 0, count: keys))
@@ -115,6 +121,7 @@ public final class LoadWorker {
         schedules.deinitialize()
         schedules.deallocate()
         replyTypes.deallocate()
+        replyCounts.deallocate()
         repliesValue.deallocate()
         acknowledged.deallocate()
         unacknowledged.deallocate()
@@ -124,7 +131,7 @@ public final class LoadWorker {
 
     private static func schedules(_ plan: LoadPlan, _ number: Int) -> [ArrivalSchedule] {
         guard case .open(let rates, let arrival) = plan.mode else { return [] }
-        let nodes = plan.targets.count
+        let nodes = plan.routes == nil ? plan.targets.count : 1
         let rated = rates.preceded(bySeconds: plan.warmupSeconds)
         return (0..<nodes).map { node in
             let share = number * nodes + node
@@ -253,7 +260,9 @@ public final class LoadWorker {
             var expected: UnsafePointer<UInt8>?
             if plan.shape.verifies, connections[index].pending.count > 0 {
                 let request = connections[index].pending.first
-                if request.command >= 0, repliesValue[Int(request.command)] {
+                if request.command >= 0, repliesValue[Int(request.command)],
+                    connections[index].sequenceReplies + 1 == replyCounts[Int(request.command)]
+                {
                     expected = renderer.expected(ofKey: request.key)
                 }
             }
@@ -280,6 +289,8 @@ public final class LoadWorker {
     private func complete(_ index: Int, _ now: Int64) {
         if connections[index].prologueLeft > 0 { return greeted(index) }
         guard connections[index].pending.count > 0 else { return unexpected(index) }
+        let command = Int(connections[index].pending.first.command)
+        if replyCounts.indices.contains(command), replyCounts[command] > 1, !endsSequence(index, of: command) { return }
         let request = connections[index].pending.removeFirst()
         pendingTotal -= 1
         if request.command >= 0 { record(request, index, now) }
@@ -290,12 +301,21 @@ public final class LoadWorker {
         }
     }
 
+    private func endsSequence(_ index: Int, of command: Int) -> Bool {
+        if connections[index].scanner.containsError, connections[index].sequenceError == nil {
+            // The text of an error inside an array may have been in an earlier read.
+            connections[index].sequenceError = connections[index].scanner.isError ? errorCode(index) : "EXEC"
+        }
+        connections[index].sequenceReplies = (connections[index].sequenceReplies + 1) % replyCounts[command]
+        return connections[index].sequenceReplies == 0
+    }
+
     @inline(__always)
     private func record(_ request: PendingRequest, _ index: Int, _ now: Int64) {
         let command = Int(request.command)
         let slot = connections[index].node * commandCount + command
-        if connections[index].scanner.isError {
-            let code = errorCode(index)
+        if connections[index].scanner.isError || connections[index].sequenceError != nil {
+            let code = connections[index].sequenceError.take() ?? errorCode(index)
             if request.isMeasured { counts[slot].errors += 1 }
             if request.isMeasured { errors[code, default: 0] += 1 }
             return

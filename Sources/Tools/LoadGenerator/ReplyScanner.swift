@@ -25,6 +25,8 @@ struct ReplyScanner {
     private(set) var isNull = false
     /// Whether the bulk string has matched `expected` so far.
     private(set) var isAsExpected = true
+    /// The reply read last is or contains an error, as that of EXEC may.
+    private(set) var containsError = false
     /// The position of an error's text in the input.
     private(set) var line = 0..<0
     /// The length of a bulk string.
@@ -78,6 +80,7 @@ struct ReplyScanner {
             elementsLeft = 1
             self.type = type
             isNull = false
+            containsError = false
             isAsExpected = true
             bulkBytes = 0
         }
@@ -86,6 +89,7 @@ struct ReplyScanner {
             elementsLeft -= 1
         case UInt8(ascii: "-"):
             elementsLeft -= 1
+            containsError = true
             line = start + 1..<end
         case UInt8(ascii: "_"):
             elementsLeft -= 1

@@ -13,6 +13,7 @@ public struct RequestShape: Sendable, Equatable {
     public var valueSizes: ClosedRange<Int> = 3...3
     /// Values follow from their keys, so that replies can be checked.
     public var verifies = false
+    public var lifetimeSeconds: ClosedRange<Int> = 3600...3600
     public init() {}
 }
 
@@ -49,18 +50,20 @@ public struct RequestPlan: Sendable {
     public init(_ template: CommandTemplate, _ shape: RequestShape) {
         self.template = template
         self.shape = shape
-        isWrite = CommandFacts.isWrite(template.commandName)
+        isWrite = template.commandNames.contains(where: CommandFacts.isWrite)
         replyType = CommandFacts.replyType(template.commandName)
         repliesValue = shape.verifies && ["GET", "GETSET", "GETDEL"].contains(template.commandName)
         if template.isInline {
-            for (number, argument) in template.arguments.enumerated() {
+            for (number, argument) in template.commands[0].enumerated() {
                 if number > 0 { add(" ") }
                 for case .text(let text) in argument { add(text) }
             }
             add("\r\n")
         } else {
-            add("*\(template.arguments.count)\r\n")
-            for argument in template.arguments { add(argument: argument) }
+            for arguments in template.commands {
+                add("*\(arguments.count)\r\n")
+                for argument in arguments { add(argument: argument) }
+            }
         }
         bytesMax += steps.reduce(0) { total, step in
             switch step {
@@ -117,7 +120,7 @@ public struct RequestPlan: Sendable {
             case .value:
                 if shape.verifies || shape.valueSizes.count > 1 { return nil }
                 length += shape.valueSizes.lowerBound
-            case .number: return nil
+            case .number, .lifetime: return nil
             }
         }
         return length
@@ -133,7 +136,7 @@ public struct RequestPlan: Sendable {
         case .score:
             if shape.keyCount > 0 { steps.append(.keyDigits) } else { add(String(repeating: "0", count: Self.digits)) }
         case .value: add([UInt8](repeating: UInt8(ascii: "x"), count: shape.valueSizes.lowerBound))
-        case .number: preconditionFailure("a number has no fixed length")
+        case .number, .lifetime: preconditionFailure("a number has no fixed length")
         }
     }
 
@@ -144,6 +147,7 @@ public struct RequestPlan: Sendable {
         case .keyNumber: return [shape.keyCount > 0 ? .keyDigits : part(literalKey)]
         case .score: return [shape.keyCount > 0 ? .keyDigits : part([48])]
         case .value: return [.value]
+        case .lifetime: return [.number(low: shape.lifetimeSeconds.lowerBound, span: shape.lifetimeSeconds.count)]
         case .number(let low, let high): return [.number(low: low, span: high - low + 1)]
         }
     }
@@ -189,6 +193,8 @@ struct RequestRenderer: ~Copyable {
         let firstByte: Int
         let bytesMax: Int
         let isWrite: Bool
+        /// The commands of a sequence work on the same key.
+        let drawsOneKey: Bool
         let verifies: Bool
         let sizes: (low: Int, span: Int)
     }
@@ -208,7 +214,8 @@ struct RequestRenderer: ~Copyable {
             commands.append(
                 Command(
                     steps: stepCount..<stepCount + plan.steps.count, firstPart: partCount, firstByte: byteCount,
-                    bytesMax: plan.bytesMax, isWrite: plan.isWrite, verifies: plan.shape.verifies,
+                    bytesMax: plan.bytesMax, isWrite: plan.isWrite, drawsOneKey: plan.template.commands.count > 1,
+                    verifies: plan.shape.verifies,
                     sizes: (sizes.lowerBound, sizes.count)))
             stepCount += plan.steps.count
             partCount += plan.parts.count
@@ -244,13 +251,14 @@ struct RequestRenderer: ~Copyable {
         let command = ranges[index]
         buffer.reserve(command.bytesMax)
         var place = buffer.writable
+        if command.drawsOneKey { lastKey = keys.next(&random, isWrite: command.isWrite) }
         for step in command.steps {
             switch steps[step] {
             case .copy(let offset, let count):
                 place.update(from: bytes.baseAddress.unsafelyPresent + command.firstByte + offset, count: count)
                 place += count
             case .keyDigits:
-                lastKey = keys.next(&random, isWrite: command.isWrite)
+                if !command.drawsOneKey { lastKey = keys.next(&random, isWrite: command.isWrite) }
                 writeTwelveDigits(lastKey, to: place)
                 place += 12
             case .argument(let first, let count): place += argument(command, first, count, to: place)
@@ -273,7 +281,7 @@ struct RequestRenderer: ~Copyable {
                     from: bytes.baseAddress.unsafelyPresent + command.firstByte + offset, count: count)
                 length += count
             case .keyDigits:
-                lastKey = keys.next(&random, isWrite: command.isWrite)
+                if !command.drawsOneKey { lastKey = keys.next(&random, isWrite: command.isWrite) }
                 writeTwelveDigits(lastKey, to: body + length)
                 length += 12
             case .value:

@@ -159,6 +159,34 @@ def cluster_client():
     until(lambda: ports(first.call) == [first.port])
 
 
+def bench_workloads():
+    """On a Redis Cluster, which refuses a request at the wrong node."""
+    buses = [free_port(), free_port()]
+    ports = [start_redis("--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", f"nodes{bus}") for bus in buses]
+    first, second = map(Client, ports)
+    first("CLUSTER ADDSLOTSRANGE 0 8000"), second("CLUSTER ADDSLOTSRANGE 8001 16383"), first(f"CLUSTER MEET 127.0.0.1 {ports[1]} {buses[1]}")
+    node = Node()
+
+    def bench(port, flags, *commands, status=0):
+        words = [BINARY, "bench", "-p", str(port), *f"-n 200 -c 3 {flags}".split(), *(f"--command={each}" for each in commands)]
+        ended = subprocess.run(words, capture_output=True, text=True, timeout=100)
+        assert ended.returncode == status, ended
+
+    bench(node.port, "-r 20 --ttl 1000s-2000s -P 7", "9 MULTI ; INCR {key} ; EXPIRE {key} {ttl} ; EXEC", "1 INCRBY other {rand 1 1}")
+    keys = node.call("KEYS key:*")
+    lifetimes = {node.call("TTL", key) for key in keys}
+    assert sum(map(int, node.call("MGET other", *keys))) == 200 and int(node.call("GET other")) < 100
+    assert len(lifetimes) > 5 and 800 < min(lifetimes) and max(lifetimes) <= 2000, lifetimes
+    for failing in "LPOP other ; PING", "MULTI ; LPOP other ; EXEC":
+        bench(node.port, "", failing, status=1)
+    bench(node.port, "-t get --ttl 1s", status=2), bench(node.port, "", "EXPIRE k {ttl}", status=2)
+    until(lambda: all(b"cluster_state:ok" in call("CLUSTER INFO") for call in (first, second)))
+    bench(ports[0], "-t set -r 100", status=1), bench(ports[0], "--cluster -t ping,set,eval,lpush --rate 5000 -P 2")
+    for name in "cache", "sessions", "limiter", "queue", "leaderboard":
+        bench(ports[0], f"--cluster --workload {name} -r 4 -P 3"), bench(node.port, f"--workload {name} -r 1")
+    assert first("DBSIZE") > 50 and second("DBSIZE") > 50
+
+
 def system_records():
     node = Node("--strong-timeout 30000")
     for line in "A2.KEYSPACE CREATE s PREFIX s:", "ACL SETUSER ada on", "HMSET s:hash a 1 b 2", "QUOTASET stock 9 0":

@@ -46,7 +46,27 @@ extension Subcommand {
                         "The operands of run form the command to send. {key} expands to the key prefix and a key number, "
                             + "{value} to a value, {rand N} to a number below N, and {rand A B} to a number from A to B. As in "
                             + "redis-benchmark, __rand_int__ expands to a key number and __data__ to a value.",
+                        "A lone ; separates the commands of a sequence, such as MULTI ; INCR {key} ; EXPIRE {key} {ttl} ; EXEC. "
+                            + "They are sent together, use the same key number, and count as one request, which fails if "
+                            + "any of them does. {ttl} expands to a number of seconds from --ttl.",
+                        "--cluster reads CLUSTER SLOTS before each test, and routes a request by its first key. {{key}} is a "
+                            + "hash tag. Redirections count as errors, so do not move slots during a run. The default tests "
+                            + "leave out mset. With versus, a server without slots gets its requests directly.",
                         "The test names for --mix and -t are: " + benchTestNames + ".",
+                    ]
+                ),
+                (
+                    "WORKLOADS",
+                    [
+                        "A workload first writes its keys without measuring that, and leaves them on the server. -r, -d, "
+                            + "--dist, --ttl and --key-prefix replace its defaults.",
+                        "cache: 90% GET, 9% SET and 1% DEL of 100000 keys in a Zipf distribution, with values of up to 1 kB "
+                            + "and TTLs of 5 to 60 minutes.",
+                        "sessions: 100000 hashes. 80% of the requests read one and renew its TTL, 19% save one in a "
+                            + "transaction, and 1% delete one.",
+                        "limiter: 100000 counters for windows of a minute, incremented by a transaction or by a script.",
+                        "queue: 16 lists of about 1000 jobs. Producers use LPUSH, and workers LMOVE and RPOP.",
+                        "leaderboard: 16 sorted sets of up to 5000 players. 40% ZINCRBY, 30% the top ten, 30% a rank.",
                     ]
                 ),
             ]))
@@ -82,7 +102,8 @@ extension Subcommand {
 
     private static let benchLoad = Subcommand(
         "load", "Fill a server with keys.",
-        flags: benchConnection + benchNodes + benchLoadFlags + benchKeyFlags + [benchVerify] + benchStyleFlags
+        flags: benchConnection + benchNodes + benchLoadFlags + benchKeyFlags + [benchVerify, benchLifetime]
+            + benchStyleFlags
             + benchReportFlags,
         description: "Sets each of the -r keys once at full speed, with a pipeline of 64 unless -P is given, and then "
             + "checks that all of them exist.",
@@ -151,6 +172,7 @@ extension Subcommand {
             + "95% confidence interval of the ratios of the rounds. The default load is get=50,set=50, which "
             + "writes keys with the prefix key:.",
         examples: [
+            ("a2 bench versus :7001 :7002 --workload sessions", "compare them as a session store"),
             ("a2 bench versus :7001 :7002", "compare reads and writes for about 15 seconds"),
             (
                 "a2 bench versus :7001 :7002 -t set -P 16 --rounds 30",
@@ -258,7 +280,20 @@ private let benchDistribution = CommandFlag(
 private let benchVerify = CommandFlag(
     "verify", section: "Keys", "Derive each value from its key, and check the value and type of every reply.")
 
+private let benchLifetime = CommandFlag(
+    "ttl", value: "TIME[-TIME]", section: "Keys", "TTL, or a range of TTLs, for SET, EXPIRE and the placeholder {ttl}.")
+
 private let benchMixFlags: [CommandFlag] = [
+    CommandFlag(
+        "cluster", section: "Connection",
+        "Send each request to the node that serves the slot of its key. Each client connects to all nodes."),
+    CommandFlag(
+        "workload", words: ["cache", "sessions", "limiter", "queue", "leaderboard"], section: "Keys",
+        "Send the requests of a typical application, to keys with the prefix bench:."),
+    CommandFlag(
+        "command", value: "LINE", isRepeatable: true, section: "Keys",
+        "A command or sequence for a mix, after its weight, as in '9 GET {key}'. May be repeated."),
+    benchLifetime,
     CommandFlag(
         "tests", letter: "t", value: "NAME,...", section: "Load", "Tests to run in sequence, such as get,set."),
     CommandFlag("mix", value: "NAME=WEIGHT,...", section: "Load", "Weighted mix of requests, such as get=90,set=10."),

@@ -11,20 +11,14 @@ struct LoadVerb {
 
     /// One SET per key, in order; each client gets its own ranges.
     static func plan(_ options: BenchOptions) -> LoadPlan {
-        var plan = options.basePlan
         let keys = options.keyCount ?? options.requests ?? BenchOptions.defaultRequests
+        var plan = options.basePlan.inKeyOrder(requests: keys)
         plan.name = "load of \(keys) keys"
         plan.shape.keyCount = keys
-        plan.requests = keys
-        plan.durationSeconds = nil
-        plan.warmupSeconds = 0
-        plan.distribution = .sequential
-        plan.countsThroughKeys = true
-        plan.mode = .closed
         // Loading is not a measurement, so pipeline by default.
         if !options.given.contains(where: { $0.name == "pipeline" }) { plan.pipeline = 64 }
         let set = CommandTemplate(name: "SET", arguments: [[.text(Array("SET".utf8))], [.key], [.value]])
-        plan.commands = [RequestPlan(set, plan.shape)]
+        plan.commands = [RequestPlan(options.expiring(set), plan.shape)]
         plan.weights = [1]
         return plan
     }
@@ -68,6 +62,20 @@ struct LoadVerb {
             found += number
         }
         return plan.shape.keyCount - Int(found)
+    }
+}
+
+extension LoadPlan {
+    /// The same clients, going through the keys as fast as they can.
+    func inKeyOrder(requests: Int) -> LoadPlan {
+        var plan = self
+        plan.requests = requests
+        plan.durationSeconds = nil
+        plan.warmupSeconds = 0
+        plan.distribution = .sequential
+        plan.countsThroughKeys = true
+        plan.mode = .closed
+        return plan
     }
 }
 

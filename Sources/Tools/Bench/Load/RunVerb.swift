@@ -25,7 +25,13 @@ struct RunVerb {
         let plans = try self.plans()
         if options.output == .csv { options.show(RunText.csvHeader) }
         repeat {
-            for plan in plans where signal == 0 {
+            for load in plans where signal == 0 {
+                guard let plan = options.routesBySlot ? try load.routedBySlot() : load else {
+                    let name = load.targets[0].name
+                    throw BenchFailure(
+                        description: "\(name) has no slots: it needs cluster-enabled for --cluster", exitStatus: 1)
+                }
+                signal = try fill(for: plan)
                 for _ in 0..<options.runs where signal == 0 { try measure(plan) }
             }
         } while options.loops && signal == 0
@@ -55,11 +61,37 @@ struct RunVerb {
     // MARK: Planning
 
     func plans() throws(BenchFailure) -> [LoadPlan] {
+        let plans = try chosenPlans()
+        let templates = plans.flatMap(\.commands).map(\.template)
+        if templates.contains(where: \.usesLifetime) != (options.lifetimeSeconds != nil) {
+            throw BenchOptions.usage("--ttl is for the tests set and expire and for commands with {ttl}, which need it")
+        }
+        if options.targets[0].grpcPort != nil, templates.contains(where: { $0.commands.count > 1 }) {
+            throw BenchOptions.usage("--grpc sends each command as a call of its own, so it takes no sequence")
+        }
+        return plans
+    }
+
+    /// Writes the keys that a workload reads. Returns the signal that has interrupted it, or 0.
+    func fill(for plan: LoadPlan) throws(BenchFailure) -> Int32 {
+        guard let filling = options.workload?.filling(for: plan) else { return 0 }
+        let result = try LoadRun.run(filling, interruption: interruption) { _ in }
+        guard let code = result.errors.keys.min(), result.signal == 0 else { return result.signal }
+        throw BenchFailure(
+            description: "\(plan.targets[0].name) answers \(code) while the keys are written", exitStatus: 1)
+    }
+
+    private func chosenPlans() throws(BenchFailure) -> [LoadPlan] {
+        if !options.weightedRequests.isEmpty {
+            return [plan(options.workload?.name ?? "commands", options.weightedRequests, keyPrefix: "key:")]
+        }
         if !options.operands.isEmpty { return [try customPlan()] }
         if !options.mix.isEmpty { return [mixPlan()] }
         var tests: [CatalogTest] = []
         for test in CatalogTest.all {
             guard options.tests.isEmpty ? test.isDefault : options.tests.contains(test.name) else { continue }
+            // Its ten keys are in different slots.
+            if options.routesBySlot, options.tests.isEmpty, test.name == "mset" { continue }
             if let first = test.preparation, !tests.contains(where: { $0.name == first }) {
                 tests += CatalogTest.named(first)
             }
@@ -74,7 +106,7 @@ struct RunVerb {
                     "a2 bench: \(test.title) is skipped: the server does not support \(test.template.commandName)\n")
             }
             return false
-        }.map { plan($0.title, [($0.template, 1)], keyPrefix: $0.keyPrefix) }
+        }.map { plan($0.title, [(options.expiring($0.template), 1)], keyPrefix: $0.keyPrefix) }
     }
 
     private func missingCommands(_ templates: [CommandTemplate]) throws(BenchFailure) -> Set<String> {
@@ -116,7 +148,7 @@ struct RunVerb {
             shape.keyPrefix = options.keyPrefix ?? (readsCounters ? "counter:" : entry.test.keyPrefix)
             // A counter has no value to check.
             if readsCounters || entry.test.keyPrefix == "counter:" { shape.verifies = false }
-            return RequestPlan(entry.test.template, shape)
+            return RequestPlan(options.expiring(entry.test.template), shape)
         }
         plan.weights = options.mix.map(\.weight)
         return plan
@@ -177,7 +209,9 @@ struct RunVerb {
         if path.hasSuffix(".hgrm") {
             let isOne =
                 documents.count <= 1 && options.tests.count == 1 || options.tests.isEmpty && !options.mix.isEmpty
-            let base = isOne || !options.operands.isEmpty ? path : Self.path(path, adding: result.plan.name)
+            let base =
+                isOne || !options.operands.isEmpty || !options.weightedRequests.isEmpty
+                ? path : Self.path(path, adding: result.plan.name)
             try BenchFiles.write(result.latency.percentileTable(), to: base)
             if result.plan.isOpen {
                 try BenchFiles.write(result.all.service.percentileTable(), to: Self.path(base, adding: "service"))

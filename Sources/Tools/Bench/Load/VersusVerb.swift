@@ -58,12 +58,21 @@ struct VersusVerb {
     private func play(_ load: LoadPlan, _ signal: inout Int32) throws(BenchFailure) -> Match {
         var match = Match(name: load.name)
         options.show("====== \(load.name) ======\n" + Self.row(["round", "A req/s", "B req/s", "A p99", "B p99"]))
+        var sides = [load, load]
+        for side in sides.indices {
+            sides[side].targets = [options.targets[side]]
+            if options.routesBySlot, let routed = try sides[side].routedBySlot() { sides[side] = routed }
+            signal = try RunVerb(options, interruption).fill(for: sides[side])
+            if signal != 0 { return match }
+        }
+        if options.routesBySlot, sides.allSatisfy({ $0.routes == nil }) {
+            throw BenchFailure(description: "neither server has slots: leave --cluster out", exitStatus: 1)
+        }
         for round in 0...options.rounds {
             var figures = [Figures(), Figures()]
             // A B, then B A: a machine that gets slower and slower favours neither.
             for side in round.isMultiple(of: 2) ? [0, 1] : [1, 0] {
-                var plan = load
-                plan.targets = [options.targets[side]]
+                var plan = sides[side]
                 plan.seed &+= UInt64(round) << 32
                 let result = try LoadRun.run(plan, interruption: interruption) { _ in }
                 signal = result.signal
