@@ -260,7 +260,7 @@ _a2() {
         [[ ${COMP_WORDS[2]} == run ]] && index=3
         for ((; index < COMP_CWORD; index++)); do
             case ${COMP_WORDS[index]} in
-            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --dbnum | --targets | --spread | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | --arrival | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --precision | --percentiles | --hdr | --json | --fail-if | --max-error-rate | --interval | --grpc)
+            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --dbnum | --targets | --spread | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | --arrival | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --workload | --command | --ttl | -t | --tests | --mix | --dist | --precision | --percentiles | --hdr | --json | --fail-if | --max-error-rate | --interval | --grpc)
                 [[ ${COMP_WORDS[index + 1]} == "=" ]] && ((index++))
                 ((index++))
                 ;;
@@ -269,7 +269,7 @@ _a2() {
             esac
         done
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --precision | --percentiles | --fail-if | --max-error-rate | --interval | --grpc) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --command | --ttl | -t | --tests | --mix | --dist | --precision | --percentiles | --fail-if | --max-error-rate | --interval | --grpc) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -278,14 +278,15 @@ _a2() {
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --spread) words="pinned round-robin" ;;
         --arrival) words="fixed poisson" ;;
+        --workload) words="cache sessions limiter queue leaderboard" ;;
         --hdr) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
         ;;
     "bench load")
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --precision | --percentiles | --fail-if | --max-error-rate | --interval) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --ttl | --precision | --percentiles | --fail-if | --max-error-rate | --interval) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -296,7 +297,7 @@ _a2() {
         --hdr) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -r --keyspace -d --value-size --key-prefix --seed --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -r --keyspace -d --value-size --key-prefix --seed --verify --ttl -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
         ;;
     "bench converge")
         case $previous in
@@ -337,15 +338,16 @@ _a2() {
         ;;
     "bench versus")
         case $previous in
-        --user | -a | --password | --sni | --dbnum | -c | --clients | -P | --pipeline | --threads | --rounds | --duration | -n | --requests | -r | --keyspace | -d | --value-size | --key-prefix | --seed | -t | --tests | --mix | --dist | --threshold) return ;;
+        --user | -a | --password | --sni | --dbnum | -c | --clients | -P | --pipeline | --threads | --rounds | --duration | -n | --requests | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --command | --ttl | -t | --tests | --mix | --dist | --threshold) return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --workload) words="cache sessions limiter queue leaderboard" ;;
         --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 -c --clients -P --pipeline --threads --rounds --duration -n --requests -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify --threshold --json -h --help"
+        [[ -n $words ]] || words="--user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 -c --clients -P --pipeline --threads --rounds --duration -n --requests -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify --threshold --json -h --help"
         ;;
     "bench compare")
         case $previous in
@@ -372,7 +374,7 @@ _a2() {
         [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads --speed -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
         ;;
     "bench ")
-        words="run load converge linearizable chaos versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
+        words="run load converge linearizable chaos versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
         ;;
     "snapshot save")
         case $previous in

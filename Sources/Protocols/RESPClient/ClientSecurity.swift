@@ -40,9 +40,13 @@ public enum ClientSecurity {
         var allowsPlainScheme = false
         var serverName: String?
         var context: TLSContext?
+        var givenFlags: [String] = []
     }
 
     private static let state = Guarded(State())
+
+    /// The TLS flags other than --tls, for a command line that a tool suggests.
+    public static var givenFlags: [String] { state.withLock { $0.givenFlags } }
 
     /// Once, before the first connection.
     public static func adopt(_ arguments: ParsedArguments) throws(UsageError) {
@@ -55,10 +59,13 @@ public enum ClientSecurity {
         }
         let given = Settings(
             isInsecure: arguments.has("insecure"), serverName: arguments.value("sni"), path: arguments.value)
+        let flags = SharedFlags.encryption().dropFirst().filter { arguments.has($0.name) }.flatMap { flag in
+            ["--" + flag.name] + (flag.value == nil ? [] : [arguments.value(flag.name) ?? ""])
+        }
         do {
             let adopted = State(
                 encryptsAll: true, allowsPlainScheme: !arguments.has("tls") && namesEncryptedNode(arguments),
-                serverName: given.serverName, context: try TLSContext(given.profile))
+                serverName: given.serverName, context: try TLSContext(given.profile), givenFlags: flags)
             state.withLock { $0 = adopted }
         } catch { throw UsageError(error.description) }
     }

@@ -124,10 +124,10 @@ import Testing
     func keys() {
         let bytes = Array("q\u{1B}[A\u{1B}OB\u{1B}[5~\u{1B}[1;5C+".utf8)
         #expect(
-            ViewTopSession.keys(bytes) == [
+            ScreenKey.all(in: bytes) == [
                 .character(113), .up, .down, .pageUp, .right, .character(43),
             ])
-        #expect(ViewTopSession.keys([27]) == [.escape] && ViewTopSession.keys([27, 91]) == [.escape, .character(91)])
+        #expect(ScreenKey.all(in: [27]) == [.escape] && ScreenKey.all(in: [27, 91]) == [.escape, .character(91)])
     }
 
     @Test("The prompt's few characters")

@@ -65,6 +65,10 @@ public struct ConsoleCommand: Sendable {
                 + "Press 1 to 9 to select a pane, : for a command, r to repair, w to save the screen and ? for help. In a script it "
                 + "prints once."),
         ConsoleCommand("health", "Lists the findings of all nodes, with their evidence and the next step."),
+        ConsoleCommand(
+            "keys", "[PATTERN]",
+            "Browses the matching keys as a tree by prefix, with type, size, TTL and value. It edits, expires, deletes and "
+                + "exports them; ? lists its keys. In a script it prints the first 500."),
         ConsoleCommand("nodes", "Lists the nodes with their state, keys, load and memory."),
         ConsoleCommand(
             "lag", "[--watch TIME]", "Shows the replication lag between each pair of nodes, in time and in frames."),
@@ -151,8 +155,22 @@ public struct ConsoleCommand: Sendable {
                         + "With -c the exit status is 0 if the cluster is healthy, 1 if something is diverged, down or "
                         + "missing, and 3 if no node answers. A node whose client port cannot be reached is asked "
                         + "through one of its peers, with A2.RELAY. That needs the ACL category @admin, and covers "
-                        + "all views except :clients, :memory and the writes of :probe."
+                        + "all views except :clients, :keys, :memory and the writes of :probe."
                 ] + lines(views)
+            ),
+            (
+                "Key browser",
+                [
+                    ":keys works with a2, Redis, Valkey and their clusters. It loads 5000 keys at a time with SCAN, and "
+                        + "reads the first 256 KB of a string or about 200 elements of a collection. It decodes JSON, "
+                        + "gzip and MessagePack.",
+                    "A change applies to the marked keys, or else to the selected row. Of a prefix, only the loaded "
+                        + "keys count. An export is a file of commands in the current directory, which only its owner "
+                        + "can read. Values are read in parts, so a key that clients are writing may be inconsistent in "
+                        + "it. Streams and other types without such reads are exported whole, with DUMP.",
+                    "Before it deletes keys or changes their TTL, the browser asks, exports them, and prints the "
+                        + "command that imports the file. That replaces the keys, including whatever was written since.",
+                ]
             ),
         ]
     }

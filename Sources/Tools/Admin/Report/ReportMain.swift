@@ -1,6 +1,7 @@
 /// `a2 report`: the state of all members in one archive, without secrets or values.
 import A2Base
 import A2DataTools
+import A2Gzip
 import A2Health
 import A2OS
 import A2Options
@@ -34,9 +35,10 @@ public enum ReportMain {
                 "a2-report/summary.txt", ([title] + findings.map(\.paragraph) + gaps).map { $0 + "\n" }.joined())
             archive.add("a2-report/findings.json", JSONValue.list(findings.map(\.json)).indentedText)
             let isCompressed = path.hasSuffix(".gz") || path.hasSuffix(".tgz")
-            try Files.replace(
-                path, with: isCompressed ? compressed(archive.bytes) : archive.bytes, permissions: 0o600, isSecret: true
-            )
+            guard let bytes = isCompressed ? Gzip.compressed(archive.bytes) : archive.bytes else {
+                throw ToolFailure.refused("no memory to compress the report: choose a file name that ends in .tar")
+            }
+            try Files.replace(path, with: bytes, permissions: 0o600, isSecret: true)
             for gap in gaps { tool.warn(gap) }
             tool.note("wrote \(path). It has addresses and user names, and log lines may name keys")
             return ExitStatus.success
@@ -98,16 +100,5 @@ public enum ReportMain {
                 (prefix + words).map { Array($0.utf8) }, timeoutMilliseconds: timeoutMilliseconds)
             return prefix.isEmpty ? reply : reply.elements?.first ?? reply
         }
-    }
-
-    private static func compressed(_ bytes: [UInt8]) throws -> [UInt8] {
-        let scratch = try ScratchDirectory(prefix: "a2-report")
-        defer { scratch.remove() }
-        let path = scratch.path + "/report.tar"
-        try Files.create(path, bytes, permissions: 0o600)
-        guard (try? Subprocess("gzip", ["-n", "--", path], output: 2).wait()) == 0 else {
-            throw ToolFailure.refused("gzip is missing or has failed: choose a file name that ends in .tar")
-        }
-        return try Files.read(path + ".gz")
     }
 }

@@ -14,6 +14,7 @@ struct KeyEditing {
     private var base: EditableValue
 
     private static let elementsMax: Int64 = 100_000
+    private static let bytesMax: Int64 = 32 << 20
 
     @Sendable
     static func run(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
@@ -48,6 +49,9 @@ struct KeyEditing {
             try session.askOwner(words).integer ?? 0 > Self.elementsMax
         {
             throw EditFailure("a \(type) of more than \(Self.elementsMax) elements cannot be edited")
+        }
+        if try session.ask(request("MEMORY USAGE", key)).integer ?? 0 > Self.bytesMax {
+            throw EditFailure("a key of more than \(ViewNumber.bytes(Self.bytesMax)) cannot be edited")
         }
         base = EditableValue(form, reply: try session.askOwner(form.readRequest(key)))
         let text = base.text

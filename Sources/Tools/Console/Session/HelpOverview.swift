@@ -12,7 +12,8 @@ enum HelpOverview {
         "Look": [
             ":top": "what is wrong and why", ":health": "all findings",
             ":events": "what happened when", ":past": "the last hour's figures",
-            ":memory": "what fills it, by prefix", ":hot": "the keys used most", ":clients": "connected and blocked",
+            ":keys PATTERN": "browse and change keys", ":memory": "what fills it, by prefix",
+            ":hot": "the keys used most", ":clients": "connected and blocked",
             ":slow": "the slowest commands", ":keyspaces": "owners and voters",
             ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",
             ":placement": "copies and moves",

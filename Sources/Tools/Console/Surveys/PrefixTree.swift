@@ -81,7 +81,7 @@ final class PrefixTree {
         for (part, below) in other.children { child(part).absorb(below) }
     }
 
-    private static func isSeparator(_ byte: UInt8) -> Bool { byte == UInt8(ascii: ":") || byte == UInt8(ascii: "/") }
+    static func isSeparator(_ byte: UInt8) -> Bool { byte == UInt8(ascii: ":") || byte == UInt8(ascii: "/") }
 
     /// `17` and `ab12-…` are `*`, `sess_ab12` is `sess_*`, `key17` is `key*`; `v2:` and `oauth2:` are words.
     private static func pattern(_ part: ArraySlice<UInt8>, isLast: Bool) -> [UInt8] {

@@ -118,10 +118,14 @@ final class SurveyRun {
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
         var list = survey.list(reading, style)
         list.asked = reading.nodes
-        list.failures = reading.nodes.filter { !$0.condition.isSilent }.compactMap { node in
+        list.failures = failures(reading)
+        return list
+    }
+
+    func failures(_ reading: ClusterReading) -> [(node: String, reason: String)] {
+        reading.nodes.filter { !$0.condition.isSilent }.compactMap { node in
             asked[node.address]?.failure.map { (node.label, $0) }
         }
-        return list
     }
 }
 

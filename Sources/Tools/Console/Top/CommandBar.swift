@@ -7,31 +7,25 @@ struct CommandBar: Equatable {
         case line(String)
     }
 
-    private var bytes: [UInt8] = []
+    private var input = LineInput()
 
     private static var names: [String] {
         let panes = TopChoices.Pane.allCases.map(\.rawValue)
         return panes + (ColonViews.names + ColonCommand.all.map(\.name)).filter { !panes.contains($0) }
     }
 
-    private var text: String { String(decoding: bytes, as: UTF8.self) }
+    private var text: String { input.text }
 
     private var completions: [String] { Self.names.filter { $0.hasPrefix(text) } }
 
     /// Returns nil while the line is being edited.
     mutating func type(_ byte: UInt8) -> Outcome? {
-        switch byte {
-        case 0x0A, 0x0D: return outcome
-        case 0x08, 0x7F:
-            if bytes.isEmpty { return .cancelled }
-            bytes = Array(text.dropLast().utf8)
-        case 0x09: if let name = completions.first { bytes = Array((name + " ").utf8) }
-        // Ctrl-U.
-        case 0x15: bytes = []
-        case 0x20...: bytes.append(byte)
-        default: break
+        if byte == 0x09, let name = completions.first { input = LineInput(name + " ") }
+        return switch input.type(byte) {
+        case .editing: nil
+        case .entered: outcome
+        case .cancelled: .cancelled
         }
-        return nil
     }
 
     /// The console's own names are in lower case, so `memory` is the pane and `MEMORY STATS` a command.
@@ -48,12 +42,10 @@ struct CommandBar: Equatable {
     }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
-        var shown = ViewText.plain(text).suffix(style.width)
-        while ViewText.width(String(shown)) > max(style.width - 3, 0) { shown.removeFirst() }
         let hint = completions.isEmpty ? "Enter runs it, Esc cancels" : completions.joined(separator: " ")
         return [
             ViewLine(ViewText.cut(hint, to: style.width, isUnicode: style.isUnicode), .dim),
-            ViewLine([ViewCell(":" + shown, .strong), ViewCell(style.sign("█", "_"))]),
+            input.line(prompt: ":", style),
         ]
     }
 }

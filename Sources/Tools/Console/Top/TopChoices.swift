@@ -14,8 +14,6 @@ struct TopChoices {
         case reading(JSONValue)
         case confirming(NodeOrder)
         case commanding(CommandBar)
-        /// The screen gives way to a line of the console.
-        case running(String)
     }
 
     var pane = Pane.nodes

@@ -1,6 +1,6 @@
 /// The screen contents of `:top` for a width and a height: alerts, then one pane.
 ///
-/// Pure: `ViewTopSession` handles keys and queries, `ViewTopScreen` the terminal and the clock.
+/// Pure: `ViewTopSession` handles keys and queries, `FullScreenView` the terminal and the clock.
 import A2Base
 
 struct ViewTop: ClusterView {
@@ -77,7 +77,7 @@ struct ViewTop: ClusterView {
         let body =
             text(style).map { Array($0.dropFirst(min(choices.row, max($0.count - room, 0)))) }
             ?? (choices.pane == .nodes ? nodesPane(room: room, style) : listPane(room: room, style))
-        return Array((top + (body + repeatElement(.empty, count: room)).prefix(room) + foot).prefix(height))
+        return Array((top + body.filled(to: room) + foot).prefix(height))
     }
 
     /// The last selectable row.

@@ -3,14 +3,9 @@ import A2Base
 import A2OS
 
 extension ViewTopSession {
-    enum Key: Equatable {
-        case character(UInt8)
-        case up, down, left, right, pageUp, pageDown, escape
-    }
-
-    /// `view` is the current screen. Returns whether to quit.
-    func press(_ key: Key, on view: ViewTop?, height: Int, _ style: ViewStyle) -> Bool {
-        if key == .character(3) { return true }
+    func react(to key: ScreenKey, height: Int, _ style: ViewStyle) -> ScreenReaction {
+        let view = drawn
+        if key == .character(3) { return .quit }
         choices.message = nil
         let rowMax = view?.rowMax(height: height, style) ?? 0
         func move(_ rows: Int) { choices.row = max(min(min(choices.row, rowMax) + rows, rowMax), 0) }
@@ -22,14 +17,16 @@ extension ViewTopSession {
             switch bar.type(byte) {
             case nil: choices.mode = .commanding(bar)
             case .cancelled: choices.mode = .browsing
-            case .quit: return true
+            case .quit: return .quit
             case .pane(let pane): show(pane, of: nil)
-            case .line(let line): choices.mode = .running(line)
+            case .line(let line):
+                choices.mode = .browsing
+                return .stepOut { self.context.runLine(line) }
             }
         case (.commanding, .left), (.commanding, .right): break
         case (.filtering, .character(let byte)): type(byte)
         case (.browsing, .escape) where choices.filter.isEmpty:
-            if choices.path.isEmpty { return true }
+            if choices.path.isEmpty { return .quit }
             closeLevel()
         case (.browsing, .escape), (.filtering, .escape):
             choices.mode = .browsing
@@ -42,10 +39,10 @@ extension ViewTopSession {
         case (_, .left): show(paneNumber + TopChoices.Pane.allCases.count - 1)
         case (_, .right), (_, .character(9)): show(paneNumber + 1)
         case (_, .character(let byte)):
-            if "qQ".utf8.contains(byte) { return true }
+            if "qQ".utf8.contains(byte) { return .quit }
             press(letter: Unicode.Scalar(byte), on: view, height: height, style)
         }
-        return false
+        return .stay
     }
 
     private func press(letter: Unicode.Scalar, on view: ViewTop?, height: Int, _ style: ViewStyle) {
@@ -154,39 +151,5 @@ extension ViewTopSession {
         let index = choices.lastIndex { $0 <= watch.refreshMilliseconds } ?? 0
         watch.refreshMilliseconds = choices[min(max(index + step, 0), choices.count - 1)]
         watch.refreshNow()
-    }
-
-    /// Parses terminal input; a lone escape byte is the escape key.
-    static func keys(_ bytes: [UInt8]) -> [Key] {
-        var keys: [Key] = []
-        var at = 0
-        while at < bytes.count {
-            let byte = bytes[at]
-            at += 1
-            guard byte == 27 else {
-                keys.append(.character(byte))
-                continue
-            }
-            guard at + 1 < bytes.count, bytes[at] == UInt8(ascii: "[") || bytes[at] == UInt8(ascii: "O") else {
-                keys.append(.escape)
-                continue
-            }
-            at += 1
-            // Parameters, then one byte that says which key.
-            let start = at
-            while at < bytes.count, bytes[at] < 0x40 { at += 1 }
-            guard at < bytes.count else { break }
-            switch (bytes[at], bytes[start]) {
-            case (UInt8(ascii: "A"), _): keys.append(.up)
-            case (UInt8(ascii: "B"), _): keys.append(.down)
-            case (UInt8(ascii: "C"), _): keys.append(.right)
-            case (UInt8(ascii: "D"), _): keys.append(.left)
-            case (UInt8(ascii: "~"), UInt8(ascii: "5")): keys.append(.pageUp)
-            case (UInt8(ascii: "~"), UInt8(ascii: "6")): keys.append(.pageDown)
-            default: break
-            }
-            at += 1
-        }
-        return keys
     }
 }

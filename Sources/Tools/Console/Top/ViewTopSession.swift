@@ -2,9 +2,10 @@
 /// commands a second.
 import A2Base
 import A2OS
+import A2Options
 import A2RESPClient
 
-final class ViewTopSession {
+final class ViewTopSession: FullScreenView {
     static let refreshChoices: [Int64] = [200, 500, 1000, 2000, 5000, 10_000, 30_000]
 
     let watch: ClusterWatch
@@ -13,6 +14,8 @@ final class ViewTopSession {
     let clients = ClientSurvey()
     /// The command sent by a key press, until it is answered.
     var order: SurveyRun?
+    /// What is on the screen, and so what a key refers to.
+    private(set) var drawn: ViewTop?
     private let past = PastSurvey()
     private let pastRun: SurveyRun
     private let runs: [TopChoices.Pane: SurveyRun]
@@ -150,6 +153,15 @@ final class ViewTopSession {
                 node, ownCommands: own, nanoseconds: watch.gatherer.link(place).firstReplyNanoseconds)
             track.take(node, counters, unixMilliseconds: readUnixMilliseconds)
         }
+    }
+
+    var dueMilliseconds: Int64 { choices.isPaused ? .max : watch.dueMilliseconds }
+
+    var exitStatus: Int32 { drawn?.status ?? ExitStatus.negative }
+
+    func screen(height: Int, _ style: ViewStyle) -> [ViewLine]? {
+        drawn = view(style)
+        return drawn?.screen(height: height, style)
     }
 
     /// Nil: nothing has been read yet.

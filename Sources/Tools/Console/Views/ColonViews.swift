@@ -18,7 +18,8 @@ enum ColonViews {
             return session.fail("read-only: :probe writes", ExitStatus.negative)
         }
         session.output.flush()
-        var context = ViewContext(endpoints: session.viewedNodes)
+        // The browser has to show the server on which it changes keys.
+        var context = ViewContext(endpoints: name == "keys" ? [session.endpoint] : session.viewedNodes)
         context.memory = session.cluster
         context.database = session.prompt.database
         context.style = session.viewStyle
@@ -37,14 +38,20 @@ enum ColonViews {
         context.isStopped = { a2_console_signals_peek() & stopping != 0 }
         var hasOtherNodes = false
         context.runLine = { [viewed = context.endpoints.map(\.description)] line in
-            // Somebody is typing, so dangerous commands ask first, also in `a2 top`.
-            let former = exchange(&session.askLine, with: { InteractiveConsole.ask($0, session) })
-            defer { session.askLine = former }
-            _ = session.run(line: line)
-            session.output.flush()
-            hasOtherNodes = session.viewedNodes.map(\.description) != viewed
-            if !hasOtherNodes, !session.isQuitting { _ = session.askLine?("Press Enter to return. ") }
+            session.converse {
+                _ = session.run(line: line)
+                hasOtherNodes = session.viewedNodes.map(\.description) != viewed
+                return !hasOtherNodes
+            }
             return !hasOtherNodes && !session.isQuitting
+        }
+        context.perform = { action in
+            var hasChanged = false
+            session.converse {
+                hasChanged = action.run(session)
+                return action.kind != .edit || !hasChanged
+            }
+            return session.isQuitting ? .quitting : hasChanged ? .changed : .unchanged
         }
         let status: Int32
         do throws(ViewUsage) {
@@ -64,6 +71,17 @@ enum ColonViews {
 }
 
 extension ConsoleSession {
+    /// Runs `body` between two full screens. Somebody is typing, so it can ask questions even under -c. It returns
+    /// whether its output should be read first.
+    fileprivate func converse(_ body: () -> Bool) {
+        let former = askLine
+        askLine = { InteractiveConsole.ask($0, self) }
+        defer { askLine = former }
+        let pauses = body()
+        output.flush()
+        if pauses, !isQuitting { _ = askLine?("Press Enter to return. ") }
+    }
+
     /// The nodes given with --node, or the one connected to; the views find the others.
     var viewedNodes: [Endpoint] {
         if givenNodes.isEmpty { return [endpoint] }

@@ -21,6 +21,7 @@ struct ViewContext {
     var isStopped: () -> Bool = { false }
     /// Runs a line of the console for the command bar. Returns whether the view continues.
     var runLine: (String) -> Bool = { _ in true }
+    var perform: (KeyAction) -> KeyAction.Outcome = { _ in .unchanged }
     var print: (String) -> Void = { Terminal.draw($0) }
 
     /// The address of the first named node.
@@ -38,16 +39,18 @@ struct ViewCommand: Sendable {
     let flags: [String]
     let valued: [String]
     let takesKey: Bool
+    let defaultKey: String?
     fileprivate let run: @Sendable (ViewInvocation) throws(ViewUsage) -> Int32
 
     private init(
-        _ name: String, flags: [String] = [], valued: [String] = [], takesKey: Bool = false,
+        _ name: String, flags: [String] = [], valued: [String] = [], takesKey: Bool = false, defaultKey: String? = nil,
         run: @escaping @Sendable (ViewInvocation) throws(ViewUsage) -> Int32
     ) {
         row = ConsoleCommand.named(name)
         self.flags = flags
         self.valued = valued
         self.takesKey = takesKey
+        self.defaultKey = defaultKey
         self.run = run
     }
 
@@ -57,6 +60,7 @@ struct ViewCommand: Sendable {
     static let all: [ViewCommand] = [
         ViewCommand("top", valued: ["interval"], run: top),
         ViewCommand("health", run: { $0.run(HealthSurvey(), rowsMax: .max) }),
+        ViewCommand("keys", takesKey: true, defaultKey: "*", run: KeyBrowser.run),
         ViewCommand("nodes", run: { $0.show($0.questions.nodes()) }),
         ViewCommand("lag", valued: ["watch"], run: lag),
         ViewCommand("digest", flags: ["partitions", "all"], run: SurveyCommands.digest),
@@ -125,6 +129,7 @@ struct ViewInvocation {
                 throw ViewUsage(description: "unknown flag '\(text)': \(command.usage)")
             }
         }
+        if keys.isEmpty, let key = command.defaultKey { keys = [Array(key.utf8)] }
         guard keys.count == (command.takesKey ? 1 : 0) else {
             throw ViewUsage(description: "wrong number of arguments: \(command.usage)")
         }
@@ -227,7 +232,7 @@ private func top(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     let context = invocation.context
     let session = ViewTopSession(watch, context)
     defer { session.close() }
-    if context.isTerminal, !context.isJSON, let status = ViewTopScreen.run(session) { return status }
+    if context.isTerminal, !context.isJSON, let status = session.runFullScreen() { return status }
     // For a script, print once, after digests were compared and differences resampled.
     watch.isHurried = true
     while !context.isStopped() {

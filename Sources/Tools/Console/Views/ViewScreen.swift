@@ -46,9 +46,9 @@ final class ViewScreen {
     }
 
     /// The keys pressed; nil at end of input.
-    func keys() -> [ViewTopSession.Key]? {
+    func keys() -> [ScreenKey]? {
         guard Readiness.wait(0, timeoutMilliseconds: 0) == .ready else { return [] }
         guard let bytes = StandardInput.piece(256) else { return [] }
-        return bytes.isEmpty ? nil : ViewTopSession.keys(bytes)
+        return bytes.isEmpty ? nil : ScreenKey.all(in: bytes)
     }
 }

@@ -1,52 +1,91 @@
-/// The drill-down of `:top`: the keys of a prefix, and a key's value on one node or on each.
+/// For `:keys` and the drill-down of `:top`: the keys of a pattern, and a key's value on one node or on each.
 import A2Base
 import A2OS
 
 final class KeyListSurvey: Survey {
+    struct Facts {
+        let type: String
+        let bytes: Int64
+        /// On the console's monotonic clock.
+        let deadlineMilliseconds: Int64?
+
+        var millisecondsToLive: Int64? { deadlineMilliseconds.map { max($0 - SystemClock.monotonicMilliseconds, 0) } }
+    }
+
     private struct Walk {
         /// Nil after the last key.
         var cursor: [UInt8]? = [0x30]
-        /// Found, and to be described with the next step.
+        /// Found, and not yet described.
         var keys: [[UInt8]]
+        /// The first of `keys`, which the pending requests describe. With none, the request is a SCAN.
+        var askedCount = 0
+
+        var isOver: Bool { cursor == nil && keys.isEmpty }
     }
 
-    private let pattern: [UInt8]
-    private let largest: [UInt8]
+    /// The scan pauses with this many keys, and continues when it is raised.
+    var keysMax = 500
+    private(set) var found: [[UInt8]: Facts] = [:]
+    private let glob: [UInt8]
     private let address: String
     private let database: Int
+    private var firstKeys: [[UInt8]] = []
+    private var isWanted: ([UInt8]) -> Bool = { _ in true }
     private var walks: [String: Walk] = [:]
-    private var found: [[UInt8]: (type: String, bytes: Int64, millisecondsToLive: Int64)] = [:]
 
-    private static let keysMax = 500
+    private static let keysPerStep = 250
 
-    init(pattern: [UInt8], largest: [UInt8], address: String, database: Int) {
-        self.pattern = pattern
-        self.largest = largest
+    init(glob: [UInt8], address: String, database: Int) {
+        self.glob = glob
         self.address = address
         self.database = database
     }
 
-    func requests(to node: NodeReading) -> [[[UInt8]]] {
-        guard node.holdsKeys(forConsoleAt: address) else { return [] }
-        let walk = walks[node.address] ?? Walk(keys: [largest])
+    /// The keys of a pattern of `PrefixTree`.
+    convenience init(pattern: [UInt8], largest: [UInt8], address: String, database: Int) {
         let glob = pattern.flatMap { $0 == UInt8(ascii: "*") ? [$0] : ConsoleSession.globEscaped([$0]) }
-        return walk.keys.flatMap { [request("TYPE", $0), request("MEMORY USAGE", $0), request("PTTL", $0)] }
-            + (walk.cursor.map { [request("SCAN", $0) + request("COUNT 1000 MATCH", glob)] } ?? [])
+        self.init(glob: glob, address: address, database: database)
+        firstKeys = [largest]
+        isWanted = { PrefixTree.hasSegments(of: pattern, $0) }
+    }
+
+    var isComplete: Bool { !walks.isEmpty && walks.values.allSatisfy(\.isOver) }
+
+    var summary: String {
+        ViewNumber.count(found.count, "key")
+            + (isComplete ? "" : found.count >= keysMax ? ", more keys may match" : " so far")
+    }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] {
+        guard node.holdsKeys(forConsoleAt: address), found.count < keysMax else { return [] }
+        var walk = walks[node.address] ?? Walk(keys: firstKeys)
+        walk.askedCount = min(walk.keys.count, keysMax - found.count, Self.keysPerStep)
+        walks[node.address] = walk
+        if walk.askedCount == 0 {
+            return walk.cursor.map { [request("SCAN", $0) + request("COUNT 1000 MATCH", glob)] } ?? []
+        }
+        return walk.keys.prefix(walk.askedCount).flatMap {
+            [request("TYPE", $0), request("MEMORY USAGE", $0), request("PTTL", $0)]
+        }
     }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
-        var walk = walks[node.address] ?? Walk(keys: [largest])
-        for (index, key) in walk.keys.enumerated() {
+        guard var walk = walks[node.address] else { return nil }
+        for (index, key) in walk.keys.prefix(walk.askedCount).enumerated() {
             guard let type = replies[index * 3].text, type != "none" else { continue }
-            found[key] = (type, replies[index * 3 + 1].amount, replies[index * 3 + 2].number ?? -1)
+            let life = replies[index * 3 + 2]
+            found[key] = Facts(
+                type: type, bytes: replies[index * 3 + 1].amount,
+                deadlineMilliseconds: life.number ?? -1 < 0 ? nil : SystemClock.monotonicMilliseconds + life.amount)
         }
-        let parts = walk.cursor == nil ? [] : try replies[replies.count - 1].checked().elements ?? []
-        let keys = (parts.last?.elements ?? []).compactMap(\.bytes).filter { PrefixTree.hasSegments(of: pattern, $0) }
-        walk.keys = Array(keys.filter { found[$0] == nil }.prefix(max(Self.keysMax - found.count, 0)))
-        walk.cursor =
-            found.count + walk.keys.count >= Self.keysMax ? nil : parts.first?.bytes.flatMap { $0 == [0x30] ? nil : $0 }
+        walk.keys.removeFirst(walk.askedCount)
+        if walk.askedCount == 0 {
+            let parts = try replies[0].checked().elements ?? []
+            walk.keys = (parts.last?.elements ?? []).compactMap(\.bytes).filter { isWanted($0) && found[$0] == nil }
+            walk.cursor = parts.first?.bytes.flatMap { $0 == [0x30] ? nil : $0 }
+        }
         walks[node.address] = walk
-        return walk.cursor == nil && walk.keys.isEmpty ? nil : 0
+        return walk.isOver ? nil : 0
     }
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
@@ -55,7 +94,7 @@ final class KeyListSurvey: Survey {
                 ? $0.key.lexicographicallyPrecedes($1.key) : $0.value.bytes > $1.value.bytes
         }
         let rows = sorted.map { key, facts in
-            let ttl = facts.millisecondsToLive < 0 ? nil : facts.millisecondsToLive
+            let ttl = facts.millisecondsToLive
             return ViewList.Row(
                 cells: [
                     ViewCell(ViewText.key(key), .name), ViewCell(facts.type), ViewCell(ViewNumber.bytes(facts.bytes)),
@@ -67,10 +106,8 @@ final class KeyListSurvey: Survey {
                 ],
                 opens: .value(NamedKey(name: key, database: database)))
         }
-        let isScanning = walks.isEmpty || walks.values.contains { $0.cursor != nil }
-        let state = rows.count >= Self.keysMax ? ", more keys may match" : isScanning ? " so far" : ""
         return ViewList(
-            name: "keys", summary: ViewNumber.count(rows.count, "key") + state + "; the largest first",
+            name: "keys", summary: summary + "; the largest first",
             columns: [
                 ViewColumn(title: "KEY"), ViewColumn(title: "TYPE", isWhole: true),
                 ViewColumn(title: "MEMORY", isRight: true), ViewColumn(title: "TTL", isRight: true),
@@ -83,14 +120,22 @@ private struct KeyCopy {
     var type = "none"
     var millisecondsToLive: Int64?
     var size: Int64?
+    var memoryBytes: Int64 = 0
     var writer: String?
     var writtenMilliseconds: Int64?
     var value: ClusterReply?
+    /// The value of a string.
+    var decoded: DecodedValue?
 
     static let elementsMax: Int64 = 200
-    static let bytesMax: Int64 = 16 << 10
+    static let bytesMax: Int64 = 256 << 10
 
-    var isWhole: Bool { size ?? 0 <= (type == "string" ? Self.bytesMax : Self.elementsMax) }
+    /// No command reads a part of an element.
+    var hasHugeElements: Bool {
+        type != "string" && memoryBytes / max((size ?? 0) / Self.elementsMax, 1) > 8 << 20
+    }
+
+    var isWhole: Bool { !hasHugeElements && size ?? 0 <= (type == "string" ? Self.bytesMax : Self.elementsMax) }
     /// A part of a hash or a set is a different one on each node.
     var isSample: Bool { !isWhole && (type == "hash" || type == "set") }
 
@@ -110,26 +155,26 @@ private struct KeyCopy {
     var facts: String {
         let unit = KeyModes.sizes[type]?.unit ?? ""
         let ttl = millisecondsToLive.map { "TTL " + ViewNumber.duration(milliseconds: $0) } ?? "no TTL"
-        return [type, size.map { "\($0) \(unit)" + (isWhole ? "" : ", only some are shown") }, ttl].compactMap { $0 }
+        let part = hasHugeElements ? ", too large to show" : isWhole ? "" : ", only some are shown"
+        return ([type, size.map { "\($0) \(unit)" + part }, ttl].compactMap { $0 } + (decoded?.encodings ?? []))
             .joined(separator: ", ")
     }
 
     /// The titles of the columns, and a row for each element or line.
     func table(width: Int) -> (titles: [String], rows: [[String]]) {
         guard let value else { return ([], []) }
+        func text(_ reply: ClusterReply) -> String {
+            reply.bytes.map { DecodedValue($0, bytesMax: 16 << 10).line } ?? ClusterKey.flat(reply)
+        }
         func pairs(_ reply: ClusterReply) -> [[String]] {
             let nested =
                 reply.elements?.first?.elements == nil
-                ? nil : reply.elements?.map { ($0.elements ?? []).map(ClusterKey.flat) }
-            return nested ?? (reply.members ?? []).map { [ClusterKey.flat($0.name), ClusterKey.flat($0.value)] }
+                ? nil : reply.elements?.map { ($0.elements ?? []).map(text) }
+            return nested ?? (reply.members ?? []).map { [text($0.name), text($0.value)] }
         }
-        let elements = { (value.elements ?? []).map(ClusterKey.flat) }
+        let elements = { (value.elements ?? []).map(text) }
         switch type {
-        case "string":
-            let letters = Array(ViewText.quoted(value.bytes ?? []))
-            return (
-                ["VALUE"], stride(from: 0, to: letters.count, by: width).map { [String(letters[$0...].prefix(width))] }
-            )
+        case "string": return (["VALUE"], (decoded?.lines(width: width) ?? []).map { [$0] })
         case "hash": return (["FIELD", "VALUE"], pairs(value).sorted { $0.lexicographicallyPrecedes($1) })
         case "set": return (["MEMBER"], elements().sorted().map { [$0] })
         case "list": return (["INDEX", "ELEMENT"], elements().enumerated().map { ["\($0)", $1] })
@@ -160,15 +205,28 @@ final class ValueSurvey: Survey {
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         if let address, !node.holdsKeys(forConsoleAt: address) { return [] }
+        if address == nil, !node.partitions.contains(key.withView { Slots.partition(of: $0) }) { return [] }
+        return (readsOwnCopy(node) ? [request("READONLY")] : []) + stepRequests(to: node)
+    }
+
+    /// Otherwise every node of spread data would show the value of the key's home.
+    private func readsOwnCopy(_ node: NodeReading) -> Bool { address == nil && node.isSpread && node.relay == nil }
+
+    private func stepRequests(to node: NodeReading) -> [[[UInt8]]] {
         switch steps[node.address] {
         case nil:
             return [request("TYPE", key), request("PTTL", key)] + (node.isAnswering ? [request("A2.META", key)] : [])
-        case .size(let copy): return [ClusterKey.sizeRequest(type: copy.type, key) ?? request("TYPE", key)]
+        case .size(let copy):
+            return [
+                ClusterKey.sizeRequest(type: copy.type, key) ?? request("TYPE", key),
+                request("MEMORY USAGE", key) + request("SAMPLES \(KeyCopy.elementsMax)"),
+            ]
         case .value(let copy): return [copy.readRequest(key) ?? request("TYPE", key)]
         }
     }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        let replies = Array(replies.dropFirst(readsOwnCopy(node) ? 1 : 0))
         let step = steps.removeValue(forKey: node.address)
         // Another shard has the key.
         if Redirection(replies[0].value) != nil { return nil }
@@ -183,9 +241,11 @@ final class ValueSurvey: Survey {
             if copy.type == "none" { found[node.address] = copy } else { steps[node.address] = .size(copy) }
         case .size(var copy):
             copy.size = reply.number
-            steps[node.address] = .value(copy)
+            copy.memoryBytes = replies[1].amount
+            if copy.hasHugeElements { found[node.address] = copy } else { steps[node.address] = .value(copy) }
         case .value(var copy):
             copy.value = copy.isSample ? reply.elements?.last : reply
+            if copy.type == "string" { copy.decoded = DecodedValue(reply.bytes ?? [], bytesMax: Int(KeyCopy.bytesMax)) }
             found[node.address] = copy
         }
         return steps[node.address] == nil ? nil : 0
@@ -212,9 +272,10 @@ final class ValueSurvey: Survey {
         _ copies: [(node: NodeReading, found: KeyCopy)], _ reading: ClusterReading, _ style: ViewStyle
     ) -> ViewList {
         let cells = copies.map { _, copy -> SideCell in
+            if copy.isSample || copy.hasHugeElements { return SideCell("(too large to compare here)") }
             guard let value = copy.value else { return SideCell("(absent)", .null) }
-            return copy.isSample
-                ? SideCell("(too large to compare here)") : ClusterKey.valueCell(type: copy.type, value)
+            let cell = ClusterKey.valueCell(type: copy.type, value)
+            return copy.decoded.flatMap { $0.encodings.isEmpty ? nil : SideCell($0.line, cell.json) } ?? cell
         }
         let fingerprints = zip(copies, cells).map { "\($0.found.type) \($0.found.size ?? 0) \($1.json.text)" }
         let outliers = AgreementLook(fingerprints: fingerprints, versions: []).outliers

@@ -1,0 +1,4 @@
+// zlib, for gzip in the tools.
+#pragma once
+
+#include <zlib.h>
