@@ -156,7 +156,11 @@ def lag():
 
 def slow_commands():
     first, second = start()
-    second.call("SET a", "ab" * 4000)
+    began = time.monotonic()
+    # Until the command takes long with this build.
+    while time.monotonic() - began < 0.15:
+        began = time.monotonic()
+        second.call("APPEND a", "ab" * 100), second.call("LCS a a LEN")
     with repeating(second.call, [("LCS", "a", "a", "LEN")]):
         return expect(first, "latency-high", "LCS")
 

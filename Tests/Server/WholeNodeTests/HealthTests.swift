@@ -53,7 +53,7 @@ extension SimulatedCluster {
             cluster.expect(shown.map(\.key) == [nil, nil], "a user without keys sees \(shown)")
             cluster.expect(limited.call("A2.REPORT").isError, "a user without keys reads the log")
             client.run(Array(repeating: ["EVALSHA", String(repeating: "0", count: 40), "0"], count: 100))
-            client.call("SETRANGE big 5000000 x")
+            client.run([["SET", "big", String(repeating: "x", count: 5_000_000)]])
             cluster.awaitFindings(["big-key"])
             client.call("CONFIG SET maxmemory 1mb")
             cluster.awaitFindings(["big-key", .memoryFull, "settings-differ"])

@@ -65,7 +65,9 @@ public final class LoopStatistics: Sendable {
             return code
         }
         guard command?.pointee.isOfApplications != false, !Self.routineCodes.contains(code) else { return }
-        let failure = CommandFailure(code: code, row: command?.pointee.index, user: user?.name)
+        // A forwarded request does not name a user who may do everything.
+        let name = user === User.unrestricted ? nil : user?.name
+        let failure = CommandFailure(code: code, row: command?.pointee.index, user: name)
         failures.withLock { $0.add(failure) }
     }
 

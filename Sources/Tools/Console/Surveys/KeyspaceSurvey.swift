@@ -67,7 +67,8 @@ final class KeyspaceSurvey: Survey {
         return ViewList(
             name: "keyspaces",
             summary: keyspaces.isEmpty
-                ? "no strong keyspaces; A2.KEYSPACE CREATE makes one"
+                ? reading.paired(with: found).isEmpty
+                    ? "no a2 node has answered" : "no strong keyspaces; A2.KEYSPACE CREATE makes one"
                 : ViewNumber.count(keyspaces.count, "strong keyspace")
                     + (stopped.isEmpty
                         ? "" : ", \(stopped.count) without a quorum: restart its voters or restore their links"),

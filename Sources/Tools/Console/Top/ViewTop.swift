@@ -100,7 +100,10 @@ struct ViewTop: ClusterView {
         // The pane keeps more than half of the screen.
         let most = max(height / 3, 1)
         var shown = sentences.wrapped(style)
-        if shown.count > most { shown = sentences }
+        // The worst stay whole, with their next step.
+        for wholeCount in (0..<min(sentences.count, most)).reversed() where shown.count > most {
+            shown = Array(sentences[..<wholeCount]).wrapped(style) + sentences[wholeCount...]
+        }
         if shown.count > most {
             shown = shown.prefix(most) + [ViewLine("  and \(shown.count - most) more: :health lists them", .dim)]
         }
