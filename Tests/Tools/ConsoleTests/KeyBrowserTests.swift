@@ -49,13 +49,15 @@ import Testing
         let server = try ServerProcess.start(isRedis ? .redis : .a2)
         let client = try server.connect()
         func call(_ line: String) throws -> Reply { try client.call(bytes: request(line)) }
-        let numbers = (0..<450).map(String.init).joined(separator: " ")
+        let numbers = (0..<450).map { "\($0)" }.joined(separator: " ")
         let writes = [
             "SELECT 2", "SET kept v", "SET k:\u{1B}\n\"' | EX 5000", "SETRANGE k:long 300000 x",
             "RPUSH k:list > #" + numbers,
             "ZADD k:zset " + numbers, "HSET k:hash f v", "SADD k:set m", "XADD k:stream 1-1 f v",
         ]
-        for line in writes + (isRedis ? [] : ["HEXPIRE k:hash 5000 FIELDS 1 f"]) { _ = try call(line) }
+        for line in writes + (isRedis ? [] : ["HEXPIRE k:hash 5000 FIELDS 1 f"]) {
+            if case .error = try call(line) { Issue.record("\(line) failed") }
+        }
         let reads = [
             "GET k:\u{1B}\n\"'", "GET k:long", "LRANGE k:list 0 -1", "ZRANGE k:zset 0 -1 WITHSCORES", "HGETALL k:hash",
             "SMEMBERS k:set", "XRANGE k:stream - +", "HPEXPIRETIME k:hash FIELDS 1 f",

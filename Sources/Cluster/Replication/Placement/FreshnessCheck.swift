@@ -107,7 +107,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         firstReviewMilliseconds = start
         let recent = now.monotonicMilliseconds - settings.timing.recoveryMilliseconds
         return network.members.present.contains { member in
-            if member.replica.node == replica.node || streamedBy.contains(member.replica) { return false }
+            if member.node == nodeID || streamedBy.contains(member.replica) { return false }
             guard let link = network.downstream(from: member.replica) else {
                 return start > recent && !network.targets.contains { $0.address == member.address && $0.isUnreachable }
             }

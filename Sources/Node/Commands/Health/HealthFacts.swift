@@ -40,8 +40,8 @@ struct HealthFacts {
         placement = node.cluster.holdings.isSpread && !node.isLoading ? PlacementReport(node) : nil
         peerReports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds())
         // While a node changes its replica id, both are listed.
-        let present = cluster.peers.filter { $0.isPresent && $0.replica.node != node.replica.node }
-        peers = Dictionary(present.map { ($0.replica.node, $0) }) { $0.hasAnyLink ? $0 : $1 }.values
+        let present = cluster.peers.filter { $0.isPresent && $0.node != node.id }
+        peers = Dictionary(present.map { ($0.node, $0) }) { $0.hasAnyLink ? $0 : $1 }.values
             .sorted { $0.replica < $1.replica }
     }
 

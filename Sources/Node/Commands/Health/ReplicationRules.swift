@@ -76,7 +76,7 @@ let replicationRules: [FindingRule] = [
         guard let slowest = facts.cluster.slowest, facts.cluster.stableUnixMilliseconds > 0 else { return [] }
         return .when(
             facts.unixMilliseconds - facts.cluster.stableUnixMilliseconds > 60_000,
-            "merge metadata is kept for \(facts.name(of: slowest.node))")
+            "merge metadata is kept for \(facts.name(of: slowest))")
     },
     FindingRule(
         code: "clock-ahead", severity: .warning, isShared: true,

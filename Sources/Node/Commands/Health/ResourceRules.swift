@@ -141,6 +141,6 @@ extension HealthFacts {
     }
 
     func name(of id: UInt8) -> String {
-        id == node.replica.node ? name : cluster.peers.last { $0.replica.node == id }?.name ?? "node \(id)"
+        id == node.id ? name : cluster.peers.last { $0.node == id }?.name ?? "node \(id)"
     }
 }

@@ -13,6 +13,7 @@ import A2ToolSupport
 /// One node's entry in A2.PEERS of another.
 struct PeerLine: Sendable {
     let id: Int
+    let replica: Int
     let name: String
     let region: String
     let peerAddress: String
@@ -33,6 +34,7 @@ struct PeerLine: Sendable {
     init(_ reply: ReplyValue) {
         func text(_ name: String) -> String { reply[name]?.text ?? "" }
         id = Int(reply["id"]?.integer ?? 0)
+        replica = Int(reply["replica"]?.integer ?? 0)
         name = text("name")
         region = text("region")
         peerAddress = text("address")

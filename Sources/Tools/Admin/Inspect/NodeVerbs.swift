@@ -16,9 +16,9 @@ enum VersionsVerb {
             let connection = try NodeAccess.connect(name, tool.arguments)
             let reply = try connection.ask("A2.VERSIONS")
             let info = try connection.info("a2")
-            authors[Int(info.integer("a2_node_id") ?? 0)] = info["a2_name"]
+            authors[Int(info.integer("a2_replica") ?? 0)] = info["a2_name"]
             for peer in (try connection.ask("A2.PEERS").elements ?? []).map(PeerLine.init) {
-                authors[peer.id] = peer.name
+                authors[peer.replica] = peer.name
             }
             var latest = VersionVector()
             var partitions: [(Int, VersionVector)] = []
@@ -68,7 +68,7 @@ enum VersionsVerb {
                 let behind = stamp.unixMilliseconds - here.unixMilliseconds
                 let note = here == stamp ? "" : here.isZero ? "" : "  \(behind) ms behind the latest seen anywhere"
                 let text = here.isZero ? "nothing seen" : TimeText.utc(here.unixMilliseconds) + "  \(here)" + note
-                let author = authors[Int(stamp.replica.node)].map { " (\($0))" } ?? ""
+                let author = authors[Int(stamp.replica.rawValue)].map { " (\($0))" } ?? ""
                 tool.print("    replica \(stamp.replica)\(author)  \(text)")
             }
         }

@@ -152,8 +152,9 @@ enum ClusterKey {
                 return SideCell(
                     text, .list(own.map { ["sum": .text($0.text("sum")), "stamp": .text($0.text("stamp"))] }))
             }
-            let hasSeveral = replicas.count { $0.node == replica.node } > 1
-            let author = cluster.label(ofReplica: "\(replica)") + (hasSeveral ? " as \(replica)" : "")
+            let name = cluster.label(ofReplica: "\(replica)")
+            let hasSeveral = replicas.count { cluster.label(ofReplica: "\($0)") == name } > 1
+            let author = name + (hasSeveral ? " as \(replica)" : "")
             return SideRow(name: "added by \(author)", cells: cells, isShared: isComparable)
         }
     }

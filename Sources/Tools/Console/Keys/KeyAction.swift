@@ -67,6 +67,7 @@ struct KeyAction {
         let path =
             "a2-\(purpose)-\(digits.prefix(8))-\(digits.dropFirst(8).prefix(6))-\(Entropy.bytes(3).hexadecimal).txt"
         let file = try Files.open(path, for: .replace, permissions: 0o600)
+        Terminal.print("Saving \(count(keys.count)) in \(path).\n")
         do {
             let export = KeyExport(ask: session.askOwner) { [descriptor = file.number] words in
                 // Every argument has quotes, because the console would pass what follows a bare | to the shell.
