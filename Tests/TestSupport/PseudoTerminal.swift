@@ -20,6 +20,7 @@ public final class PseudoTerminal {
         guard master >= 0, ioctl(master, 0x4004_5431, &locked) == 0, ioctl(master, 0x8004_5430, &number) == 0 else {
             throw TestSupportError("no pseudo-terminal: \(String(cString: strerror(errno)))")
         }
+        Self.setSize(of: master, columns: columns, rows: rows)
         let name = "/dev/pts/\(number)"
         let environment = ["TERM": "xterm"].merging(environment) { _, new in new }
         identifier = try spawn(program, arguments, environment: environment, isSessionLeader: true) { actions in
@@ -28,7 +29,6 @@ public final class PseudoTerminal {
             posix_spawn_file_actions_adddup2(&actions, 0, 1)
             posix_spawn_file_actions_adddup2(&actions, 0, 2)
         }
-        resize(columns: columns, rows: rows)
         _ = fcntl(master, F_SETFL, O_NONBLOCK)
     }
 
@@ -38,7 +38,9 @@ public final class PseudoTerminal {
         if status == nil { waitpid(identifier, nil, 0) }
     }
 
-    public func resize(columns: Int, rows: Int) {
+    public func resize(columns: Int, rows: Int) { Self.setSize(of: master, columns: columns, rows: rows) }
+
+    private static func setSize(of master: Int32, columns: Int, rows: Int) {
         var size = winsize(ws_row: UInt16(rows), ws_col: UInt16(columns), ws_xpixel: 0, ws_ypixel: 0)
         _ = ioctl(master, UInt(TIOCSWINSZ), &size)
     }
