@@ -166,7 +166,6 @@ extension EndToEnd {
 
             0 bench -p PORT -n 100 -t set -q
             0 bench run -p PORT -n 100 -q PING
-            1 bench -p PORT -n 100 -q NONSENSE
             1 bench -p PORT -n 100 -q --fail-if p50>0us PING
             2 bench -n x
             2 bench run --rate 0
@@ -184,7 +183,6 @@ extension EndToEnd {
             5 bench replay -p PORT FILES/junk
             3 bench replay -p CLOSED -q FILES/monitor.txt
             0 bench versus NODE OTHER -n 20 -c 2 --rounds 2 PING
-            1 bench versus NODE OTHER -n 20 -c 2 NONSENSE
             2 bench versus NODE
             3 bench versus NODE NOBODY
             4 bench versus NODE GUARDED
@@ -263,6 +261,10 @@ extension EndToEnd {
             1 inspect history none --data-dir FILES/data
             2 inspect history word --data-dir FILES/none
             5 inspect history word --data-dir FILES/empty
+            0 report --node NODE -o FILES/report.tar.gz
+            2 report --node NODE -o FILES/none/report.tar.gz
+            3 report --node NOBODY -o FILES/nobody.tar.gz
+            4 report --node GUARDED -o FILES/guarded.tar.gz
             0 inspect doctor --node NODE
             1 inspect doctor --node NOBODY
             2 inspect doctor x --node NODE
@@ -314,6 +316,8 @@ extension EndToEnd {
                     }
                 }
             }
+            // These come last, because failing commands make the nodes unhealthy.
+            rows += ["1 bench -p PORT -n 100 -q NONSENSE", "1 bench versus NODE OTHER -n 20 -c 2 NONSENSE"]
             return rows.map { row in
                 guard let status = row.first.flatMap({ Int32(String($0)) }) else {
                     preconditionFailure("no status: \(row)")

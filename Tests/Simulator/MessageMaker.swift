@@ -186,11 +186,7 @@ public struct MessageMaker {
                 case .frames: .frames(position: request, frames: view)
                 case .jumped: .jumped(position: request)
                 case .heartbeat: .heartbeat(heartbeat())
-                case .acknowledgement:
-                    .acknowledgement(
-                        Acknowledgement(
-                            appliedPosition: number(), durablePosition: number(),
-                            echoedUnixMilliseconds: Int64(bitPattern: number()), frameCount: number()))
+                case .acknowledgement: .acknowledgement(acknowledgement())
                 case .piece: .piece(of: LinkChannel.allCases[random.below(2)], view)
                 case .members: .members(Array(entries.prefix(random.below(3))))
                 case .versionsRequest: .versionsRequest
@@ -215,6 +211,12 @@ public struct MessageMaker {
                 }
             return try use(message)
         }
+    }
+
+    private mutating func acknowledgement() -> Acknowledgement {
+        Acknowledgement(
+            appliedPosition: number(), durablePosition: number(),
+            echoedUnixMilliseconds: Int64(bitPattern: number()), frameCount: number())
     }
 
     private mutating func floors() -> Floors {

@@ -31,7 +31,10 @@ extension Mesh {
                 return try peers.contains("a2_peers_up:2\r\n")
                     && client.call("A2.METRICS").string?.contains("\na2_healthy 1") == true
             }
-            guard isReady else { throw TestSupportError("node \(index + 1) is not ready:\n\(node.log)") }
+            guard isReady else {
+                let health = try client.call("A2.HEALTH")
+                throw TestSupportError("node \(index + 1) is not ready: \(health)\n\(node.log)")
+            }
         }
     }
 

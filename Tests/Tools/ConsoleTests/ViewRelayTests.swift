@@ -25,7 +25,7 @@ import Testing
         for line in Mesh.views where !line.hasPrefix("clients") && !line.hasPrefix("memory") {
             let (status, members) = try trio.document(line)
             // Nodes that refuse clients are not healthy.
-            let expected: Int32 = line.hasPrefix("nodes") || line.hasPrefix("top") ? 1 : 0
+            let expected: Int32 = ["nodes", "top", "health"].contains { line.hasPrefix($0) } ? 1 : 0
             #expect(
                 status == expected && nodes(members, "asked_through") == [nil, "node-1", "node-1"],
                 "\(line): \(members)")

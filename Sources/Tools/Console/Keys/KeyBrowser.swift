@@ -23,8 +23,6 @@ final class KeyBrowser: FullScreenView {
     static func run(_ invocation: ViewInvocation) -> Int32 {
         let context = invocation.context
         let gatherer = invocation.questions.gatherer
-        // A hung peer would delay the first screen.
-        gatherer.discoversPeers = false
         if context.isTerminal, !context.isJSON,
             let status = KeyBrowser(pattern: invocation.key, gatherer, context).runFullScreen()
         {
@@ -37,6 +35,8 @@ final class KeyBrowser: FullScreenView {
     private init(pattern: [UInt8], _ gatherer: ClusterGatherer, _ context: ViewContext) {
         self.context = context
         self.gatherer = gatherer
+        // A hung peer would delay the first screen.
+        gatherer.discoversPeers = false
         reading = gatherer.read()
         page = KeyPage(pattern: pattern)
         scan = Self.startScan(of: pattern, gatherer, context)
