@@ -35,7 +35,7 @@ import Testing
         for (view, line) in zip(ViewCommand.all, lines) {
             #expect(try trio.document(line).members["view"] as? String == view.name)
         }
-        let script = lines.filter { !$0.hasPrefix("top") }.flatMap { ["-c", ":" + $0] }
+        let script = lines.filter { !$0.hasPrefix("top") && !$0.hasPrefix("keys") }.flatMap { ["-c", ":" + $0] }
         for columns in Self.widths {
             let port = trio.nodes[0].port
             let text = try Self.shown(["console", "-p", "\(port)", "--no-fail"] + script, columns: columns)
@@ -46,6 +46,9 @@ import Testing
             try stage.terminal.type(":top --timeout 60s\r")
             // A row that is too wide would push the title off the screen.
             try stage.see("the top") { $0.text.hasPrefix("a2 top") && $0.text.contains("\n! ") && $0.row == 23 }
+            let browser = try TerminalStage(port: port, label: "node-1.eu", columns: columns)
+            try browser.terminal.type(":keys --timeout 60s\r")
+            try browser.see("the keys") { $0.text.hasPrefix("keys *") && $0.text.contains("report:") && $0.row == 23 }
         }
         withExtendedLifetime(trio) {}
     }
