@@ -11,6 +11,7 @@ private func describe(_ message: LinkMessage) -> String {
     case .frames(let position, let frames): "frames \(position) \(frames.array)"
     case .publish(let channel, let payload): "publish \(channel) \(payload.array)"
     case .reads(let reports): "reads \(reports.array)"
+    case .health(let report): "health \(report.array)"
     case .piece(let channel, let bytes): "piece \(channel) \(bytes.array)"
     case .stateRequest(let request, let partition, let body): "request \(request) \(partition) \(body.array)"
     case .state(let request, let partition, let isLast, let body):

@@ -187,6 +187,8 @@ def healthy_load():
     nodes = start(3, "--maxmemory 32mb --maxmemory-policy allkeys-lru")
     until(lambda: nodes[0].call("A2.KEYSPACE CREATE s PREFIX s:") == b"OK")
     await_health(nodes[0])
+    # The reports of peers are a second old, and may still tell of their start.
+    until(lambda: not any(map(findings, nodes)), DETECTION_SECONDS_MAX)
     numbers = iter(range(1 << 60))
 
     def work(node):

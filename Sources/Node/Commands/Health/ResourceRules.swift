@@ -10,7 +10,13 @@ let resourceRules: [FindingRule] = [
         code: .notReady, severity: .warning,
         meaning: "The node has not yet loaded its data, joined its cluster and caught up with the reachable peers.",
         nextStep: "wait; its log shows the progress"
-    ) { $0.node.startupObstacle.map { [Observation(evidence: withoutCode($0))] } ?? [] },
+    ) { facts in
+        // The error for clients speaks of Redis.
+        if facts.node.isLoading, facts.node.waitingText == nil {
+            return [Observation(evidence: "it is loading its data")]
+        }
+        return facts.node.startupObstacle.map { [Observation(evidence: withoutCode($0))] } ?? []
+    },
     FindingRule(
         code: .writesRefused, severity: .critical,
         meaning: "The node rejects all writes, because of its clock or its membership.",
