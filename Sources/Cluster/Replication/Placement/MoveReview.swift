@@ -20,6 +20,7 @@ struct LeavingTimes {
     var sinceMilliseconds = [Int64?](repeating: nil, count: Slots.partitionCount)
     /// The version of the `HoldingDirectory` that announced the latest of them.
     var version: UInt64 = 0
+    var awaitingQuotas = PartitionSet()
 }
 
 struct MoveReview<Locking: PartitionLocking> {
@@ -154,7 +155,8 @@ struct MoveReview<Locking: PartitionLocking> {
         }
         guard own[partition] == .leaving else { return next[partition] = .leaving }
         if mayDrop(partition, &leaving) { return next[partition] = .absent }
-        wait(partition, .settling, members.filter { $0.link == nil }.map(\.node))
+        let absent = members.filter { $0.link == nil }.map(\.node)
+        wait(partition, absent.isEmpty && leaving.awaitingQuotas.contains(partition) ? .quotas : .settling, absent)
     }
 
     /// A holder that is out of reach or has no vote does not count, so that this node serves the partition meanwhile.
@@ -188,6 +190,7 @@ struct MoveReview<Locking: PartitionLocking> {
                 && !replicator.repair.isRequested(partition: partition)
         else { return false }
         if network.hasHandedOverQuotas(partition, network.now) { return true }
+        leaving.awaitingQuotas.insert(partition)
         leaving.sinceMilliseconds[partition] = nil
         return false
     }

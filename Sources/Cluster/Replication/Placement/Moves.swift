@@ -269,6 +269,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         for partition in 0..<Slots.partitionCount where next[partition] != former[partition] {
             replicator.executor.slice(of: partition) { node.partitions[partition].pointee.phase = next[partition] }
             leaving.sinceMilliseconds[partition] = nil
+            leaving.awaitingQuotas.remove(partition)
             baseLinks[partition] = nil
             holdings.based.remove(partition)
             if !next[partition].isHeld { discards.append((partition, PartitionDiscard())) }

@@ -9,6 +9,8 @@ public struct RoutingView: Equatable {
         public var node: UInt8
         public var held: PartitionSet
         public var takingClients: PartitionSet
+        /// These copies admit nothing under a quota, so a confirmed one is the better home.
+        public var unconfirmed: PartitionSet
         /// The holder has sent a heartbeat lately.
         public var isResponsive = true
         public var takesWrites = true
@@ -22,6 +24,7 @@ public struct RoutingView: Equatable {
             self.node = node
             held = holding.held
             takingClients = holding.takingClients
+            unconfirmed = holding.unconfirmed
             takesWrites = holding.takesWrites
             isBehind = holding.isBehind
             hasSlowClock = holding.hasSlowClock
@@ -101,8 +104,11 @@ public struct RoutingView: Equatable {
         }
         return (0..<Slots.partitionCount).map { partition in
             let planned = plan?.homes(of: partition) ?? []
-            func rank(_ holder: Holder) -> (Int, Int, Int) {
-                (holder.trouble, holder.distance, planned.firstIndex(of: holder.node) ?? planned.count)
+            func rank(_ holder: Holder) -> (Int, Int, Int, Int) {
+                (
+                    holder.trouble, holder.distance, holder.unconfirmed.contains(partition) ? 1 : 0,
+                    planned.firstIndex(of: holder.node) ?? planned.count
+                )
             }
             let best = reachable.filter { $0.takingClients.contains(partition) }.min { rank($0) < rank($1) }
             guard let best, !best.isBehind || !expected.contains(partition) else { return 0 }

@@ -6,7 +6,7 @@ import Synchronization
 /// Why a move of this node has not finished.
 public struct MoveWait: Equatable, Sendable {
     public enum Reason: Sendable {
-        case memory, turn, base, answers, holders, settling
+        case memory, turn, base, answers, holders, settling, quotas
 
         public var text: String {
             switch self {
@@ -15,6 +15,7 @@ public struct MoveWait: Equatable, Sendable {
             case .base: "the state of a holder"
             case .answers: "the answers of all members"
             case .holders: "the planned holders"
+            case .quotas: "the handover of its quotas"
             case .settling: "causal stability"
             }
         }
