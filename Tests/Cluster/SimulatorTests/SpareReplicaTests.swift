@@ -79,6 +79,20 @@
             #expect(sharedSpares(scenario).isEmpty == hasRule)
         }
 
+        @Test("An expulsion spares the earlier user of the replica id") func earlierUser() {
+            var table = trio().node(0).network.members
+            var rows = table.present
+            for index in 0..<2 {
+                rows[index].replica = Replica.pool[0]
+                rows[index].epoch += UInt64(index)
+            }
+            rows[0].status = .left
+            rows[0].isClosed = true
+            table.merge(rows)
+            table.expel(Replica.pool[0], cut: .zero, isForced: false)
+            #expect(table.entries.filter { $0.status == .expelled }.map(\.node) == [rows[1].node])
+        }
+
         @Test("When the spares are used up, a node names the absent member, and its return restores the pool")
         func exhaustion() {
             let scenario = trio()

@@ -60,7 +60,11 @@ final class SpareReplicas: PeerProtocol {
 
     /// Removes the lowest suitable spare, so that few ids ever enter the version vectors. Nil until a member gives some.
     func take(where isSuitable: (Replica) -> Bool) -> Replica? {
-        let candidates = others.isEmpty && spares.isEmpty || faults.contains(.guessesReplicaID) ? Replica.pool : spares
+        var candidates = faults.contains(.guessesReplicaID) ? Replica.pool : spares
+        // A restored directory lists no members, although some may exist and own the pool.
+        if others.isEmpty, spares.isEmpty {
+            candidates = network.hasEverMet ? Replica.pool : [Replica(restoredNode: nodeID)]
+        }
         let id = candidates.first { isAvailable($0) && isSuitable($0) }
         if id == nil, !isNeeded, case .idle = step { dueMilliseconds = .min }
         isNeeded = id == nil

@@ -18,6 +18,8 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
     /// By partition, a higher floor that holds here once the copy has these versions.
     private var offers: [Int: (floor: Stamp, versions: VersionVector)] = [:]
     private var announced: [Int: Stamp] = [:]
+    /// The floor of complete copies keeps rising if only one direction of a link is broken.
+    private var nextWriteMilliseconds = Int64.min
     private var durable: DurableProgress<Floors>
 
     init(_ replicator: Replicator<Locking>) {
@@ -37,7 +39,7 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
         case .heartbeatDue where network.holdings.isAnnouncing:
             raise()
             announce()
-            persist()
+            persist(now)
         case .versionsReported(let report, let link) where !faults.contains(.keepsFloorOfBase): noteOffers(report, link)
         case .startedOver:
             offers = [:]
@@ -83,10 +85,16 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
     }
 
     /// Floors matter only while a member is away, and then they rarely change. A lower one is always safe.
-    private func persist() {
+    private func persist(_ now: Moment) {
         guard let log = node.backlog.log, network.health.isMemberAway == true else { return }
         durable.note(network.holdings.floors, at: node.backlog.end)
         durable.advance(to: log.durablePosition)
-        if exchange(&network.holdings.durableFloors, with: durable.latest) != durable.latest { network.keepCluster() }
+        let stored = network.holdings.durableFloors
+        guard stored != durable.latest,
+            stored.serving != durable.latest.serving || now.monotonicMilliseconds >= nextWriteMilliseconds
+        else { return }
+        nextWriteMilliseconds = now.monotonicMilliseconds + 10_000
+        network.holdings.durableFloors = durable.latest
+        network.keepCluster()
     }
 }

@@ -32,7 +32,9 @@ extension Replicator {
     /// Another process runs under this replica id, perhaps on the original of this data directory. Its writes are not
     /// on this disk, even if the disk is marked as complete.
     func noteDuplicate() {
-        if recovery.isAsking { recovery.doubtDisk() }
+        guard recovery.isAsking else { return }
+        recovery.doubtDisk()
+        spares.discardAll()
     }
 
     /// The other process with this id is gone, and the peer that knew it is about to report its writes.
@@ -142,11 +144,11 @@ extension Replicator {
         var next: Replica?
         if needsNewName || !isSure && !recovery.isWhole && mayHaveWritten {
             next = takeSpare()
-            if next == nil { return reportLackOfSpares(now) }
+            if next == nil, network.hasEverMet { return reportLackOfSpares(now) }
         }
         settleHome()
         let wasUnsure = recovery.isUnsure
-        recovery.noteAnswers(areComplete: isSure || next != nil)
+        recovery.noteAnswers(areComplete: isSure || next?.isPooled == true)
         if let next, isSure {
             probe("a node that lost its partitions changes its replica id")
             log(.notice, "this node has lost its partitions, and continues as replica \(next). It accepts writes")

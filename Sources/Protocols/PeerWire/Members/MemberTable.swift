@@ -216,8 +216,12 @@ public struct MemberTable: Equatable, Sendable {
     /// Ends every live incarnation of the replica. One that has left may still be expelled, in case a member keeps
     /// counting it, and an expel may still be forced.
     private mutating func end(_ replica: Replica, _ status: MemberStatus, cut: Stamp, isForced: Bool) -> Bool {
+        guard let latest = current(replica) else { return false }
         var changed = entries.filter { entry in
-            guard entry.replica == replica else { return false }
+            // A closed row is of an earlier user of the id, which may be a member under another one.
+            guard entry.replica == replica, entry.node == latest.node, !entry.isClosed || entry == latest else {
+                return false
+            }
             return !entry.status.isGone || entry.status != .replaced && entry.status <= status
         }
         for index in changed.indices {

@@ -60,6 +60,8 @@ extension Scenario {
             if isOrderly { return [pick(Fault.orderly + [.restart, .restart])] }
             let fault = pick(Fault.allCases.filter { $0 != .lose })
             let other = pick(Fault.transient.filter { !Fault.orderly.contains($0) })
+            // Two clocks that leap together confirm each other, which a2-replication(7) leaves to the operator.
+            if fault == .clockLeap, other == fault { return [fault] }
             return [.blackout, .expel, .replace].contains(fault) || random.below(3) > 0 ? [fault] : [fault, other]
         }
         if layout.copies != 1, layout.regions != [1], random.below(3) == 0 { loseMember() }
