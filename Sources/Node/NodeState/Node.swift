@@ -7,9 +7,19 @@ import A2Options
 import A2PeerWire
 import Synchronization
 
+/// The two ids of a node, which can change while other threads read them.
+private struct CurrentIDs: ~Copyable, Sendable {
+    let node: Atomic<UInt8>
+    let replica: Atomic<UInt16>
+
+    init(node: UInt8, replica: Replica) {
+        self.node = Atomic(node)
+        self.replica = Atomic(replica.rawValue)
+    }
+}
+
 public final class Node: Sendable {
-    private let number: Atomic<UInt8>
-    private let replicaNumber: Atomic<UInt16>
+    private let ids: CurrentIDs
     /// The same on every node, because any node may write to any database.
     public let databaseCount: Int
     public let partitions: PartitionArray
@@ -39,8 +49,7 @@ public final class Node: Sendable {
         statistics: [LoopStatistics], settings: Settings = Settings(), identity: NodeIdentity = NodeIdentity(),
         process: ProcessInterface = ProcessInterface()
     ) {
-        number = Atomic(id ?? replica.impliedNode)
-        replicaNumber = Atomic(replica.rawValue)
+        ids = CurrentIDs(node: id ?? replica.impliedNode, replica: replica)
         self.databaseCount = databaseCount
         self.partitions = partitions
         self.backlog = backlog
@@ -92,15 +101,15 @@ public final class Node: Sendable {
 
     /// The node id changes only when the node founds or joins a cluster.
     public var id: UInt8 {
-        get { number.load(ordering: .relaxed) }
-        set { number.store(newValue, ordering: .relaxed) }
+        get { ids.node.load(ordering: .relaxed) }
+        set { ids.node.store(newValue, ordering: .relaxed) }
     }
 
     /// The replica that this node writes as.
-    public var replica: Replica { Replica(rawValue: replicaNumber.load(ordering: .relaxed)) }
+    public var replica: Replica { Replica(rawValue: ids.replica.load(ordering: .relaxed)) }
 
     /// Adopts a new replica id when the node is unsure of its history. All partitions have already switched.
-    public func goOn(as replica: Replica) { replicaNumber.store(replica.rawValue, ordering: .relaxed) }
+    public func goOn(as replica: Replica) { ids.replica.store(replica.rawValue, ordering: .relaxed) }
 
     /// The error for writes that one reason causes; nil while the reason does not hold.
     public subscript(gate reason: WriteGate.Reason) -> WriteGate? {

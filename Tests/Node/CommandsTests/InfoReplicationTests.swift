@@ -62,7 +62,7 @@ struct InfoReplicationTests {
         expect(
             [
                 "a2_stable_ms:1000", "a2_write_gate:", "a2_peers:2", "a2_peers_up:1", "a2_lag_max_ms:12",
-                "a2_counted:3", "a2_counted_replicas:1,2.1,3", "a2_slowest_replica:3", "a2_frames_received:21",
+                "a2_counted:3", "a2_counted_replicas:1,258,3", "a2_slowest_replica:3", "a2_frames_received:21",
                 "a2_frames_applied:22", "a2_frames_duplicate:23", "a2_gaps:24", "a2_forks:25",
                 "a2_frames_held_bytes:26", "a2_frames_ahead:27", "a2_states_joined:28", "a2_states_served:29",
                 "a2_keys_repaired:30", "a2_keys_diverged:31", "a2_digest_rounds:32", "a2_links_refused:33",

@@ -1,6 +1,6 @@
+/// The members among which this node forms quorums: those of its region.
 import A2Base
 import A2Membership
-/// The members among which this node forms quorums: those of its region.
 import A2NodeState
 import A2PeerWire
 

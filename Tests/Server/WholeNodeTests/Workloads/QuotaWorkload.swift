@@ -1,5 +1,5 @@
-import A2RESP
 /// Rates and budgets in several partitions, which must never admit more than their limits.
+import A2RESP
 import A2RESPClient
 
 final class QuotaWorkload: ClientWorkload {
