@@ -76,7 +76,7 @@ extension EndToEnd {
             let isTaken = poll(forSeconds: 40) {
                 (try? RESPClient(port: port).call("SET", "copied", "yes")) == .ok
             }
-            #expect(isTaken && copy.log.contains("node 2 continues as 2.1"), "\(copy.log)")
+            #expect(isTaken && copy.log.contains("this node continues as replica"), "\(copy.log)")
         }
     }
 }

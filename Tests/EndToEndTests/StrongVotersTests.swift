@@ -146,7 +146,7 @@ private final class CountingCluster {
     func cutLink() throws {
         let cluster = try CountingCluster(nodes: 3)
         try cluster.wait("the pinned owner") { try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok }
-        for state in ["BLOCK", "UP"] {
+        for state in ["DOWN", "UP"] {
             #expect(try cluster.call(1, "A2.LINK", "2", state) == .ok)
             for _ in 0..<2 { try cluster.load() }
         }

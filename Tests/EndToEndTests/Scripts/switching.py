@@ -84,7 +84,7 @@ def a3store():
     line = "NODE_NUM={0} GRPC_PORT=5005{0} GOSSIP_PORT=800{0} OWN_ADDR=127.0.0.1:5005{0} PEERS=127.0.0.1:50051,127.0.0.1:50052 GOSSIP_PEERS=127.0.0.1:8001,127.0.0.1:8002 REPLICATION_FACTOR=2"
     nodes = [Started("serve", line.format(number)) for number in (1, 2)]
     nodes[1].has("node-id=2 grpc=127.0.0.1:50052 peer-port=8002 data-dir=data/node2")
-    nodes[1].has("copies=2 consistency=quorum")
+    nodes[1].has("copies=2 consistency=reachable")
     replicate(nodes)
     # The data is spread, and these keys are in different slots.
     until(lambda: nodes[0].call("MSET a 1 b 2") == b"OK" and nodes[0].call("DELETE a b") == 2)
