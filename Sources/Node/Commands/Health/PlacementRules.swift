@@ -60,8 +60,20 @@ let placementRules: [FindingRule] = [
     ) { facts in
         guard let count = facts.placement?.misplacedCount else { return [] }
         if count == 0 { return .when(facts.cluster.isPlanPending, "it is about to follow a new plan") }
+        if count == facts.placement?.own.holding?.partitions(in: .serving).count {
+            let evidence = "it serves \(countText(count, "new partition")), which not every member has confirmed"
+            return [Observation(evidence: evidence)]
+        }
         let purpose = facts.cluster.isDraining ? " before it leaves" : ""
         return [Observation(evidence: "it has \(countText(count, "partition")) to take or drop\(purpose)")]
+    },
+    FindingRule(
+        code: "votes-pending", severity: .warning, timing: .after(seconds: 30),
+        meaning: "The node cannot earn its vote in some partitions, so quorum commands survive fewer failures.",
+        nextStep: "start the nodes of its region that are down, or remove them with a2 cluster remove"
+    ) { facts in
+        let count = facts.cluster.claimsPending
+        return .when(count > 0, "it waits for a quorum of the holders of " + countText(count, "partition"))
     },
     FindingRule(
         code: "placement-uneven", severity: .notice, isShared: true,

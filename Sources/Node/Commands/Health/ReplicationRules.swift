@@ -29,6 +29,17 @@ let replicationRules: [FindingRule] = [
         nextStep: ClusterHealth.linkAdvice
     ) { facts in facts.peers.filter { !$0.isInTouch && !facts.isUnreachable($0) }.map(facts.missingLink) },
     FindingRule(
+        code: "link-tunnelled", severity: .notice,
+        meaning: "Two members reach each other only through a third, which adds latency and a point of failure.",
+        nextStep: "repair the network between them; the link then returns to the direct path"
+    ) { facts in
+        facts.peers.compactMap { peer in
+            guard peer.isInTouch, let helper = peer.helper else { return nil }
+            let evidence = "it reaches \(peer.name) only through \(facts.name(of: helper))"
+            return Observation(evidence: evidence, subject: peer.name)
+        }
+    },
+    FindingRule(
         code: .memberJoining, severity: .warning, isShared: true, meaning: "Not every member counts a new node yet.",
         nextStep: "wait, and check that all members reach it"
     ) { facts in
