@@ -8,6 +8,7 @@ let modules: [Module] = [
     .c("Support/C/CCrypto", .pure, links: ["crypto"]),
     .c("Support/C/CLua", .pure, uses: ["CCrypto"], links: ["luajit-5.1", "m"]),
     .c("Support/C/CZlib", .pure, links: ["z"]),
+    .c("Support/C/CZstd", .pure, links: ["zstd"]),
     .c("Support/C/CLZF", .pure, links: ["lzf"]),
     .c("Support/C/CXXHash", .pure, links: ["xxhash"]),
     .c("Support/C/CLinux", .system),
@@ -20,6 +21,7 @@ let modules: [Module] = [
     .swift("Support/Options", .pure, .cold, uses: ["Base"]),
     .swift("Support/OS", .system, .hot, uses: ["Base", "CLinux"]),
     .swift("Support/Gzip", .pure, .cold, uses: ["CZlib"]),
+    .swift("Support/Zstd", .pure, .warm, uses: ["Base", "CZstd"]),
     .swift("Support/TLS", .system, .hot, uses: ["OS", "COpenSSL"]),
 
     .swift("Data/CRDT", .pure, .hot, uses: ["Base"]),
@@ -34,7 +36,7 @@ let modules: [Module] = [
     .swift("Cluster/Consensus", .pure, .hot, uses: ["Base"]),
     .swift("Data/Keyspace", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Data/Backlog", .pure, .hot, uses: ["PeerWire", "CIntrinsics"]),
-    .swift("Data/Storage", .system, .hot, uses: ["Backlog", "Consensus", "OS", "CIntrinsics"]),
+    .swift("Data/Storage", .system, .hot, uses: ["Backlog", "Consensus", "OS", "Zstd", "CIntrinsics"]),
 
     .swift(
         "Node/NodeState", .pure, .hot,
@@ -43,7 +45,7 @@ let modules: [Module] = [
         "Node/Commands", .pure, .hot, uses: ["NodeState", "CIntrinsics", "CLua", "CXXHash"], isOptimizedInTests: false),
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 
-    .swift("Cluster/Replication", .pure, .hot, uses: ["Execution"]),
+    .swift("Cluster/Replication", .pure, .hot, uses: ["Execution", "Zstd"]),
     .swift("Cluster/Remote", .pure, .hot, uses: ["Execution"], isOptimizedInTests: false),
     .swift("Cluster/Strong", .pure, .hot, uses: ["Remote"], isOptimizedInTests: false),
 

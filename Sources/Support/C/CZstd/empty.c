@@ -1,0 +1,2 @@
+// SwiftPM needs a source file in every C target.
+#include "CZstd.h"
