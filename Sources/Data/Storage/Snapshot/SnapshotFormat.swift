@@ -145,6 +145,8 @@ struct SnapshotBlock: Sendable {
     static let magic: UInt32 = 0x6B6C_4232  // "2Blk"
     /// The piece continues in the partition's next block.
     static let continues: UInt8 = 1
+    /// The content is a block of `Zstd`. Lengths and checksums are those of the stored bytes.
+    static let isCompressed: UInt8 = 2
 
     var kind: Kind
     var flags: UInt8
@@ -173,7 +175,7 @@ struct SnapshotBlock: Sendable {
         let head = bytes.slice(offset, headBytes)
         guard head.word32(at: 0).littleEndian == magic,
             checksum(head.slice(0, headBytes - 4)) == head.word32(at: headBytes - 4).littleEndian,
-            let kind = Kind(rawValue: head[4]), head[5] & ~continues == 0
+            let kind = Kind(rawValue: head[4]), head[5] & ~(continues | isCompressed) == 0
         else { return nil }
         return SnapshotBlock(
             kind: kind, flags: head[5], partition: UInt16(head[6]) | UInt16(head[7]) << 8,

@@ -3,6 +3,7 @@
 /// Opening checks the heads of all blocks, so a truncated or inconsistent file is rejected before anything is loaded.
 /// Contents are verified when they are read; `verify` reads all.
 import A2Base
+import A2Zstd
 
 public struct SnapshotReader: Sendable {
     public let path: String
@@ -128,15 +129,22 @@ public struct SnapshotReader: Sendable {
     ) throws(StorageError) {
         guard let part = partitions[number] else { return }
         var joined = ByteBuffer(capacity: 16)
+        let zstd = Zstd()
         for index in part.blocks {
             let block = blocks[index]
             let content = try checkedContent(block)
             let isContinued = block.flags & SnapshotBlock.continues != 0
-            if !isContinued, joined.isEmpty {
+            if block.flags == 0, joined.isEmpty {
                 try body(content)
                 continue
             }
-            joined.append(content)
+            if block.flags & SnapshotBlock.isCompressed == 0 {
+                joined.append(content)
+            } else if !zstd.decompress(content, bytesMax: SnapshotBlock.contentBytesMax, into: &joined) {
+                throw StorageError(
+                    .damaged, path, at: block.offset, "a block of partition \(number) cannot be decompressed",
+                    advice: Advice.snapshot)
+            }
             if !isContinued {
                 try body(joined.view)
                 joined.removeAll()

@@ -1,5 +1,6 @@
 /// Writes snapshot files: into a data directory, to any path, or into a stream.
 import A2Base
+import A2Zstd
 
 /// Encodes pieces as a snapshot, sequentially. The caller periodically writes out `output` and calls `removeOutput`;
 /// the encoder never revisits it.
@@ -15,6 +16,7 @@ public struct SnapshotEncoder: ~Copyable {
     private var openCount = 0
     private var endedCount = 0
     private var isFinished = false
+    fileprivate var zstd: Zstd?
 
     public init(_ header: SnapshotHeader, partitionsMax: Int = 1 << 16) {
         precondition(partitionsMax > 0 && partitionsMax <= 1 << 16, "\(partitionsMax) partitions")
@@ -38,12 +40,19 @@ public struct SnapshotEncoder: ~Copyable {
         precondition(!isFinished && !isEnded[partition], "a piece of partition \(partition) after its end")
         if openPieces[partition] == 0 { openCount += 1 }
         openPieces[partition] += 1
-        openBytes[partition] += UInt64(piece.count)
+        var compressed = ByteBuffer()
         var done = 0
         repeat {
             let length = min(piece.count - done, SnapshotBlock.contentBytesMax)
-            let flags = done + length < piece.count ? SnapshotBlock.continues : 0
-            block(.piece, flags: flags, partition: partition, piece.slice(done, length))
+            var flags = done + length < piece.count ? SnapshotBlock.continues : 0
+            var content = piece.slice(done, length)
+            if zstd?.compress(content, into: &compressed) == true {
+                flags |= SnapshotBlock.isCompressed
+                content = compressed.view
+            }
+            block(.piece, flags: flags, partition: partition, content)
+            openBytes[partition] += UInt64(content.count)
+            compressed.removeAll()
             done += length
         } while done < piece.count
     }
@@ -121,6 +130,8 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
     }
 
     public var byteCount: Int { encoder.byteCount }
+
+    public mutating func enableCompression() { encoder.zstd = Zstd() }
 
     public mutating func append(partition: Int, _ piece: ByteView) throws(StorageError) {
         encoder.append(partition: partition, piece)

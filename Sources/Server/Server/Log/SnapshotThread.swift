@@ -142,6 +142,7 @@ final class SnapshotThread {
         let number = store.nextSnapshotNumber
         var writer = try store.beginSnapshot(
             number, start: start, databases: shared.node.databaseCount, replica: origin.replica, now)
+        if settings.flag(.snapshotCompression) { writer.enableCompression() }
         for partition in 0..<Slots.partitionCount {
             if log.snapshots.isCancelled { return nil }
             yieldIfDue()

@@ -12,6 +12,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
     case sentinelPort, sentinelName, sentinelPassword, sentinelTLS
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
+    case peerCompression
     case copies, zone, weight, replaceAfter, redirect, consistency
     case loginTimeout
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
@@ -19,7 +20,8 @@ public enum Option: Int, CaseIterable, Sendable {
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
     case maxmemoryClients
-    case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
+    case dataDir, fsync, snapshotAfterBytes, snapshotCompression
+    case snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case snapshotKeepRatio, snapshotKeepBytes, logSegmentBytes, repairFromPeers
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
@@ -45,7 +47,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "cluster-announce-port", "cluster-announce-tls-port",
         "sentinel-port", "sentinel-name", "sentinel-password", "sentinel-tls",
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
-        "stability-timeout", "repair-interval",
+        "stability-timeout", "repair-interval", "peer-compression",
         "copies", "zone", "weight", "replace-after", "redirect", "consistency",
         "login-timeout", "protected-mode", "requirepass", "password-file", "enable-debug-command",
         "aclfile", "acllog-max-len", "acl-pubsub-default",
@@ -53,7 +55,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
         "maxmemory-clients",
-        "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "snapshot-keep-hours",
+        "data-dir", "fsync", "snapshot-after-bytes", "snapshot-compression", "snapshot-keep", "snapshot-keep-hours",
         "snapshot-keep-disk-percent", "snapshot-keep-ratio", "snapshot-keep-bytes", "log-segment-bytes",
         "repair-from-peers",
         "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
@@ -235,6 +237,10 @@ public enum OptionTable {
         OptionRow(
             .repairInterval, section: "peers", kind: .integer(1...Int(Int32.max)), defaultText: "30",
             summary: "Seconds between anti-entropy rounds, which compare all data with a peer."),
+        OptionRow(
+            .peerCompression, section: "peers", kind: .flag, defaultText: "yes",
+            summary: "Compress the data sent to other regions. Turn it off if an attacker can both write values and "
+                + "watch the link, because compressed lengths can reveal other values in spite of encryption."),
     ]
 
     private static let placementRows = [
@@ -385,6 +391,9 @@ public enum OptionTable {
             summary:
                 "Take a snapshot when the log has grown by this much, and by at least the size of the last snapshot."),
         OptionRow(
+            .snapshotCompression, section: "persistence", kind: .flag, defaultText: "yes", changeable: true,
+            summary: "Compress the snapshots in the data directory."),
+        OptionRow(
             .snapshotKeep, section: "persistence", kind: .integer(1...1000), defaultText: "2", changeable: true,
             summary: "Minimum number of snapshots to keep, unless the disk is about to fill. The log is kept back to "
                 + "the oldest one."),
@@ -469,8 +478,8 @@ public enum OptionTable {
         OptionRow(
             .scriptTimeLimit, section: "server", kind: .integer(0...natural.upperBound), defaultText: "60000",
             changeable: true,
-            summary: "Milliseconds after which a script is aborted and its writes are rolled back. Replication pauses "
-                + "while a script holds keys. 0 sets no limit."
+            summary: "Milliseconds after which a script is aborted and its writes are rolled back. Until then, "
+                + "writes of peers to the script's partitions wait. 0 sets no limit."
         ),
         OptionRow(
             .busyReplyThreshold, section: "server", kind: .integer(0...natural.upperBound), defaultText: "5000",
