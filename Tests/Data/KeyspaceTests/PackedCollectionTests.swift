@@ -81,7 +81,8 @@ extension PartitionBench {
                     if action == 1, key.exists { return key.setDeadline(milliseconds: bench.now + 900_000) }
                     name.withView { name in
                         text.withView { text in
-                            if bench === benches[0], ClosedHash.set(name, to: text, in: key) != nil {
+                            if bench === benches[0], ClosedHash.set(0..<1, in: key, field: { _ in (name, text) }) != nil
+                            {
                                 return directCount += 1
                             }
                             key.makeCollection(.hash)?.set(name, to: .bytes(text))

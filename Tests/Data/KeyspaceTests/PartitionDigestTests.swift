@@ -30,7 +30,8 @@ private let start = PartitionBench.start
         #expect(nodes[1].take(from: nodes[0]) == .joined(keysChanged: 45))
         let digests = nodes[..<2].map { $0.partition.pointee.digest(before: start + 1000, key: key) }
         #expect(digests[0] == digests[1])
-        #expect(digests[0].buckets.reduce(0, &+) == digests[0].sum)
+        let buckets = nodes[0].partition.pointee.bucketSums(before: start + 1000, key: key)
+        #expect(buckets.reduce(0, &+) == UInt32(truncatingIfNeeded: digests[0].sum))
         var sum: UInt128 = 0
         for name in (0..<40).map({ "key\($0)" }) + ["n", "brief", "set"] {
             nodes[0].bench.now = start + 1000
@@ -69,7 +70,8 @@ private let start = PartitionBench.start
         var differing: [(database: Int, name: [UInt8])] = []
         let sums = nodes[..<2].map { $0.partition.pointee.digest(before: start + 1000, key: key) }
         #expect(sums[0].versions == sums[1].versions)
-        for bucket in 0..<Slots.perPartition where sums[0].buckets[bucket] != sums[1].buckets[bucket] {
+        let buckets = nodes[..<2].map { $0.partition.pointee.bucketSums(before: start + 1000, key: key) }
+        for bucket in buckets[0].indices where buckets[0][bucket] != buckets[1][bucket] {
             let here = nodes[0].partition.pointee.keyDigests(bucket: bucket, before: start + 1000, key: key)
             let there = nodes[1].partition.pointee.keyDigests(bucket: bucket, before: start + 1000, key: key)
             for line in here where !there.contains(line) { differing.append((line.database, line.name)) }
@@ -104,11 +106,17 @@ private let start = PartitionBench.start
 
 extension Partition {
     mutating func digest(before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest {
-        complete(PartitionSurvey(.buckets, before: milliseconds, key: key)).digest
+        complete(PartitionSurvey(.total, before: milliseconds, key: key)).digest
+    }
+
+    private static var buckets: KeyBuckets { KeyBuckets(count: Slots.perPartition, salt: 7) }
+
+    mutating func bucketSums(before milliseconds: Int64, key: (UInt64, UInt64)) -> [UInt32] {
+        complete(PartitionSurvey(.buckets(Self.buckets), before: milliseconds, key: key)).ranges
     }
 
     mutating func keyDigests(bucket: Int, before milliseconds: Int64, key: (UInt64, UInt64)) -> [KeyDigest] {
-        complete(PartitionSurvey(.keys(bucket: bucket), before: milliseconds, key: key)).keys
+        complete(PartitionSurvey(.keys(Self.buckets, wanted: [bucket]), before: milliseconds, key: key)).keys
     }
 
     private mutating func complete(_ survey: PartitionSurvey) -> PartitionSurvey {

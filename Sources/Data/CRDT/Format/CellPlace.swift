@@ -76,6 +76,12 @@ public struct CellPlace {
 private let sameKey: UInt8 = 31
 private let wideTagMin: UInt8 = 6
 
+extension CellPlace {
+    /// The first byte of a place in the hash of the preceding one.
+    @inline(__always)
+    public static var sameHashHead: UInt8 { sameKey | ValueType.hash.headBits }
+}
+
 extension ValueType {
     @inline(__always)
     fileprivate var headBits: UInt8 { min(rawValue, wideTagMin) << 5 }

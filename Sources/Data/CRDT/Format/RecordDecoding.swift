@@ -24,6 +24,19 @@ extension RecordCodec {
         return .key(names.key(of: place), delta)
     }
 
+    /// Nil for any other record, which leaves the reader unusable.
+    public static func decodeAddition(_ reader: inout ByteReader) -> (place: CellPlace, addition: Addition)? {
+        let flags = Flags(rawValue: reader.byte())
+        guard flags == .patches || flags == .increment else { return nil }
+        let place = reader.cellPlace()
+        let addition: Addition? =
+            flags == .patches
+            ? decodePatches(&reader).map { .patches($0) } : decodeIncrement(&reader).map { .increment($0) }
+        guard let addition, reader.isValid, place.part == .element else { return nil }
+        if case .patches(let patches) = addition, patches.operations.replacesValue { return nil }
+        return (place, addition)
+    }
+
     private static func failed(_ reader: inout ByteReader) -> Record? {
         reader.fail()
         return nil
@@ -247,7 +260,13 @@ extension RecordCodec {
     public static func containsRemoval(_ records: ByteView) -> Bool {
         var reader = ByteReader(records)
         var names = SharedKeyNames()
-        while !reader.isAtEnd, let record = decode(&reader, sharing: &names) {
+        while !reader.isAtEnd {
+            var next = reader
+            if let plain = PlainRecord(&next), plain.setsBase || plain.increments || plain.lifetime != nil {
+                reader = next
+                continue
+            }
+            guard let record = decode(&reader, sharing: &names) else { break }
             guard case .key(_, let delta) = record else { return true }
             if delta.clears, delta.base == nil, delta.increment == nil, delta.patches == nil, delta.lifetime == nil {
                 return true

@@ -29,7 +29,7 @@ public struct Delta: Equatable, Sendable {
             self.operations = operations
         }
 
-        func stamped(_ stamp: Stamp) -> Patch {
+        public func stamped(_ stamp: Stamp) -> Patch {
             Patch(stamp: stamp, target: target.stamp, operations: operations, epoch: epoch)
         }
     }

@@ -43,12 +43,13 @@ extension Cell {
 
     /// Adds one patch to a value that includes all the others. A peer's patch usually precedes a few local ones, which
     /// are then reapplied. Returns false if the result would differ from applying them in stamp order.
-    fileprivate func apply(patchAt index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
+    func apply(patchAt index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
         let patch = patches[index]
         guard isShown(patch, winner) else { return true }
         guard patches.count - index <= Self.repeatedPatchesMax, runs.allSatisfy({ $0.start <= patch.stamp }) else {
             return false
         }
+        if patch.operations.family == .overwrites { return applyOverwrite(at: index, winner: winner, to: &value) }
         var later: [PatchOperation] = []
         for other in patches[(index + 1)...] where isShown(other, winner) {
             countVisit()
@@ -64,6 +65,28 @@ extension Cell {
         }
         for operation in patch.operations { operation.apply(to: &value) }
         for operation in later { operation.apply(to: &value) }
+        return true
+    }
+
+    /// Reapplies only the later writes to bytes that this patch, or one that is reapplied, has changed.
+    private func applyOverwrite(at index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
+        var first = Int.max
+        var end = Int.min
+        for position in index..<patches.count {
+            if position > index { countVisit() }
+            for number in patches[position].operations.indices {
+                guard let bytes = patches[position].operations[number].overwrittenBytes else {
+                    if isShown(patches[position], winner) { return false }
+                    continue
+                }
+                guard position == index || bytes.lowerBound < end && first < bytes.upperBound,
+                    isShown(patches[position], winner)
+                else { continue }
+                patches[position].operations[number].apply(to: &value)
+                first = min(first, bytes.lowerBound)
+                end = max(end, bytes.upperBound)
+            }
+        }
         return true
     }
 }

@@ -51,19 +51,17 @@ public struct Amount: Equatable, Sendable {
 
     /// Decimal text without trailing zeros, as INCR and INCRBYFLOAT store it.
     public var text: [UInt8] {
-        var magnitude = units.magnitude
-        if magnitude == 0 { return [48] }
-        var reversed: [UInt8] = []
-        var digits = 0
-        while magnitude > 0 || digits <= Self.fractionDigits {
-            let (quotient, digit) = magnitude.quotientAndRemainder(dividingBy: 10)
-            magnitude = quotient
-            if digits == Self.fractionDigits, !reversed.isEmpty { reversed.append(UInt8(ascii: ".")) }
-            if digits >= Self.fractionDigits || digit != 0 || !reversed.isEmpty { reversed.append(48 + UInt8(digit)) }
-            digits += 1
-        }
-        if units < 0 { reversed.append(UInt8(ascii: "-")) }
-        return reversed.reversed()
+        let (whole, fraction) = units.magnitude.quotientAndRemainder(dividingBy: Self.unitsPerOne.magnitude)
+        var text = ByteBuffer(capacity: 64)
+        if units < 0 { text.append(UInt8(ascii: "-")) }
+        if let small = UInt64(exactly: whole) { text.append(decimal: small) } else { text.append(String(whole)) }
+        guard fraction > 0 else { return text.array }
+        // A leading 1 keeps the fraction's leading zeros, and then becomes the point.
+        let point = text.count
+        text.append(decimal: UInt64(fraction + Self.unitsPerOne.magnitude))
+        text.patch(littleEndian: UInt8(ascii: "."), at: point)
+        while text.view[text.count - 1] == UInt8(ascii: "0") { text.truncate(to: text.count - 1) }
+        return text.array
     }
 }
 

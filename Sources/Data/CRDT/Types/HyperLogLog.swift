@@ -65,8 +65,14 @@ public enum HyperLogLog {
         return register == registerCount
     }
 
-    /// Reads one register of a dense value.
-    public static func held(by index: Int, inDense value: ByteView) -> UInt8 { read(index, value.start + headBytes) }
+    /// Reads one register. Nil for a corrupt sparse value.
+    public static func held(by index: Int, in value: ByteView) -> UInt8? {
+        if value[4] == Form.dense.rawValue { return held(by: index, inDense: value) }
+        var found: UInt8 = 0
+        return forEachRun(value) { first, _, held in if first <= index { found = held } } ? found : nil
+    }
+
+    private static func held(by index: Int, inDense value: ByteView) -> UInt8 { read(index, value.start + headBytes) }
 
     @inline(__always)
     private static func read(_ index: Int, _ registers: UnsafePointer<UInt8>) -> UInt8 {
@@ -129,7 +135,7 @@ public enum HyperLogLog {
         forEachRaised(raised) { changes.append(($0, $1)) }
         changes.sort { $0 < $1 }
         var next = 0
-        var runs = RunWriter(head(.sparse))
+        var runs = RunWriter(head(.sparse), capacity: value.count + 2 * raised.count)
         let isWhole = value.withView { old in
             forEachRun(old) { first, count, held in
                 var register = first
@@ -167,15 +173,19 @@ public enum HyperLogLog {
 }
 
 /// Encodes the sparse form. It merges adjacent equal runs, so that the encoding is canonical.
-private struct RunWriter {
-    private var bytes: [UInt8]
+private struct RunWriter: ~Copyable {
+    private var bytes: ByteBuffer
     private var count = 0
     private var held: UInt8 = 0
     private var fits = true
     private(set) var usedCount = 0
 
-    init(_ head: [UInt8]) { bytes = head }
+    init(_ head: [UInt8], capacity: Int) {
+        bytes = ByteBuffer(capacity: capacity)
+        bytes.append(head)
+    }
 
+    @inline(always)
     mutating func append(_ more: Int, _ value: UInt8) {
         if more == 0 { return }
         if value != held {
@@ -186,6 +196,7 @@ private struct RunWriter {
         if value > 0 { usedCount += more }
     }
 
+    @inline(always)
     private mutating func flush() {
         if held > 32 { fits = false }
         while fits, count > 0 {
@@ -195,7 +206,8 @@ private struct RunWriter {
             } else if run <= 64 {
                 bytes.append(UInt8(run - 1))
             } else {
-                bytes += [0x40 | UInt8((run - 1) >> 8), UInt8((run - 1) & 0xFF)]
+                bytes.append(0x40 | UInt8((run - 1) >> 8))
+                bytes.append(UInt8((run - 1) & 0xFF))
             }
             count -= run
         }
@@ -205,6 +217,6 @@ private struct RunWriter {
     /// Nil if a register's value is too large for the sparse form.
     mutating func finish() -> [UInt8]? {
         flush()
-        return fits ? bytes : nil
+        return fits ? bytes.array : nil
     }
 }

@@ -42,5 +42,5 @@ extension PatchOperation {
 
 extension Array {
     /// Heap bytes: a header and the elements, or none for an empty array.
-    fileprivate var storageBytes: Int { capacity == 0 ? 0 : 32 + capacity * MemoryLayout<Element>.stride }
+    var storageBytes: Int { capacity == 0 ? 0 : 32 + capacity * MemoryLayout<Element>.stride }
 }

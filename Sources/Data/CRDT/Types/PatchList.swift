@@ -4,7 +4,8 @@ import A2Base
 extension Cell {
     /// The position of the first patch that is not earlier than `stamp`.
     func patchIndex(from stamp: Stamp) -> Int {
-        if patches.last?.stamp ?? .zero < stamp { return patches.count }
+        if patches.isEmpty || patches[patches.count - 1].stamp < stamp { return patches.count }
+        if patches[patches.count - 1].stamp == stamp { return patches.count - 1 }
         var low = 0
         var high = patches.count
         while low < high {
@@ -18,8 +19,8 @@ extension Cell {
     mutating func insert(_ patch: Patch) {
         let index = patchIndex(from: patch.stamp)
         // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame.
-        let next = patches[index...].first { $0.stamp.replica == patch.stamp.replica }
-        if let next, next.first <= patch.stamp { return }
+        let next = (index..<patches.count).first { patches[$0].stamp.replica == patch.stamp.replica }
+        if let next, patches[next].first <= patch.stamp { return }
         // Only the neighbours, so that a debug build has the complexity of a release build.
         assert(index == 0 || patches[index - 1].stamp < patch.stamp, "patches out of order")
         assert(index == patches.count || patch.stamp <= patches[index].stamp, "patches out of order")

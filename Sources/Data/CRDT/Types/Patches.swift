@@ -98,6 +98,17 @@ enum PatchFamily {
 }
 
 extension PatchOperation {
+    /// Nil outside the family of overwrites.
+    @inline(__always)
+    var overwrittenBytes: Range<Int>? {
+        switch self {
+        case .setBit(let offset, _): offset / 8..<offset / 8 + 1
+        case .overwrite(let offset, let bytes): offset..<offset + bytes.count
+        case .overwriteBits(let offset, let pairs): offset..<offset + pairs.count / 2
+        case .append, .raise, .replace: nil
+        }
+    }
+
     var family: PatchFamily? {
         switch self {
         case .append: .appends

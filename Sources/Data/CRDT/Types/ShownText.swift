@@ -47,7 +47,7 @@ struct ShownText {
     /// Whether merging made an integer sum overflow Int64. It then reads as the nearest Int64 limit.
     var isSaturated: Bool { sum?.isSaturated ?? false }
 
-    private var sum: (shown: Amount, isSaturated: Bool)? {
+    fileprivate var sum: (shown: Amount, isSaturated: Bool)? {
         guard let counted else { return nil }
         var sum = counted
         var addsIntegers = true
@@ -68,6 +68,9 @@ extension Cell {
     /// See `ShownText.isSaturated`. Such a sum is never folded into the value: that would lose the excess, and later
     /// decrements would give different results on nodes that have not settled it yet.
     public var isSaturated: Bool { hasIncrements && shown.isSaturated }
+
+    /// Whether the increments give a number that is not saturated.
+    var isCountable: Bool { shown.sum?.isSaturated == false }
 
     private var shown: ShownText {
         let winner = winnerIndex()
@@ -118,14 +121,16 @@ extension Cell {
         if patches[0].needsBase { patches = patches.filter { $0.stamp > cut || baseIndex(target: $0.target) != nil } }
         guard let first = patches.first, first.stamp <= cut else { return }
         if bases.isEmpty { bases = [CellBase(dot: .zero, value: [])] }
+        var values = bases.map { ShownText($0.value) }
         for index in patches.indices where patches[index].stamp <= cut {
             let patch = patches[index]
             let standsAlone = bases.count == 1 && bases[0].dot.isZero
             guard let target = baseIndex(target: patch.target) ?? (standsAlone ? 0 : nil) else { continue }
-            for operation in patch.operations { operation.apply(to: &bases[target].value) }
+            values[target].patch(patch.operations)
             bases[target].rank = patch.stamp
             patches[index].operations = []
         }
+        for index in bases.indices { bases[index].value = values[index].spelled ?? [] }
         patches.removeAll { $0.operations.isEmpty }
     }
 

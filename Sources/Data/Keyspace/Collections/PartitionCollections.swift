@@ -236,6 +236,12 @@ extension UnsafeMutablePointer<Collection> {
         }
         if deadline == old.effectiveDeadline { return }
         let table = partition.changeableTable(pointee.database)
+        // A session's deadline moves with every request.
+        if let deadline, old.hasDeadline {
+            old.deadlineMilliseconds = deadline
+            partition.noteDeadline(deadline, hash: 0, in: self)
+            return table.pointee.setGone(old, count == 0)
+        }
         let position = ownerSlot(in: table)
         let owner = Entry.allocateOwner(
             key: old.key, valueLength: 8, deadline: deadline, stamp: old.stamp, access: old.access, &partition)

@@ -175,6 +175,8 @@ struct Draft: ~Copyable {
     var patches = ChainedBuffer<DraftedPatch>()
     private(set) var patchBytes = ByteBuffer(capacity: 64)
     private var exactSums: [Amount] = []
+    /// By the address of an old entry whose block was patched in place: how to restore it. `saved` is in `patchBytes`.
+    private var overwritten: [UnsafeMutableRawPointer: [(offset: Int, saved: Range<Int>, formerCount: Int)]] = [:]
     var flushes = ChainedBuffer<DraftedFlush>()
 
     var isEmpty: Bool { keys.count + flushes.count == 0 }
@@ -183,11 +185,46 @@ struct Draft: ~Copyable {
         keys.removeAll()
         if patches.count > 0 {
             patches.removeAll()
+            if !overwritten.isEmpty { overwritten = [:] }
             patchBytes.removeAll()
             patchBytes.shrink(to: 1 << 16)
         }
         if !exactSums.isEmpty { exactSums = [] }
         flushes.removeAll()
+    }
+
+    // MARK: large strings
+
+    /// Lets a patch change these bytes of the block that a drafted entry shares with the old one, because a copy would
+    /// cost as much as the value is long. Returns the block's bytes, or nil if it has to be copied.
+    mutating func patchInPlace(_ range: Range<Int>, of number: UInt32) -> UnsafeMutablePointer<UInt8>? {
+        let key = keys[number].pointee
+        guard key.entry.kind == .shared, let old = key.old, old.kind == .shared, !key.effect.contains(.clears),
+            case let block = old.block, block.address == key.entry.block.address, block.referenceCount == 2,
+            range.upperBound <= block.capacity
+        else { return nil }
+        let present = range.clamped(to: 0..<block.count)
+        let start = patchBytes.count
+        patchBytes.append(block.view.slice(present.lowerBound, present.count))
+        overwritten[old.address, default: []].append((present.lowerBound, start..<patchBytes.count, block.count))
+        if range.upperBound > block.count {
+            (block.bytes + block.count).update(repeating: 0, count: range.upperBound - block.count)
+            block.count = range.upperBound
+        }
+        key.entry.isRaw = true
+        return block.bytes
+    }
+
+    /// Gives an old entry its value back. It gets a copy, because a reply or another key may hold the patched block.
+    mutating func restoreBlock(of old: Entry) {
+        guard let changes = overwritten.removeValue(forKey: old.address) else { return }
+        let block = CountedBlock.copying(old.block.view, capacity: old.block.capacity)
+        for (offset, saved, formerCount) in changes.reversed() {
+            (block.bytes + offset).update(from: patchBytes.view.start + saved.lowerBound, count: saved.count)
+            block.count = formerCount
+        }
+        old.block.release()
+        old.block = block
     }
 
     // MARK: net effects

@@ -21,6 +21,7 @@ extension PartitionDraft {
             if collection.pointee.writes == .none { continue }
             collection.withLifetime(partition, context) { $0.writeRecord() }
         }
+        partition.pointee.noteWrittenKeys(context.pointee.records.view)
     }
 
     @inline(never)
@@ -100,6 +101,9 @@ extension PartitionDraft {
         if entry.isRaw, let written = handle.slot?.entry, written.kind == .bytes || written.kind == .marked {
             written.isRaw = true
         }
+        if entry.kind == .shared, key.pointee.effect.isSubset(of: [.patches, .deadline]) {
+            InPlaceString(handle)?.keepForNextDraft(entry.block)
+        }
         partition.pointee.free(entry)
     }
 
@@ -165,6 +169,7 @@ extension PartitionDraft {
         }
         if entry.hasDeadline != old.hasDeadline { table.pointee.volatileCount += old.hasDeadline ? 1 : -1 }
         if old.isGone { table.pointee.countGone(old, 1) }
+        if old.kind == .shared { context.pointee.draft.restoreBlock(of: old) }
         position.point(at: old)
         return position
     }

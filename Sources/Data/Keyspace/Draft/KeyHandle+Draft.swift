@@ -107,7 +107,7 @@ extension KeyHandle {
             block.retain()
             number = draft(position, block, deadline: deadline)
         case .bytes(let view) where view.count >= Limits.sharedValueBytesMin:
-            number = draft(position, .copying(view), deadline: deadline)
+            number = draft(position, InPlaceString(self)?.takeDraftBlock() ?? .copying(view), deadline: deadline)
         case .bytes(let view):
             number = draft(position, .bytes, valueLength: view.count, deadline: deadline)
             a2_memory_copy(draftedEntry(number).valueAddress, view.start, view.count)
@@ -226,7 +226,10 @@ extension KeyHandle {
             case .raise, .replace, .overwriteBits: preconditionFailure("\(kind) is not drafted by its place")
             }
         guard let position = live ?? slot else { preconditionFailure("a drafted key without a slot") }
-        let value = extend(position, to: max(present, end))
+        let changed = end - (kind == .setBit || kind == .clearBit ? 1 : bytes.count)..<end
+        // With peers, the commit needs the old value as the base of the patch.
+        let inPlace = isStandalone ? context.pointee.draft.patchInPlace(changed, of: number) : nil
+        let value = inPlace ?? extend(position, to: max(present, end))
         let mask = UInt8(0x80) >> UInt8(offset & 7)
         switch kind {
         case .append: a2_memory_copy(value + present, bytes.start, bytes.count)

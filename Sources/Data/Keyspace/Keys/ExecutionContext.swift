@@ -41,6 +41,8 @@ public struct ExecutionContext: ~Copyable {
     public var frameBytes: UInt64 = 0
     /// For the one command that runs next.
     public var preparedStore: PreparedStore?
+    /// For the one frame that is merged next.
+    public var stagedFrame: StagedFrame?
 
     /// Scratch buffer for rendering a value that is stored in another form.
     var text = ByteBuffer(capacity: 64)

@@ -18,6 +18,7 @@ extension KeyHandle {
     /// invalid for the current value.
     @discardableResult
     func compose(_ operations: [KeyOperation], keepsEpoch: Bool = false) -> Bool {
+        if operations.count == 1, add(operations[0]) { return true }
         _ = partition.pointee.stampForWrite(&context.pointee)
         var author = partition.pointee.causal.author(at: context.pointee.nowMilliseconds)
         author.keepsEpoch = keepsEpoch
@@ -45,6 +46,19 @@ extension KeyHandle {
         }
         if !delta.isEmpty { RecordCodec.append(delta, place, to: &context.pointee.records) }
         return true
+    }
+
+    /// Writes the operation as an `Addition`. Returns false, and changes nothing, if that is not possible.
+    private func add(_ operation: KeyOperation) -> Bool {
+        guard partition.writesPlainRecords else { return false }
+        let stamp = partition.pointee.stampForWrite(&context.pointee)
+        var addition: Addition?
+        let isAdded = GeneralState.add(to: self, stamp: stamp) { state in
+            addition = state.addition(of: operation, by: partition.pointee.causal.author(at: nowMilliseconds))
+            return addition
+        }
+        if isAdded, let addition { RecordCodec.append(addition.delta, place, to: &context.pointee.records) }
+        return isAdded
     }
 
     /// Stores the state that a local or remote write has produced.
@@ -84,7 +98,9 @@ extension KeyHandle {
         let value = peek()
         if case .wrongType = value { throw .wrongType }
         var present: LongDouble = 0
+        var exact: Amount?
         if let view = bytes(of: value) {
+            if !isStandalone { exact = Amount(rounding: view) }
             guard let number = LongDouble(text: view) else { throw .notANumber }
             present = number
         }
@@ -92,6 +108,12 @@ extension KeyHandle {
         deleteLosers()
         if drafts {
             draftIncrementFloat(to: text)
+        } else if let exact, let sum = text.withView({ Amount(decimal: $0) }), sum.units.magnitude < Amount(.max).units,
+            add(.count(sum - exact))
+        {
+            context.pointee.text.removeAll()
+            context.pointee.text.append(text)
+            return context.pointee.text.view
         } else if !compose([.incrementFloat(amount)]) {
             throw .overflow
         }

@@ -19,7 +19,7 @@ struct ClosedCollection {
     private static var flagWrittenHere: UInt8 { 16 }
     private static var flagHistories: UInt8 { 32 }
     private static var flagAwaitsSharing: UInt8 { 64 }
-    fileprivate static var marksBytesMax: Int { 127 }
+    static var marksBytesMax: Int { 127 }
 
     @inline(__always) private var flags: UInt8 { owner.valueAddress.load(as: UInt8.self) }
     @inline(__always) var type: ValueType { ValueType(rawValue: flags & 7) ?? .string }
@@ -36,15 +36,9 @@ struct ClosedCollection {
 
     /// Lends each cell as an entry.
     func forEachCell(database: Int, _ body: (CellPlace, Entry) -> Void) {
-        let (marks, bytes) = parts
+        let bytes = parts.cells
         var place = CellPlace(database: database, key: owner.key, type: type, part: .deadline)
-        if let marks {
-            PackedCell(name: .empty, stamp: marks.stamp, text: marks.value).withEntry { entry in
-                entry.reshape(kind: .marked, valueLength: marks.value.count)
-                entry.waits = owner.waits
-                body(place, entry)
-            }
-        }
+        withMarks { body(place, $0) }
         var cells = PackedCells(type, .standard, hashSeed: 0, memory: .heap)
         cells.decodeClosed(bytes, entryStamp: owner.stamp, hasValues: type != .set)
         place.part = .element
@@ -99,11 +93,25 @@ struct ClosedCollection {
         encodeMarks(marks.stamp, marks.inlineBytes, entryStamp: collection.pointee.owner.stamp, to: &out)
     }
 
-    /// The same after a write of this node, which gives the entry a new stamp.
+    /// The same after a write, which gives the entry a new stamp.
     @inline(always)
-    func encodeHead(writtenAt entryStamp: Stamp, to out: inout UnsafeMutablePointer<UInt8>) {
-        out.write(flags | Self.flagWrittenHere)
-        if let marks = parts.marks { Self.encodeMarks(marks.stamp, marks.value, entryStamp: entryStamp, to: &out) }
+    func encodeHead(
+        writtenAt entryStamp: Stamp, isOwn: Bool, marks: (stamp: Stamp, value: ByteView)?,
+        to out: inout UnsafeMutablePointer<UInt8>
+    ) {
+        out.write(flags | (isOwn ? Self.flagWrittenHere : 0))
+        if let marks { Self.encodeMarks(marks.stamp, marks.value, entryStamp: entryStamp, to: &out) }
+    }
+
+    /// Lends the lifetime marks as an entry, if there are any.
+    @inline(__always)
+    func withMarks(_ body: (Entry) -> Void) {
+        guard let marks = parts.marks else { return }
+        PackedCell(name: .empty, stamp: marks.stamp, text: marks.value).withEntry { entry in
+            entry.reshape(kind: .marked, valueLength: marks.value.count)
+            entry.waits = owner.waits
+            body(entry)
+        }
     }
 
     private static func encodeMarks(

@@ -1,4 +1,4 @@
-/// A small hash that a command reads, or sets one field of, inside its key's entry.
+/// A small hash whose fields are read and set, and whose deadline a peer moves, inside its key's entry.
 ///
 /// Opening and closing it would cost more than the command itself. Like `PackedElement`, it has no merge rule of its own, and
 /// it leaves the same bytes as the way through a `Collection`. Valid until the next write to the partition.
@@ -25,6 +25,15 @@ public struct ClosedHash {
         cells = NamedBytes(closed: closed.parts.cells, entryStamp: owner.stamp, hasValues: true)
     }
 
+    /// The same hash after a write.
+    @inline(always)
+    private init(after former: ClosedHash) {
+        key = former.key
+        slot = former.slot
+        cells = NamedBytes(
+            closed: ClosedCollection(owner: slot.entry).parts.cells, entryStamp: slot.entry.stamp, hasValues: true)
+    }
+
     /// Counts a hit and an access. For nil it counts nothing, and the caller uses `KeyHandle.readCollection`.
     public init?(reading key: KeyHandle) {
         self.init(key)
@@ -47,59 +56,164 @@ public struct ClosedHash {
         }
     }
 
-    /// HSET of one field as the command's only write. Returns whether the field is new; nil, with nothing changed, if the
-    /// caller must use a `CollectionHandle`.
-    public static func set(_ name: ByteView, to text: ByteView, in key: KeyHandle) -> Bool? {
-        guard !key.context.pointee.drafts, let hash = ClosedHash(key) else { return nil }
-        return hash.set(name, to: text)
-    }
+    // MARK: Writing
 
-    @inline(always)
-    private func set(_ name: ByteView, to text: ByteView) -> Bool? {
-        let partition = key.partition
-        let context = key.context
-        let owner = slot.entry
-        let packing = partition.pointee.collections.packing
-        // With peers, a write under lifetime marks may have to record the deadline that it has seen.
-        guard partition.writesPlainRecords, key.isStandalone || ClosedCollection(owner: owner).parts.marks == nil,
-            name.count <= NamedBlock.nameBytesMax, name.count &+ text.count <= packing.cellBytesMax
+    /// The search for a repeated name is quadratic.
+    private static var fieldsPerCommandMax: Int { 8 }
+    /// The most that a cell takes beside its name and its value.
+    private static var cellOverheadBytes: Int { 12 }
+
+    /// HSET as the command's only write. Returns the number of new fields; nil, with nothing changed, if the caller must
+    /// use a `CollectionHandle`.
+    public static func set(_ indices: Range<Int>, in key: KeyHandle, field: (Int) -> (name: ByteView, text: ByteView))
+        -> Int?
+    {
+        guard !key.context.pointee.drafts, indices.count <= fieldsPerCommandMax, key.partition.writesPlainRecords,
+            var hash = ClosedHash(key)
         else { return nil }
-        let offset = cells.find(name)
-        let stamp = partition.pointee.stampForWrite(&context.pointee)
-        var record = PlainRecord(
-            CellPlace(database: key.database, key: key.name, type: .hash, part: .element, element: name))
-        record.set(text, deadline: nil)
-        guard offset != nil || cells.count < packing.smallFieldsMax,
-            !owner.hasDeadline || owner.deadlineMilliseconds > stamp.unixMilliseconds,
-            record.replaces(offset.map { cells.stamp(at: $0) }, stamp: stamp, author: SeenAll(), partition: partition),
-            put(PackedCell(name: name, stamp: stamp, text: text), over: offset, bytesMax: packing.closedBytesMax)
-        else { return nil }
-        if offset == nil { partition.pointee.resurrectedKeys.noteInsert(stamp) }
-        key.noteAccess(slot.entry)
-        if partition.pointee.isListenedTo(key.database, &context.pointee) {
-            partition.pointee.announce(key.database, key.name, cell: record.place, &context.pointee)
+        var bytes = 0
+        for index in indices {
+            let (name, text) = field(index)
+            guard hash.admits(name, text), !(indices.lowerBound..<index).contains(where: { field($0).name == name })
+            else { return nil }
+            bytes &+= name.count &+ text.count
         }
-        record.append(to: &context.pointee.records)
-        return offset == nil
+        let stamp = key.partition.pointee.stampForWrite(&key.context.pointee)
+        var marks: PlainRecord?
+        guard hash.outlives(stamp), hash.slot.entry.stamp < stamp,
+            hash.hasRoom(cells: indices.count, bytes: bytes)
+                || indices.count == 1 && hash.fits(field(indices.lowerBound), stamp),
+            key.isStandalone || hash.markSeenDeadline(at: stamp, &marks)
+        else { return nil }
+        var created = 0
+        for index in indices {
+            if index > indices.lowerBound || !key.isStandalone { hash = ClosedHash(after: hash) }
+            let (name, text) = field(index)
+            var record = PlainRecord(
+                CellPlace(database: key.database, key: key.name, type: .hash, part: .element, element: name))
+            record.set(text, deadline: nil)
+            let offset = hash.cells.find(name)
+            hash.put(record, stamp: stamp, over: offset, isOwn: true)
+            record.append(to: &key.context.pointee.records)
+            if offset == nil { created &+= 1 }
+        }
+        marks?.append(to: &key.context.pointee.records)
+        key.noteAccess(hash.slot.entry)
+        return created
     }
 
-    /// Returns false, and changes nothing, if the cells would take more than `bytesMax`.
+    /// Applies a peer's record. Returns false, and changes nothing, if the hash must be opened.
+    static func merge(_ record: PlainRecord, of frame: FrameContext, into key: KeyHandle) -> Bool {
+        guard let hash = ClosedHash(key) else { return false }
+        if record.place.part == .deadline { return hash.mark(record, stamp: frame.stamp, cut: frame.cut) }
+        let name = record.place.element
+        guard record.isSetOrDelete, record.setsBase, record.deadline == nil, hash.admits(name, record.value),
+            hash.outlives(frame.stamp),
+            hash.hasRoom(cells: 1, bytes: name.count &+ record.value.count)
+                || hash.fits((name, record.value), frame.stamp),
+            case let offset = hash.cells.find(name),
+            record.replaces(
+                offset.map { hash.cells.stamp(at: $0) }, stamp: frame.stamp, author: frame, partition: key.partition)
+        else { return false }
+        hash.put(record, stamp: frame.stamp, over: offset, isOwn: false)
+        return true
+    }
+
     @inline(always)
-    private func put(_ cell: PackedCell, over former: Int?, bytesMax: Int) -> Bool {
+    private func admits(_ name: ByteView, _ text: ByteView) -> Bool {
+        name.count <= NamedBlock.nameBytesMax
+            && name.count &+ text.count <= key.partition.pointee.collections.packing.cellBytesMax
+    }
+
+    /// Whether the hash stays closed, even if all these cells are new.
+    @inline(always)
+    private func hasRoom(cells added: Int, bytes: Int) -> Bool {
+        let packing = key.partition.pointee.collections.packing
+        return cells.count &+ added <= packing.smallFieldsMax
+            && cells.length &+ bytes &+ added &* Self.cellOverheadBytes <= packing.closedBytesMax
+    }
+
+    /// The exact answer for one field.
+    @inline(never)
+    private func fits(_ field: (name: ByteView, text: ByteView), _ stamp: Stamp) -> Bool {
+        let packing = key.partition.pointee.collections.packing
+        let former = cells.find(field.name)
+        let cell = PackedCell(name: field.name, stamp: stamp, text: field.text)
+        let growth =
+            PackedCell.withScratch { cells.encode(cell, to: $0) } - (former.map { cells.end(ofCellAt: $0) - $0 } ?? 0)
+        return (former != nil || cells.count < packing.smallFieldsMax)
+            && cells.length + growth <= packing.closedBytesMax
+    }
+
+    @inline(always)
+    private func outlives(_ stamp: Stamp) -> Bool { slot.entry.effectiveDeadline ?? .max > stamp.unixMilliseconds }
+
+    @inline(always)
+    private func put(_ record: PlainRecord, stamp: Stamp, over former: Int?, isOwn: Bool) {
+        let partition = key.partition
+        let cell = PackedCell(name: record.place.element, stamp: stamp, text: record.value)
         let start = former ?? cells.length
         let end = former.map { cells.end(ofCellAt: $0) } ?? cells.length
-        let stamp = max(slot.entry.stamp, cell.stamp)
-        return PackedCell.withScratch { encoded in
+        let closed = ClosedCollection(owner: slot.entry)
+        let latest = max(slot.entry.stamp, stamp)
+        PackedCell.withScratch { encoded in
             let new = ByteView(start: encoded, count: cells.encode(cell, to: encoded))
-            guard cells.length &- (end &- start) &+ new.count <= bytesMax else { return false }
             PackedCell.withScratch { head in
                 var out = head
-                ClosedCollection(owner: slot.entry).encodeHead(writtenAt: stamp, to: &out)
-                cells.writeClosedHead(count: cells.count &+ (former == nil ? 1 : 0), entryStamp: stamp, to: &out)
-                replace(start, end, with: new, head: ByteView(start: head, count: out - head)).stamp = stamp
+                closed.encodeHead(writtenAt: latest, isOwn: isOwn, marks: closed.parts.marks, to: &out)
+                cells.writeClosedHead(count: cells.count &+ (former == nil ? 1 : 0), entryStamp: latest, to: &out)
+                replace(start, end, with: new, head: ByteView(start: head, count: out - head)).stamp = latest
             }
-            return true
         }
+        if former == nil { partition.pointee.resurrectedKeys.noteInsert(stamp) }
+        if partition.pointee.isListenedTo(key.database, &key.context.pointee) {
+            partition.pointee.announce(key.database, key.name, cell: record.place, &key.context.pointee)
+        }
+    }
+
+    /// With peers, a write records the deadline that it has seen. Returns false, and changes nothing, if it cannot.
+    @inline(never)
+    private func markSeenDeadline(at stamp: Stamp, _ applied: inout PlainRecord?) -> Bool {
+        var record = PlainRecord(CellPlace(database: key.database, key: key.name, type: .hash, part: .deadline))
+        var fits = true
+        ClosedCollection(owner: slot.entry).withMarks { fits = record.addLifetime(setting: nil, $0, key.partition) }
+        guard fits, record.lifetime != nil else { return fits }
+        applied = record
+        return mark(record, stamp: stamp, cut: key.partition.pointee.announcedCut)
+    }
+
+    /// Applies a record of the marks. Returns false, and changes nothing, unless it leaves a deadline in the future.
+    private func mark(_ record: PlainRecord, stamp: Stamp, cut: Stamp) -> Bool {
+        let partition = key.partition
+        let closed = ClosedCollection(owner: slot.entry)
+        let latest = max(slot.entry.stamp, stamp)
+        var value = MarkedValue()
+        closed.withMarks { value = MarkedValue($0) }
+        guard slot.entry.hasDeadline, !value.marks.isBlank, !record.clears, stamp > partition.pointee.settleCut,
+            !partition.pointee.isListenedTo(key.database, &key.context.pointee),
+            record.apply(to: &value.marks, stamp: stamp, cut: cut), let deadline = value.marks.firstEnd(of: nil),
+            deadline > max(latest.unixMilliseconds, key.nowMilliseconds),
+            case let length = 2 + value.marks.storedBytes, length <= ClosedCollection.marksBytesMax
+        else { return false }
+        let modified = max(value.modified, stamp)
+        PackedCell.withScratch { marks in
+            value.writeHead(to: marks, bytes: length)
+            let head = marks + length
+            var out = head
+            closed.encodeHead(
+                writtenAt: latest, isOwn: false, marks: (modified, ByteView(start: marks, count: length)), to: &out)
+            cells.writeClosedHead(count: cells.count, entryStamp: latest, to: &out)
+            replace(cells.length, cells.length, with: .empty, head: ByteView(start: head, count: out - head)).stamp =
+                latest
+        }
+        key.setDeadline(slot.entry, deadline)
+        if slot.entry.waits { return true }
+        slot.entry.waits = true
+        partition.pointee.waitingCounters.append(
+            WaitingCounters.Place(
+                hash: key.table.pointee.deadlineHash, tick: modified.tick, database: UInt8(key.database), type: .hash,
+                keyHash: key.hash))
+        return true
     }
 
     /// Replaces the cells' bytes from `start` to `end`, and everything before `NamedBytes.closedRest`. Returns the key's entry.

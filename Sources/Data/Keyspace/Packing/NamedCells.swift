@@ -152,6 +152,37 @@ struct NamedCells {
         return true
     }
 
+    /// For a small hash: takes fields from a state while they are new and fit the scratch memory. The block grows once.
+    @inline(__always)
+    mutating func appendFields(from reader: inout ByteReader, _ note: (PackedCell) -> Void) {
+        guard let cells = small?.cells, cells.count == 1 else { return }
+        PackedCell.withScratch { out in
+            var length = 0
+            var added = 0
+            // One bit for each name, by its length and its last byte. Most names then need no search for a duplicate.
+            var seen: UInt64 = 0
+            var next = reader
+            while let field = next.shortField(), case let bytes = field.name.count &+ field.text.count,
+                bytes <= packing.cellBytesMax, length &+ bytes &+ 32 <= PackedCell.scratchBytes,
+                fitsSmall(added &+ 2), !field.name.isEmpty, cells.name(at: cells.firstOffset, out) != field.name
+            {
+                let bit: UInt64 = 1 &<< UInt64(field.name.count &* 11 &+ Int(field.name[field.name.count &- 1]))
+                let taken = NamedBytes(
+                    bytes: out, length: length, count: added, stampCount: 0, hasValues: true, firstStamp: .zero)
+                if seen & bit != 0, taken.find(field.name) != nil { break }
+                seen |= bit
+                length &+= cells.encode(field, to: out + length)
+                added &+= 1
+                note(field)
+                reader = next
+            }
+            let memory = memory
+            let new = ByteView(start: out, count: length)
+            change(0) { $0?.replace(cells.length, cells.length, with: new, cellsAdded: added, in: memory) }
+            count &+= added
+        }
+    }
+
     /// Removes the cell or placeholder, if there is one.
     mutating func remove(at spot: Spot) {
         guard let offset = spot.offset else { return }

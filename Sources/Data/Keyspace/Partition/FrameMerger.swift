@@ -17,6 +17,7 @@ struct FrameMerger {
         partition.pointee.causal.receiver.versions.advance(to: partition.pointee.latestOwnStamp)
         let notifies = context.pointee.audience.events.contains(.fromPeers)
         guard notifies ? applyAndNotify(records) : apply(records) else { return .malformed }
+        partition.pointee.noteWrittenKeys(records)
         partition.pointee.resurrectedKeys.noteWrite(frame.stamp)
         partition.pointee.settleTouched(frame.stamp)
         partition.pointee.causal.noteMerged(frame.stamp)
@@ -40,7 +41,7 @@ struct FrameMerger {
         guard admitsFastMerge else { return applyAny(records) }
         var reader = ByteReader(records)
         guard let first = PlainRecord(&reader), first.place.database < partition.pointee.databaseCount else {
-            return records.isEmpty || applyAny(records)
+            return records.isEmpty || applyOnlyAddition(records) || applySeveral(records)
         }
         if reader.isAtEnd {
             guard reader.latestStamp <= frame.stamp else { return false }
@@ -50,22 +51,47 @@ struct FrameMerger {
     }
 
     private func applySeveral(_ records: ByteView) -> Bool {
+        if let staged = context.pointee.stagedFrame, apply(records, staged: staged) { return true }
         // Validate all records before changing anything.
         var reader = ByteReader(records)
         while !reader.isAtEnd {
-            guard let record = PlainRecord(&reader), record.place.database < partition.pointee.databaseCount else {
-                return applyAny(records)
+            let start = reader
+            var place = PlainRecord(&reader)?.place
+            if place == nil {
+                reader = start
+                place = RecordCodec.decodeAddition(&reader)?.place
             }
+            guard let place, place.database < partition.pointee.databaseCount else { return applyAny(records) }
         }
         guard reader.latestStamp <= frame.stamp else { return false }
-        reader = ByteReader(records)
+        applyValidated(ByteReader(records))
+        return true
+    }
+
+    private func applyValidated(_ records: ByteReader) {
+        var reader = records
         while !reader.isAtEnd {
             var again = reader
-            guard let record = PlainRecord(&reader) else { return false }
-            if !take(record), let general = RecordCodec.decode(&again) {
-                merge(general)
-            }
+            if let record = PlainRecord(&reader), take(record) { continue }
+            reader = again
+            if let (place, addition) = RecordCodec.decodeAddition(&reader), take(addition, at: place) { continue }
+            guard let general = RecordCodec.decode(&again) else { return }
+            merge(general)
+            reader = again
         }
+    }
+
+    /// Returns false, and changes nothing, if the staged cells are of no use.
+    @inline(never)
+    private func apply(_ records: ByteView, staged: StagedFrame) -> Bool {
+        var elements = ByteReader(records)
+        guard let rest = staged.rest(of: records), rest.remaining < rest.offset, decode(rest) != nil,
+            !partition.pointee.causal.receiver.pendingClears.concern(staged.key),
+            let clear = RecordCodec.decode(&elements)
+        else { return false }
+        // If the clear has to wait for a third node's writes, it does so for all elements.
+        merge(clear)
+        applyValidated(staged.install(context) ? rest : elements)
         return true
     }
 
@@ -130,6 +156,12 @@ struct FrameMerger {
 
     @inline(never)
     private func applyToElement(_ record: PlainRecord) -> Bool {
+        if record.place.type == .hash, partition.pointee.collections.touched.isEmpty,
+            case let key = partition.handle(CellPlace(database: record.place.database, key: record.place.key), context),
+            ClosedHash.merge(record, of: frame, into: key)
+        {
+            return true
+        }
         let collection = partition.collectionToChange(of: record.place, context)
         if record.place.part == .element, let element = PackedElement(record.place.element, in: collection, partition),
             element.apply(record, frame.stamp, frame)
@@ -145,6 +177,23 @@ struct FrameMerger {
         guard key.apply(record, stamp: frame.stamp, author: frame, position: key.slot) else { return false }
         key.announceChange()
         return true
+    }
+
+    // MARK: Additions
+
+    @inline(never)
+    private func applyOnlyAddition(_ records: ByteView) -> Bool {
+        var reader = ByteReader(records)
+        guard let (place, addition) = RecordCodec.decodeAddition(&reader), reader.isAtEnd,
+            reader.latestStamp <= frame.stamp, place.database < partition.pointee.databaseCount
+        else { return false }
+        if !take(addition, at: place) { merge(addition.delta, DatabaseKey(place)) }
+        return true
+    }
+
+    private func take(_ addition: Addition, at place: CellPlace) -> Bool {
+        (place.type == .string || place.type == .hash) && partition.pointee.causal.receiver.pendingClears.isEmpty
+            && GeneralState.add(to: partition.handle(place, context), stamp: frame.stamp) { _ in addition }
     }
 
     // MARK: General records
@@ -163,8 +212,10 @@ struct FrameMerger {
         }
     }
 
-    private func decode(_ records: ByteView) -> [Record]? {
-        var reader = ByteReader(records)
+    private func decode(_ records: ByteView) -> [Record]? { decode(ByteReader(records)) }
+
+    private func decode(_ records: ByteReader) -> [Record]? {
+        var reader = records
         var decoded: [Record] = []
         var names = SharedKeyNames()
         while !reader.isAtEnd {

@@ -18,6 +18,8 @@ public struct Partition: ~Copyable {
     public var hasWaiters = false
     public var hasTrackers = false
     public var phase = HoldingPhase.confirmed
+    /// Set while anti-entropy compares the partition.
+    var writtenKeys: WrittenKeys?
     /// Keys that a client watches, and whether they were written since.
     var watches: WatchList
 

@@ -49,7 +49,9 @@ public struct CountedBlock {
         address.assumingMemoryBound(to: Atomic<Int>.self)
     }
 
-    public var isUnique: Bool { references.pointee.load(ordering: .acquiring) == 1 }
+    var referenceCount: Int { references.pointee.load(ordering: .acquiring) }
+
+    public var isUnique: Bool { referenceCount == 1 }
 
     public func retain() {
         references.pointee.add(1, ordering: .relaxed)

@@ -7,8 +7,13 @@ import A2CRDT
 final class GeneralState {
     private(set) var state: KeyState
     private(set) var stateBytes: Int
+    /// Caches `KeyState.takesAdditions`.
+    private var takesAdditions: Bool
     /// Caches the visible value, so that callers can borrow a view of it.
     private var shown: [UInt8]?
+
+    /// A copy of a large `shown` that the last transaction has left, so that the next need not make one.
+    fileprivate var draftBlock: CountedBlock?
 
     /// `shown` is valid before this time.
     private var shownUntilMilliseconds = Int64.min
@@ -24,24 +29,64 @@ final class GeneralState {
     init(_ state: KeyState) {
         self.state = state
         stateBytes = 48 + state.footprintBytes
+        takesAdditions = state.takesAdditions
     }
 
+    func exists(at unixMilliseconds: Int64) -> Bool {
+        takesAdditions && horizon == 0 || unhidden.exists(at: unixMilliseconds)
+    }
+
+    /// Merges the addition that `make` returns for a cell's state. Returns false, and changes nothing, if the general
+    /// path is needed.
+    static func add(to key: KeyHandle, stamp: Stamp, _ make: (inout KeyState) -> Addition?) -> Bool {
+        let partition = key.partition
+        guard !key.isStandalone, partition.pointee.faults.isEmpty, let entry = key.slot?.entry, entry.kind == .general,
+            !entry.isGone, min(entry.stamp, stamp) > partition.pointee.settleCut, !key.hasRival,
+            key.collection.map({ $0.pointee.type == .hash && $0.pointee.flaggedHorizon == 0 }) ?? true,
+            case let general = entry.general.takeUnretainedValue(), general.takesAdditions, general.horizon == 0,
+            let addition = make(&general.state), case let shownBefore = general.shownBytes,
+            let grownBytes = general.state.merge(addition, stamp: stamp, shown: &general.shown)
+        else { return false }
+        general.draftBlock.take()?.release()
+        if general.shown == nil { general.shownUntilMilliseconds = .min }
+        general.stateBytes += grownBytes
+        partition.pointee.ownedBytes += grownBytes
+        partition.pointee.shownBytes += general.shownBytes - shownBefore
+        entry.stamp = max(entry.stamp, stamp)
+        if stamp.replica == partition.pointee.replica, key.collection == nil, case .patches(let patches) = addition {
+            PatchPacker.note(patches.stamped(stamp), of: key, general)
+        }
+        key.noteAccess(entry)
+        key.announceChange()
+        return true
+    }
+
+    deinit { draftBlock?.release() }
+
     /// Grows when the value is read.
-    var shownBytes: Int { shown?.capacity ?? 0 }
+    var shownBytes: Int { (shown?.capacity ?? 0) + (draftBlock?.footprintBytes ?? 0) }
+
+    fileprivate func keepForNextDraft(_ block: CountedBlock) {
+        guard draftBlock == nil, shown?.count == block.count else { return }
+        assert(shown?.withView { $0 == block.view } == true, "a draft differs from the value that it commits")
+        block.retain()
+        draftBlock = block
+    }
 
     var footprintBytes: Int { stateBytes + shownBytes }
 
     /// The string a reader sees at a time. Valid until the next call or write.
     fileprivate func text(at unixMilliseconds: Int64) -> ByteView? {
         if unixMilliseconds >= shownUntilMilliseconds {
-            shown = unhidden.visible(at: unixMilliseconds)
+            draftBlock.take()?.release()
+            shown = takesAdditions && horizon == 0 ? state.cell.visible : unhidden.visible(at: unixMilliseconds)
             noteShown(at: unixMilliseconds)
         }
         return shown?.withView { $0 }
     }
 
     private func noteShown(at unixMilliseconds: Int64) {
-        let deadline = unhidden.effectiveDeadline ?? .max
+        let deadline = takesAdditions ? .max : unhidden.effectiveDeadline ?? .max
         shownUntilMilliseconds = shown != nil && unixMilliseconds < deadline ? deadline : .min
     }
 
@@ -52,9 +97,11 @@ final class GeneralState {
     fileprivate func mergeInPlace(stamp: Stamp, at unixMilliseconds: Int64, _ merge: (inout KeyState) -> Void) -> Patch?
     {
         if unixMilliseconds >= shownUntilMilliseconds { shown = nil }
+        draftBlock.take()?.release()
         stateBytes -= state.footprintBytesWithoutOperations
         let patch = state.mergeInPlace(stamp: stamp, shown: &shown, merge)
         stateBytes += state.footprintBytesWithoutOperations + (patch?.ownedBytes ?? 0)
+        takesAdditions = state.takesAdditions
         noteShown(at: unixMilliseconds)
         return patch
     }
@@ -64,6 +111,7 @@ final class GeneralState {
         let before = state.cell.visible
         stateBytes -= state.footprintBytes
         merge(&state)
+        takesAdditions = state.takesAdditions
         stateBytes += state.footprintBytes
         if state.cell.visible == before { return false }
         shownUntilMilliseconds = .min
@@ -116,6 +164,19 @@ struct InPlaceString {
         key.noteAccess(entry)
         key.announceChange()
         return true
+    }
+
+    /// `block` must have the visible value.
+    func keepForNextDraft(_ block: CountedBlock) {
+        let before = general.shownBytes
+        general.keepForNextDraft(block)
+        key.partition.pointee.shownBytes += general.shownBytes - before
+    }
+
+    /// Call after reading the value, which drops an outdated block. The reference passes to the caller.
+    func takeDraftBlock() -> CountedBlock? {
+        key.partition.pointee.shownBytes -= general.draftBlock?.footprintBytes ?? 0
+        return general.draftBlock.take()
     }
 
     /// Like `mergeInPlace`, for a record with packs. Not an access; notifies watchers only if the value changes.

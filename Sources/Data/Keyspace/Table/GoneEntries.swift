@@ -39,7 +39,7 @@ extension Entry {
     func isExpired(at unixMilliseconds: Int64) -> Bool {
         if isDeletedByDraft { return true }
         if kind == .collection, !isClosed { return collection.count == 0 || collection.isExpired(at: unixMilliseconds) }
-        if kind == .general { return !general.takeUnretainedValue().unhidden.exists(at: unixMilliseconds) }
+        if kind == .general { return !general.takeUnretainedValue().exists(at: unixMilliseconds) }
         let hasEnded = hasDeadline && deadlineMilliseconds <= unixMilliseconds
         guard kind == .counter else { return hasEnded }
         guard hasEnded, stamp.unixMilliseconds >= deadlineMilliseconds else { return hasEnded || !counterExists }

@@ -120,7 +120,7 @@ struct MarkedValue {
         }
     }
 
-    private func writeHead(to start: UnsafeMutableRawPointer, bytes: Int) {
+    func writeHead(to start: UnsafeMutableRawPointer, bytes: Int) {
         let flags =
             (winner == nil ? 0 : Self.flagSet) | (winner?.deadline == nil ? 0 : Self.flagSetDeadline)
             | (isSetSettled ? Self.flagSetSettled : 0)

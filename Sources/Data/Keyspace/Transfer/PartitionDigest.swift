@@ -1,6 +1,6 @@
 /// Anti-entropy digests of a partition's visible data. Partitions that have applied the same writes have equal digests.
 ///
-/// Each hash slot has one sum, over all databases, of the fingerprints of the keys that still exist at a time in the
+/// A digest is the sum, over all databases, of the fingerprints of the keys that still exist at a time in the
 /// near future; a key about to expire would make the result depend on the clock. The sums are computed on demand and
 /// cached until the next write, so they cost writes nothing.
 import A2Base
@@ -10,10 +10,6 @@ public struct PartitionDigest: Equatable, Sendable {
     /// A hash of the version vector at which the sums were computed; zero if nothing has been applied.
     public var versions: UInt64 = 0
     public var sum: UInt128 = 0
-    /// By slot within the partition.
-    public var buckets: [UInt128] = []
-
-    static func bucket(of name: ByteView) -> Int { Slots.slot(of: name) % Slots.perPartition }
 
     /// The value of `versions` for a version vector.
     public static func name(of versions: VersionVector, key: (UInt64, UInt64)) -> UInt64 {

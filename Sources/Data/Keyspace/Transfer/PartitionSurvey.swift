@@ -1,15 +1,17 @@
 /// Computes the digests that two nodes compare for anti-entropy, in slices so that clients are not blocked.
 ///
-/// Only partitions with equal version vectors are compared, so a survey aborts if a write occurs between two slices.
+/// A write between two slices aborts a survey of the total. The others go on, and are valid for the keys not written.
 import A2Base
 import A2CRDT
 
 public struct PartitionSurvey {
     public enum Subject {
         /// Fills `digest`.
-        case buckets
+        case total
+        /// Fills `ranges` with a sum for each bucket.
+        case buckets(KeyBuckets)
         /// Fills `keys`.
-        case keys(bucket: Int)
+        case keys(KeyBuckets, wanted: Set<Int>)
         /// Divides the cells of a key into ranges by a hash that all nodes share. Fills `ranges`, and `states` with the cells
         /// of the wanted ranges.
         case ranges(database: Int, key: [UInt8], count: Int, wanted: Set<Int>)
@@ -17,6 +19,8 @@ public struct PartitionSurvey {
 
     /// The digest's `versions` is zero unless the survey completed.
     public private(set) var digest = PartitionDigest()
+    /// Covers every write that the survey has seen. Nil unless it completed.
+    public private(set) var finalVersions: VersionVector?
     public private(set) var keys: [KeyDigest] = []
     public private(set) var ranges: [UInt32] = []
     /// As `KeyStates.write` writes them.
@@ -41,17 +45,18 @@ public struct PartitionSurvey {
         self.subject = subject
         self.milliseconds = milliseconds
         clusterKey = key
-        digest.buckets = Array(repeating: 0, count: Slots.perPartition)
+        if case .buckets(let buckets) = subject { ranges = Array(repeating: 0, count: buckets.count) }
         if case .ranges(_, _, let count, _) = subject { ranges = Array(repeating: 0, count: count) }
     }
 
     /// Examines about `stepsMax` buckets and cells. Returns whether the survey has completed or aborted.
     public mutating func advance(_ partition: UnsafeMutablePointer<Partition>, stepsMax: Int) -> Bool {
         let present = partition.pointee.versions
-        if let versions, versions != present || invalidations != partition.pointee.digestCache.invalidations {
-            return true
+        if let versions {
+            if invalidations != partition.pointee.digestCache.invalidations { return true }
+            if case .total = subject, versions != present { return true }
         }
-        if versions == nil, case .buckets = subject,
+        if versions == nil, case .total = subject,
             let kept = partition.pointee.digestCache.digest(of: present, before: milliseconds, key: clusterKey)
         {
             digest = kept
@@ -113,8 +118,10 @@ public struct PartitionSurvey {
 
     private mutating func closeKey() {
         guard open.isThere(at: milliseconds) else { return }
-        let bucket = open.name.withView { PartitionDigest.bucket(of: $0) }
-        digest.buckets[bucket] &+= open.sum
+        if case .buckets(let buckets) = subject {
+            let bucket = open.name.withView { buckets.bucket(of: $0) }
+            ranges[bucket] &+= UInt32(truncatingIfNeeded: open.sum)
+        }
         digest.sum &+= open.sum
         guard case .keys = subject else { return }
         // Several types under one name are one key.
@@ -130,13 +137,14 @@ public struct PartitionSurvey {
     private mutating func finish(_ partition: UnsafeMutablePointer<Partition>, _ versions: VersionVector) {
         closeKey()
         digest.versions = PartitionDigest.name(of: versions, key: clusterKey)
+        if !partition.pointee.causal.showsMore { finalVersions = versions }
         switch subject {
-        case .buckets:
+        case .total:
             partition.pointee.digestCache.versions = versions
             partition.pointee.digestCache.digest = digest
             partition.pointee.digestCache.key = clusterKey
             partition.pointee.digestCache.times = times
-        case .keys: break
+        case .buckets, .keys: break
         case .ranges:
             // Write the header last: its settle cut must cover everything that settled during the scan.
             var head = ByteBuffer(capacity: 16)
@@ -149,8 +157,8 @@ public struct PartitionSurvey {
 extension PartitionSurvey.Subject {
     fileprivate func includes(_ database: Int, _ name: ByteView) -> Bool {
         switch self {
-        case .buckets: true
-        case .keys(let bucket): PartitionDigest.bucket(of: name) == bucket
+        case .total, .buckets: true
+        case .keys(let buckets, let wanted): wanted.contains(buckets.bucket(of: name))
         case .ranges(let wanted, let key, _, _): database == wanted && key.withView { $0 == name }
         }
     }

@@ -128,7 +128,31 @@ struct StateJoiner {
         var reader = ByteReader(slice.entries)
         while let entry = reader.stateEntry(databases: partition.pointee.databaseCount) {
             join(entry, rule, slice.context.settleCut)
+            if !keepsNames, rule.isDominated, case .plain(let field) = entry, field.place.type == .hash {
+                loadFields(after: field, &reader)
+            }
         }
+    }
+
+    /// Appends the next fields of a new small hash to its block in one step. The partition was empty, so they are new.
+    private mutating func loadFields(after first: PlainEntry, _ reader: inout ByteReader) {
+        guard !partition.pointee.isListenedTo(first.place.database, &context.pointee),
+            let collection = partition.pointee.findCollection(of: first.place),
+            collection.pointee.storage.packed.isSmall,
+            collection.pointee.storage.packed.count == 1,
+            collection.pointee.storage.looseCount == (collection.marksCell == nil ? 0 : 1)
+        else { return }
+        var stamp = first.stamp
+        var grownBytes = 0
+        collection.changePacked(&grownBytes) {
+            $0.named.appendFields(from: &reader) { field in
+                keysChanged += 1
+                guard exchange(&stamp, with: field.stamp) != field.stamp else { return }
+                if !head.context.versions.covers(stamp) { seenAhead.advance(to: stamp) }
+                partition.pointee.resurrectedKeys.noteInsert(stamp)
+            }
+        }
+        partition.pointee.ownedBytes += grownBytes
     }
 
     /// Returns the rule for the slice's cells.

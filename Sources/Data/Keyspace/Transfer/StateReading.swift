@@ -62,7 +62,7 @@ struct StateDocument {
     /// Per replica, the earliest stamp of any part of a cell.
     let earliestParts: [Stamp]
 
-    init(_ bytes: ByteView, databases: Int, visit: (StateEntry) -> Void = { _ in }) throws(StateFailure) {
+    init(_ bytes: ByteView, databases: Int, visit: ((StateEntry) -> Void)? = nil) throws(StateFailure) {
         var reader = ByteReader(bytes)
         let version = reader.byte()
         guard reader.isValid else { throw .malformed }
@@ -87,11 +87,15 @@ struct StateDocument {
             let start = reader.offset
             reader.forgetLastPlace()
             while let entry = reader.stateEntry(databases: databases) {
-                visit(entry)
+                visit?(entry)
                 switch entry {
                 case .plain(let entry):
                     modified = max(modified, entry.stamp)
                     note(part: entry.stamp)
+                    while visit == nil, entry.place.type == .hash, let field = reader.shortField() {
+                        modified = max(modified, field.stamp)
+                        note(part: field.stamp)
+                    }
                 case .general(_, let state):
                     modified = max(modified, state.modified)
                     _ = state.hasPart {
@@ -107,7 +111,7 @@ struct StateDocument {
         guard reader.isValid, reader.isAtEnd else { throw .malformed }
         self.head = head
         self.slices = slices
-        latestStamp = reader.latestStamp
+        latestStamp = max(reader.latestStamp, modified)
         latestWrite = max(modified, head.cut, head.context.versions.stamps.max() ?? .zero)
         earliestParts = earliest.filter { $0 != .distantFuture }
     }
@@ -192,6 +196,22 @@ extension ByteReader {
             fail()
             return nil
         }
+    }
+
+    /// Call after an entry of a hash. Reads the next entry if it is a plain field of that hash with a short name and a
+    /// short text, as most are. Its stamp does not count for `latestStamp`.
+    @inline(always)
+    mutating func shortField() -> PackedCell? {
+        let at = bytes.start + offset
+        guard remaining >= 12, at[0] == StateExport.Tag.plain, at[1] == CellPlace.sameHashHead, 2..<128 ~= at[2],
+            case let valueStart = Int(at[2]) &+ 10, valueStart <= remaining,
+            case let length = Int(at[valueStart &- 1]), length < 128, valueStart &+ length <= remaining,
+            case let stamp = Stamp(rawValue: bytes.word64(at: offset &+ valueStart &- 9).littleEndian), !stamp.isZero
+        else { return nil }
+        _ = view(valueStart &+ length)
+        return PackedCell(
+            name: ByteView(start: at + 3, count: Int(at[2]) &- 2), stamp: stamp,
+            text: ByteView(start: at + valueStart, count: length))
     }
 
     @inline(__always)

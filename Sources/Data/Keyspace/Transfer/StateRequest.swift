@@ -49,7 +49,7 @@ extension Partition {
 }
 
 extension ByteBuffer {
-    mutating func append(_ versions: VersionVector) {
+    public mutating func append(_ versions: VersionVector) {
         append(varint: versions.stamps.count)
         for stamp in versions.stamps { append(littleEndian: stamp.rawValue) }
     }
@@ -59,7 +59,7 @@ extension ByteBuffer {
 
 extension ByteReader {
     /// Ascending by replica, one stamp each; anything else fails.
-    mutating func versions() -> VersionVector {
+    public mutating func versions() -> VersionVector {
         let count = count()
         guard count <= Replica.countMax, count <= remaining / 8 else {
             fail()

@@ -82,9 +82,10 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
     guard call.arguments.count % 2 == 0 else { throw .wrongArity(call.commandName) }
     let pairs = 1..<call.arguments.count / 2
     try call.requireShortName(at: 1, writes: pairs.count)
-    if pairs.count == 1, let isNew = ClosedHash.set(call.arguments[2], to: call.arguments[3], in: call.key(1)) {
+    let arguments = call.arguments
+    if let created = ClosedHash.set(pairs, in: call.key(1), field: { (arguments[2 * $0], arguments[2 * $0 + 1]) }) {
         call.notify(.hash, "hset")
-        return isNew ? 1 : 0
+        return created
     }
     let hash = try call.collectionToFill(1, .hash)
     var created = 0

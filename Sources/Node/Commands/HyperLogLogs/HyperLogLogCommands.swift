@@ -98,13 +98,18 @@ extension ByteBuffer {
 private func add(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     let present = try key.hyperLogLog(key.peek())
-    let dense = present.flatMap { HyperLogLog.form(of: $0) == .dense ? $0 : nil }
-    var sparse = Registers()
-    if let present, dense == nil { try sparse.merge(present) }
+    // A sparse value is scanned once: for the only element, or else to expand it.
+    var expanded: Registers?
+    if let present, call.arguments.count != 3, HyperLogLog.form(of: present) == .sparse {
+        expanded = Registers()
+        try expanded?.merge(present)
+    }
     var raised = ByteBuffer(capacity: 16)
     for argument in 2..<call.arguments.count {
         let (index, held) = HyperLogLog.register(of: call.arguments[argument])
-        let former = dense.map { HyperLogLog.held(by: index, inDense: $0) } ?? sparse.held[index]
+        let stored: UInt8? =
+            if let present { expanded?.held[index] ?? HyperLogLog.held(by: index, in: present) } else { 0 }
+        guard let former = stored else { throw .damagedHyperLogLog }
         if held > former { raised.append(register: index, held) }
     }
     let isChange = present == nil || raised.count > 0
