@@ -110,10 +110,18 @@ final class ClusterNode {
         formerReplica = core.node.replica
         cluster = recovered.cluster
         isUnsure = recovered.isUnsure
+        // Every second node merges in lanes, the last one first, and stages even small frames.
+        var settings = settings
+        var threads: MergeThreads?
+        if settings.nodeNumber.isMultiple(of: 2) {
+            threads = MergeThreads(count: 4) { lanes, body in (0..<lanes).reversed().forEach(body) }
+            settings.bounds.framesPerLaneMin = 1
+            settings.bounds.stagedFrameBytesMin = 80
+        }
         stack = PeerStack(
             node: core.node, locking: PlainLending(), settings: settings,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
-            random: SeededRandom(seed: random.next()), recovered: recovered)
+            random: SeededRandom(seed: random.next()), threads: threads, recovered: recovered)
     }
 
     deinit { for link in links { Self.release(link) } }

@@ -135,13 +135,23 @@ public struct MessageMaker {
 
     mutating func digestRequest() -> DigestRequest {
         let levels: [DigestRequest.Level] = [
-            .partitions(isPaced: true), .partitions(isPaced: false), .buckets(partition: random.below(256)),
-            .keys(partition: random.below(256), bucket: random.below(64)),
+            .partitions(isPaced: true), .partitions(isPaced: false),
+            .buckets(partition: random.below(256), count: 64, salt: number(), wanted: Array(0..<random.below(3))),
             .ranges(.init(database: 0, key: [107], count: 3 + random.below(300), wanted: Array(0..<random.below(3)))),
         ]
-        return DigestRequest(
+        var request = DigestRequest(
             request: number(), expiryUnixMilliseconds: Int64(bitPattern: number()),
             level: levels[random.below(levels.count)])
+        if flag() { request.versions = VersionVector([stamp()]) }
+        return request
+    }
+
+    private mutating func relayMessage(_ frames: ByteView) -> RelayMessage {
+        let choices: [RelayMessage] = [
+            .begin(number: number()), .end(number: number()), .forward(target: replica(), number: number()),
+            .part(origin: replica(), number: number(), position: number(), frames: frames),
+        ]
+        return choices[random.below(choices.count)]
     }
 
     /// One message of the kind, whose views live as long as `use` runs.
@@ -182,6 +192,9 @@ public struct MessageMaker {
                 case .spares: .spares(spareMessage())
                 case .firstMembers: .firstMembers(entries)
                 case .alive: .alive
+                case .acknowledgementRequest: .acknowledgementRequest
+                case .relay: .relay(relayMessage(view))
+                case .compressed: .compressed(view)
                 case .refuse: .refuse(refusal)
                 case .frames: .frames(position: request, frames: view)
                 case .jumped: .jumped(position: request)
@@ -214,9 +227,13 @@ public struct MessageMaker {
     }
 
     private mutating func acknowledgement() -> Acknowledgement {
-        Acknowledgement(
+        var acknowledgement = Acknowledgement(
             appliedPosition: number(), durablePosition: number(),
             echoedUnixMilliseconds: Int64(bitPattern: number()), frameCount: number())
+        acknowledgement.relayedNumber = number()
+        acknowledgement.hasWaiters = flag()
+        acknowledgement.isSaturated = flag()
+        return acknowledgement
     }
 
     private mutating func floors() -> Floors {

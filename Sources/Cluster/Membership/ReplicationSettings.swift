@@ -21,6 +21,8 @@ public struct ReplicationSettings: Sendable {
     /// Keys that a dialling node may authenticate with instead of `linkKey`.
     public var otherLinkKeys: [[UInt8]] = []
     public var demandsEncryption = false
+    /// Applies to the links to other regions.
+    public var compressesLinks = true
     /// The key derived from the cluster's secret, see `PeerSecret`; empty if there is none.
     public var linkKey: [UInt8]
 
@@ -93,6 +95,10 @@ public struct ReplicationBounds: Equatable, Sendable {
     public var linkOutputBytesMax = 16 * 1024 * 1024
     /// How much of a partition's state is written at a time.
     public var stateMessageBytesMax = 256 * 1024
+    /// Fewer frames are not worth waking a thread for.
+    public var framesPerLaneMin = 48
+    /// A smaller frame is merged in one step of a few milliseconds at most.
+    public var stagedFrameBytesMin = 32 * 1024
 
     public init() {}
 

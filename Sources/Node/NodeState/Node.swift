@@ -28,6 +28,7 @@ public final class Node: Sendable {
     public let identity: NodeIdentity
     public let process: ProcessInterface
     public let scripts = ScriptStore()
+    public let parked = ParkedPartitions()
     public let users: UserDirectory
     public let quotas: QuotaCoordinator
     public let clientEvents: ClientEvents

@@ -31,6 +31,14 @@ import Synchronization
         public borrowing func unlock() { pthread_mutex_unlock(mutex) }
 
         public borrowing func handOver() { unlock() }
+
+        public borrowing func lock(unless givesUp: () -> Bool) -> Bool {
+            while !tryLock() {
+                if givesUp() { return false }
+                usleep(50)
+            }
+            return true
+        }
     }
 #else
     public struct Lock: ~Copyable, Sendable {
@@ -70,12 +78,30 @@ import Synchronization
             if let simulated { simulated.sleep(microseconds: 50) } else { usleep(50) }
         }
 
+        /// Asks `givesUp` every few milliseconds while it waits. Returns whether it has the lock.
         @inline(never)
-        private borrowing func lockSlowly() {
+        public borrowing func lock(unless givesUp: () -> Bool) -> Bool {
+            if spin() { return true }
+            while word.exchange(Self.contended, ordering: .acquiring) != Self.free {
+                if givesUp() { return false }
+                withUnsafePointer(to: word) {
+                    simulated?.sleep(microseconds: 40) ?? a2_futex_wait_briefly($0, Self.contended, 5000)
+                }
+            }
+            return true
+        }
+
+        private borrowing func spin() -> Bool {
             for _ in 0..<Self.spinsMax {
                 a2_pause()
-                if word.load(ordering: .relaxed) == Self.free, tryLock() { return }
+                if word.load(ordering: .relaxed) == Self.free, tryLock() { return true }
             }
+            return false
+        }
+
+        @inline(never)
+        private borrowing func lockSlowly() {
+            if spin() { return }
             // From here on this thread cannot know whether others sleep, so it holds the lock as contended.
             while word.exchange(Self.contended, ordering: .acquiring) != Self.free {
                 withUnsafePointer(to: word) { simulated?.sleep(on: $0) ?? a2_futex_wait($0, Self.contended) }

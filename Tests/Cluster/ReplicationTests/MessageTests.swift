@@ -10,6 +10,9 @@ private func describe(_ message: LinkMessage) -> String {
     switch message {
     case .frames(let position, let frames): "frames \(position) \(frames.array)"
     case .publish(let channel, let payload): "publish \(channel) \(payload.array)"
+    case .compressed(let body): "compressed \(body.array)"
+    case .relay(.part(let origin, let number, let position, let frames)):
+        "part \(origin) \(number) \(position) \(frames.array)"
     case .reads(let reports): "reads \(reports.array)"
     case .health(let report): "health \(report.array)"
     case .piece(let channel, let bytes): "piece \(channel) \(bytes.array)"

@@ -76,7 +76,7 @@ import A2Replication
             var bytes = ByteBuffer()
             export.writeHead(partition, into: &bytes)
             costs["slice of a state"] = visits { _ = export.writeSlice(partition, bucketsMax: 32, into: &bytes) }
-            var survey = PartitionSurvey(.buckets, before: regions.now, key: (1, 2))
+            var survey = PartitionSurvey(.total, before: regions.now, key: (1, 2))
             costs["slice of a digest"] = visits { _ = survey.advance(partition, stepsMax: 100) }
             costs["undo"] = visits { writeAndUndo(partition, regions.simulation.nodes[0].executor.context) }
             for command in kind.changes {

@@ -82,7 +82,7 @@ extension Regions {
 
 extension Partition {
     mutating func digest(before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest {
-        var survey = PartitionSurvey(.buckets, before: milliseconds, key: key)
+        var survey = PartitionSurvey(.total, before: milliseconds, key: key)
         withUnsafeMutablePointer(to: &self) { _ = survey.advance($0, stepsMax: .max) }
         return survey.digest
     }

@@ -3,7 +3,7 @@
 The loads make four event loops contend: few keys, many connections, and commands that touch every partition or the
 connections of other loops. With a disk, the log thread and snapshots contend too. Speed does not matter."""
 import concurrent.futures, contextlib, glob, os, shlex, subprocess, sys
-from nodes import BINARY, Client, Node, a2, run, until
+from nodes import BINARY, Client, Cluster, Node, a2, info, run, until
 
 CALLS = os.path.abspath(os.path.join(__file__, "../calls.py"))
 FORWARDING = os.path.abspath(os.path.join(__file__, "../forwarding.py"))
@@ -108,6 +108,20 @@ def in_clusters():
     subprocess.run([sys.executable, "-B", CALLS, BINARY, "three_voters"], check=True)
 
 
+def merging():
+    """Lanes, relays, staged frames and anti-entropy, beside the loops and long scripts of the receiving node."""
+    cluster = Cluster(0, "--threads 4 --repair-interval 1", peers="earlier", is_plain=True, prefix="merging")
+    nodes = [cluster.add(flags=f"--region {region}") for region in ("eu", "us", "us")]
+    writer = start_client("redis-benchmark", nodes[0], "-q -n 15000 -c 8 -P 200 -r 500 -t set,incr")
+    copier = start_client("redis-cli", nodes[0], commands=MEMORY_SESSIONS[1])
+    run_together(nodes[1], MEMORY_LOADS[7:], [ADMINISTRATION * 10])
+    assert writer.result().returncode == copier.result().returncode == 0
+    until(lambda: len({node.call("A2.DIGEST") for node in nodes}) == 1, CLIENT_SECONDS_MAX, pause_seconds=1)
+    assert int(info(nodes[1])["a2_frames_merged_in_parallel"]) > 0
+    for node in nodes:
+        finish(node)
+
+
 def spread():
     """Links that pass from the peer thread to the loops, and the clients that these host."""
     for name in ("commands", "stopped_home"):
@@ -119,6 +133,7 @@ def races():
     try:
         in_memory()
         on_disk()
+        merging()
         in_clusters()
         spread()
     finally:

@@ -229,20 +229,6 @@ import Testing
 }
 
 @Suite struct PeerControlTests {
-    @Test("Under load frames wake the thread four times a millisecond, and rested it wakes at once")
-    func pace() {
-        var pace = FramePace()
-        for position in 1...4 as ClosedRange<UInt64> {
-            #expect(!pace.isSpent(7))
-            pace.note(position, 7)
-        }
-        #expect(pace.isSpent(7) && !pace.isSpent(8))
-        pace.note(5, 8)
-        // Turns for something else than frames do not count.
-        for _ in 0..<9 { pace.note(5, 8) }
-        #expect(!pace.isSpent(8))
-    }
-
     @Test("The notifier signals once, for frames that a sleeping thread has not seen, and never a thread that is awake")
     func notifier() throws {
         let post = try PeerControl()

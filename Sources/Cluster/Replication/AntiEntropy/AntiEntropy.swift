@@ -1,9 +1,12 @@
 /// Anti-entropy: finds keys that differ although both nodes have applied the same writes.
 ///
-/// The downstream requests the digests of all partitions. If one differs under equal version vectors, it requests those
-/// of the partition's buckets, then of a bucket's keys, and then exchanges the states of the differing keys. The later
-/// state wins on both sides. A difference under unequal vectors is just a write in flight. Every answer names its
-/// subject, so the steps are stateless.
+/// The downstream requests the digests of all partitions. Unless one is equal under equal version vectors, it requests
+/// the sums of the partition's buckets, then the keys of those that differ, and then exchanges the states of the
+/// differing keys. The later state wins on both sides.
+///
+/// Writes go on meanwhile, and the downstream notes their keys (`WrittenKeys`). The upstream surveys once it has all
+/// that the downstream had at the start, and the downstream once it has all that the upstream had at the end. So both
+/// have seen the same writes of every key that was not noted, and only these are compared.
 ///
 /// A large collection takes one more step: the sums of ranges of its cells, and the states of the ranges that differ.
 /// Each step needs a `PartitionSurvey`, which `SurveyScheduler` runs in slices.
@@ -24,28 +27,8 @@ extension Int64 {
     fileprivate var nearFutureMinute: Int64 { (self / 60_000 + 2) * 60_000 }
 }
 
-/// The tag that begins every answer.
-private enum Level: UInt8 {
-    case partitions, buckets, keys, ranges
-
-    /// Reads the fields that name the subject of an answer. Nil if they are invalid.
-    func subject(_ reader: inout ByteReader) -> (DigestRequest.Level, partition: Int)? {
-        if self == .ranges {
-            let database = reader.byte()
-            let key = reader.lengthPrefixed().array
-            let ranges = DigestRequest.Ranges(database: database, key: key, count: (reader.remaining - 8) / 4)
-            return 1...DigestRequest.Ranges.countMax ~= ranges.count ? (.ranges(ranges), ranges.partition) : nil
-        }
-        let partition = Int(clamping: reader.varint())
-        let bucket = self == .keys ? Int(clamping: reader.varint()) : 0
-        guard partition < Slots.partitionCount, bucket < Slots.perPartition else { return nil }
-        switch self {
-        case .buckets: return (.buckets(partition: partition), partition)
-        case .keys: return (.keys(partition: partition, bucket: bucket), partition)
-        case .partitions, .ranges: return (.partitions(isPaced: false), partition)
-        }
-    }
-}
+/// The version vectors of a partition that was written this recently will hardly be equal, so it gets no total.
+private let busyMilliseconds: Int64 = 500
 
 /// The sums of the partitions that one turn has surveyed, grouped into messages.
 private struct RoundAnswers {
@@ -68,8 +51,9 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     let kinds: [MessageKind] = [.digestRequest, .digestReply, .keyStatesRequest, .keyStates]
     private let replicator: Replicator<Locking>
     private var surveys = SurveyScheduler()
-    /// By link number: when the next comparison is due. Looked up, never iterated.
-    private var dueMilliseconds: [Int: Int64] = [:]
+    private var comparisons = KeyComparisons()
+    /// By link number: when the next round is due, and whether the last is paced. Looked up, never iterated.
+    private var rounds: [Int: (dueMilliseconds: Int64, isPaced: Bool)] = [:]
 
     init(_ replicator: Replicator<Locking>) {
         network = replicator.network
@@ -79,12 +63,15 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
     /// Only confirmed holders compare a partition. A leaving one must pass nothing on.
-    private func compares(_ partition: Int) -> Bool { network.holdings.own.confirmed.contains(partition) }
+    private func compares(_ partition: Int) -> Bool {
+        network.holdings.own.confirmed.contains(partition) && !node.parked.contains(partition)
+    }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
         switch message {
-        case .digestRequest(let request) where link.isUpstream: answer(request, link)
-        case .digestReply(_, let body) where !link.isUpstream: receiveDigests(link, body)
+        case .digestRequest(let request) where link.isUpstream: answer(request, link, now)
+        case .digestReply(0, let body) where !link.isUpstream: receiveTotals(link, body)
+        case .digestReply(let request, let body) where !link.isUpstream: receiveAnswer(to: request, body, link, now)
         case .keyStatesRequest(let request, let partition, let keys) where link.isUpstream:
             let names = keys.map { (database: Int($0.database), name: $0.name.array) }
             sendKeyStates(names, partition, request: request, link)
@@ -94,31 +81,73 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
-        guard case .linkClosed(let link, _) = event else { return }
-        surveys.removeAll(link: link.number)
-        dueMilliseconds[link.number] = nil
+        switch event {
+        case .linkClosed(let link, _):
+            surveys.removeAll(link: link.number)
+            comparisons.removeAll(link: link.number)
+            rounds[link.number] = nil
+        case .membersDeparted(let gone) where !gone.isEmpty: comparisons.forgetAges()
+        case .planChanged, .startedOver: comparisons.forgetAges()
+        case .heartbeatDue:
+            let (age, areAllCompared) = comparisons.oldestAge(among: network.holdings.own.confirmed, now)
+            network.counters.uncomparedMilliseconds = age
+            network.counters.oldestComparisonMilliseconds = areAllCompared ? age : nil
+        default: break
+        }
     }
 
     func tick(_ now: Moment) {
         let interval = settings.timing.antiEntropyMilliseconds
         for link in network.downstreams where interval > 0 {
-            guard let due = dueMilliseconds[link.number] else {
-                dueMilliseconds[link.number] = now.monotonicMilliseconds + interval
+            guard let due = rounds[link.number]?.dueMilliseconds else {
+                rounds[link.number] = (now.monotonicMilliseconds + interval, true)
                 continue
             }
             if due <= now.monotonicMilliseconds { startComparison(link, isPaced: true, now) }
         }
+        surveys.earnCredit(now)
+        let hasCredit = surveys.hasCredit
+        for job in surveys.reviewWaiting(now, versions: { replicator.executor.versions($0) }) { conclude(job, now) }
         advanceSurveys(now)
+        advanceComparisons(hasCredit: hasCredit, now)
     }
 
     func nextTickMilliseconds(_ now: Moment) -> Int64 { surveys.nextMilliseconds(now) ?? .max }
 
     /// A2.SYNC starts a comparison that is not paced.
     func startComparison(_ link: PeerLink, isPaced: Bool, _ now: Moment) {
-        dueMilliseconds[link.number] = now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds
+        rounds[link.number] = (now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds, isPaced)
         network.counters.digestRounds &+= 1
+        network.holdings.own.confirmed.intersection(link.receiving.question.theirs?.confirmed ?? .all).forEach {
+            // The peer sends no total for a partition that was never written.
+            if replicator.executor.versions($0).stamps.isEmpty { comparisons.noteCompared($0, now) }
+            comparisons.noteRound(of: $0, now)
+        }
         link.send(.versionsRequest)
-        ask(.partitions(isPaced: isPaced), expiry: comparable(now.unixMilliseconds.nearFutureMinute), link)
+        link.send(.digestRequest(request(.partitions(isPaced: isPaced), now)))
+    }
+
+    private func advanceComparisons(hasCredit: Bool, _ now: Moment) {
+        let partitions = node.partitions
+        comparisons.running.removeAll { comparison in
+            guard comparison.questions.isEmpty || comparison.deadlineMilliseconds <= now.monotonicMilliseconds else {
+                return false
+            }
+            let index = comparison.partition
+            return replicator.executor.sliceUnlessParked(of: index) { partitions[index].pointee.stopNotingWrites() }
+                != nil
+        }
+        while let (number, index, count) = comparisons.takeNext(hasCredit: hasCredit) {
+            let buckets = KeyBuckets(count: count, salt: UInt64(truncatingIfNeeded: now.unixMilliseconds))
+            func start() -> VersionVector { partitions[index].pointee.startNotingWrites(buckets) }
+            guard compares(index), let link = network.link(number),
+                let versions = replicator.executor.sliceUnlessParked(of: index, start)
+            else { continue }
+            comparisons.running.append(
+                .init(link: number, partition: index, buckets: buckets, versions: versions, deadlineMilliseconds: 0))
+            let level = DigestRequest.Level.buckets(partition: index, count: count, salt: buckets.salt, wanted: [])
+            ask(level, in: comparisons.running.count - 1, link, now)
+        }
     }
 
     /// An expiry time that both sides can evaluate. Keys that expired up to the settle cut may have been reclaimed on
@@ -127,9 +156,19 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         max(asked, settleMilliseconds.nearFutureMinute)
     }
 
-    private func ask(_ level: DigestRequest.Level, expiry: Int64, _ link: PeerLink) {
-        let request = surveys.makeRequestNumber()
-        link.send(.digestRequest(DigestRequest(request: request, expiryUnixMilliseconds: expiry, level: level)))
+    private func request(_ level: DigestRequest.Level, _ now: Moment) -> DigestRequest {
+        DigestRequest(
+            request: surveys.makeRequestNumber(),
+            expiryUnixMilliseconds: comparable(now.unixMilliseconds.nearFutureMinute), level: level)
+    }
+
+    private func ask(_ level: DigestRequest.Level, in comparison: Int, _ link: PeerLink, _ now: Moment) {
+        var request = request(level, now)
+        request.versions = comparisons.running[comparison].versions
+        comparisons.running[comparison].questions.append((request.request, level, false))
+        comparisons.running[comparison].deadlineMilliseconds =
+            now.monotonicMilliseconds + KeyComparisons.patienceMilliseconds
+        link.send(.digestRequest(request))
     }
 
     /// The fingerprint key, which is the same on every node of the cluster.
@@ -151,7 +190,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private func advanceSurveys(_ now: Moment) {
         var left = SurveyScheduler.stepsPerTurn
         var sums = RoundAnswers()
-        while left > 0, var job = surveys.takeJob() ?? nextJobOfRound(now) {
+        while left > 0, var job = surveys.takeJob() ?? nextJobOfRound(&sums, now) {
             let before = job.survey.stepCount
             let isOver = replicator.executor.advance(&job.survey, job.partition)
             left -= job.survey.stepCount - before + 1
@@ -160,59 +199,77 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
                 surveys.resume(job)
                 continue
             }
-            // The settle cut may have passed the expiry meanwhile, and expired keys are gone then.
-            guard let link = network.link(job.link), job.survey.digest.versions != 0, compares(job.partition),
-                settleMilliseconds < job.expiryUnixMilliseconds
-            else { continue }
-            switch job.purpose {
-            case .round: sums.add(job)
-            case .answer(let request, let level): answer(request, level, with: job, link)
-            case .compare(let level, let versions, let theirs):
-                if job.survey.digest.versions == versions { theirs.withView { compare(level, job, with: $0, link) } }
-            }
+            if case .round = job.purpose, isCurrent(job) { sums.add(job) }
+            conclude(job, now)
         }
         for batch in sums.batches {
             guard let link = network.link(batch.link) else { continue }
-            reply(.partitions, request: 0, expiry: batch.expiry, link) { $0.append(batch.sums) }
+            reply(request: 0, expiry: batch.expiry, link) { $0.append(batch.sums) }
         }
     }
 
-    private func nextJobOfRound(_ now: Moment) -> SurveyScheduler.Job? {
-        while let round = surveys.takeRoundStep(now) {
+    /// The settle cut may have passed the expiry during the survey, and expired keys are gone then.
+    private func isCurrent(_ job: SurveyScheduler.Job) -> Bool {
+        compares(job.partition) && settleMilliseconds < job.expiryUnixMilliseconds
+    }
+
+    /// The survey may have been aborted.
+    private func conclude(_ job: SurveyScheduler.Job, _ now: Moment) {
+        guard let link = network.link(job.link) else { return }
+        switch job.purpose {
+        case .round: break
+        case .answer(let request, let level): answer(request, level, with: job, link)
+        case .compareTotal(let versions, let sum):
+            guard job.survey.digest.versions == versions, job.survey.digest.sum == sum else {
+                return compareByBuckets(job.partition, link)
+            }
+            comparisons.noteCompared(job.partition, now)
+        case .compare(let request, let level, let sums):
+            guard let (index, question) = comparisons.place(of: request, link: job.link) else { return }
+            comparisons.running[index].questions.remove(at: question)
+            guard isCurrent(job), job.survey.finalVersions != nil else { return }
+            sums.withView { compare(level, job, with: $0, in: index, link: link, now) }
+        }
+    }
+
+    private func nextJobOfRound(_ sums: inout RoundAnswers, _ now: Moment) -> SurveyScheduler.Job? {
+        while let round = surveys.takeRoundStep() {
             let partition = round.nextPartition
             guard compares(partition), network.link(round.link)?.sending.filter.confirmed.contains(partition) == true
             else { continue }
-            return job(
+            guard let latest = replicator.executor.versions(partition).stamps.max() else { continue }
+            let job = job(
                 .round, .partitions(isPaced: round.isPaced), partition: partition,
                 expiry: comparable(round.expiryUnixMilliseconds), link: round.link)
+            if latest.unixMilliseconds < now.unixMilliseconds - busyMilliseconds { return job }
+            sums.add(job)
         }
         return nil
     }
 
     // MARK: answering
 
-    private func answer(_ request: DigestRequest, _ link: PeerLink) {
+    private func answer(_ request: DigestRequest, _ link: PeerLink, _ now: Moment) {
         let partition: Int
         switch request.level {
         case .partitions(let isPaced):
             return surveys.begin(
                 .init(link: link.number, expiryUnixMilliseconds: request.expiryUnixMilliseconds, isPaced: isPaced))
-        case .buckets(let named), .keys(let named, _): partition = named
+        case .buckets(let named, _, _, _): partition = named
         case .ranges(let ranges): partition = ranges.partition
         }
         surveys.add(
             job(
                 .answer(request: request.request, request.level), request.level, partition: partition,
-                expiry: comparable(request.expiryUnixMilliseconds), link: link.number))
+                expiry: comparable(request.expiryUnixMilliseconds), link: link.number), after: request.versions, now)
     }
 
     private func reply(
-        _ level: Level, request: UInt64, expiry: Int64, _ link: PeerLink, _ body: (inout ByteBuffer) -> Void
+        request: UInt64, expiry: Int64, _ link: PeerLink, _ body: (inout ByteBuffer) -> Void
     ) {
         let output = link.bulk.waiting
         let mark = output.pointee.beginReply(.digestReply, request: request)
         output.pointee.append(zigzag: expiry)
-        output.pointee.append(level.rawValue)
         body(&output.pointee)
         output.pointee.endMessage(mark)
     }
@@ -221,38 +278,26 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         _ request: UInt64, _ level: DigestRequest.Level, with job: SurveyScheduler.Job, _ link: PeerLink
     ) {
         let found = job.survey
-        let expiry = job.expiryUnixMilliseconds
-        switch level {
-        case .partitions: preconditionFailure("a round is answered in batches")
-        case .buckets:
-            reply(.buckets, request: request, expiry: expiry, link) { output in
-                output.append(varint: job.partition)
-                output.append(littleEndian: found.digest.versions)
-                for sum in found.digest.buckets { output.append(littleEndian: sum) }
-            }
-        case .keys(_, let bucket):
-            reply(.keys, request: request, expiry: expiry, link) { output in
-                output.append(varint: job.partition)
-                output.append(varint: bucket)
-                output.append(littleEndian: found.digest.versions)
-                for key in found.keys {
-                    key.name.withView { output.appendKeyName(database: UInt8(key.database), $0) }
-                    output.append(littleEndian: key.fingerprint)
-                }
-            }
-        case .ranges(let ranges) where ranges.wanted.isEmpty:
-            reply(.ranges, request: request, expiry: expiry, link) { output in
-                ranges.key.withView { output.appendKeyName(database: ranges.database, $0) }
-                output.append(littleEndian: found.digest.versions)
-                for sum in found.ranges { output.append(littleEndian: sum) }
-            }
-        case .ranges:
+        let versions = isCurrent(job) ? found.finalVersions : nil
+        if case .ranges(let ranges) = level, !ranges.wanted.isEmpty {
+            guard versions != nil else { return }
             let output = link.bulk.waiting
             let mark = output.pointee.beginReply(.keyStates, request: 0)
             output.pointee.append(varint: job.partition)
             output.pointee.append(found.states)
             output.pointee.endMessage(mark)
             link.bulk.tellsUpTo = node.backlog.end
+            return
+        }
+        reply(request: request, expiry: job.expiryUnixMilliseconds, link) { output in
+            // An empty answer ends the comparison.
+            guard let versions else { return }
+            output.append(versions)
+            for sum in found.ranges { output.append(littleEndian: sum) }
+            for key in found.keys {
+                key.name.withView { output.appendKeyName(database: UInt8(key.database), $0) }
+                output.append(littleEndian: key.fingerprint)
+            }
         }
     }
 
@@ -270,57 +315,90 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     // MARK: comparing
 
-    private func receiveDigests(_ link: PeerLink, _ body: ByteView) {
+    private func receiveTotals(_ link: PeerLink, _ body: ByteView) {
         var reader = ByteReader(body)
         let expiry = reader.zigzag()
-        let level = Level(rawValue: reader.byte())
         repeat {
-            guard let (subject, partition) = level?.subject(&reader) else {
+            let partition = Int(clamping: reader.varint())
+            let versions = reader.littleEndian(UInt64.self)
+            let sum = reader.littleEndian(UInt128.self)
+            guard reader.isValid, partition < Slots.partitionCount else {
                 return network.fail(link, "a malformed digest")
             }
-            let versions = reader.littleEndian(UInt64.self)
-            let sums = reader.view(level == .partitions ? MemoryLayout<UInt128>.size : reader.remaining)
-            guard reader.isValid else { return network.fail(link, "a malformed digest") }
-            // Under unequal version vectors a difference means nothing, so skip the survey.
-            guard PartitionDigest.name(of: replicator.executor.versions(partition), key: clusterKey) == versions else {
+            guard versions != 0,
+                PartitionDigest.name(of: replicator.executor.versions(partition), key: clusterKey) == versions
+            else {
+                compareByBuckets(partition, link)
                 continue
             }
             surveys.add(
                 job(
-                    .compare(subject, versions: versions, sums: sums.array), subject, partition: partition,
+                    .compareTotal(versions: versions, sum: sum), .partitions(isPaced: false), partition: partition,
                     expiry: expiry, link: link.number))
         } while !reader.isAtEnd
     }
 
-    /// Both sides have surveyed at the same version vector.
+    private func compareByBuckets(_ partition: Int, _ link: PeerLink) {
+        comparisons.enqueue(partition, link: link.number, isPaced: rounds[link.number]?.isPaced ?? true)
+    }
+
+    private func receiveAnswer(to request: UInt64, _ body: ByteView, _ link: PeerLink, _ now: Moment) {
+        guard let (index, question) = comparisons.place(of: request, link: link.number),
+            case (_, let level, false) = comparisons.running[index].questions[question]
+        else { return }
+        comparisons.running[index].questions[question].isAnswered = true
+        var reader = ByteReader(body)
+        let expiry = reader.zigzag()
+        if reader.isAtEnd { return comparisons.running[index].questions = [] }
+        let versions = reader.versions()
+        guard reader.isValid else { return network.fail(link, "a malformed digest") }
+        let purpose = SurveyScheduler.Purpose.compare(
+            request: request, level, sums: reader.view(reader.remaining).array)
+        let partition = comparisons.running[index].partition
+        surveys.add(job(purpose, level, partition: partition, expiry: expiry, link: link.number), after: versions, now)
+    }
+
     private func compare(
-        _ level: DigestRequest.Level, _ job: SurveyScheduler.Job, with sums: ByteView, _ link: PeerLink
+        _ level: DigestRequest.Level, _ job: SurveyScheduler.Job, with sums: ByteView, in comparison: Int,
+        link: PeerLink, _ now: Moment
     ) {
-        var reader = ByteReader(sums)
-        let here = job.survey
         let partition = job.partition
-        let expiry = job.expiryUnixMilliseconds
+        let noted = replicator.executor.sliceUnlessParked(of: partition) {
+            node.partitions[partition].pointee.writtenKeyHashes
+        }
+        guard case let written?? = noted else { return }
+        let buckets = comparisons.running[comparison].buckets
+        func isWritten(_ name: [UInt8]) -> Bool { written.contains(name.withView { buckets.hash(of: $0) }) }
+        var reader = ByteReader(sums)
+        let differing = job.survey.ranges.indices.filter { job.survey.ranges[$0] != reader.littleEndian(UInt32.self) }
         switch level {
-        case .partitions:
-            if here.digest.sum != reader.littleEndian(UInt128.self) {
-                ask(.buckets(partition: partition), expiry: expiry, link)
+        case _ where !reader.isValid, .partitions: break
+        case .buckets(_, let count, let salt, []):
+            let busy = Set(written.map(buckets.bucket))
+            if !busy.isEmpty { probe("a partition is compared while it is written") }
+            comparisons.note(writtenKeys: written.count, in: partition)
+            if busy.count > count / 2 {
+                compareByBuckets(partition, link)
+            } else {
+                comparisons.noteCompared(partition, now)
             }
+            let wanted = differing.filter { !busy.contains($0) }
+            guard !wanted.isEmpty else { break }
+            ask(.buckets(partition: partition, count: count, salt: salt, wanted: wanted), in: comparison, link, now)
         case .buckets:
-            for (bucket, sum) in here.digest.buckets.enumerated() where sum != reader.littleEndian(UInt128.self) {
-                if reader.isValid { ask(.keys(partition: partition, bucket: bucket), expiry: expiry, link) }
-            }
-        case .keys: compareKeys(job, &reader, link)
+            let names = differingKeys(job.survey.keys, &reader).filter { !isWritten($0.name) }
+            for ranges in repair(names, job, link) { ask(.ranges(ranges), in: comparison, link, now) }
         case .ranges(var ranges):
-            ranges.wanted = here.ranges.indices.filter { here.ranges[$0] != reader.littleEndian(UInt32.self) }
-            guard !ranges.wanted.isEmpty else { break }
-            ask(.ranges(ranges), expiry: expiry, link)
-            answer(DigestRequest(request: 0, expiryUnixMilliseconds: expiry, level: .ranges(ranges)), link)
+            ranges.wanted = differing
+            guard !differing.isEmpty, !isWritten(ranges.key) else { break }
+            let request = request(.ranges(ranges), now)
+            link.send(.digestRequest(request))
+            answer(request, link, now)
         }
         if !reader.isValid { network.fail(link, "a malformed digest") }
     }
 
-    private func compareKeys(_ job: SurveyScheduler.Job, _ reader: inout ByteReader, _ link: PeerLink) {
-        let here = job.survey.keys
+    private func differingKeys(_ here: [KeyDigest], _ reader: inout ByteReader) -> [DatabaseKeyName] {
         var byName: [DatabaseKeyName: UInt128] = [:]
         for key in here { byName[DatabaseKeyName(database: key.database, name: key.name)] = key.fingerprint }
         var differing: [DatabaseKeyName] = []
@@ -329,7 +407,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             let name = DatabaseKeyName(database: database, name: reader.lengthPrefixed().array)
             let fingerprint = reader.littleEndian(UInt128.self)
             if database >= Limits.storedDatabases { reader.fail() }
-            guard reader.isValid else { return }
+            guard reader.isValid else { return [] }
             if byName.removeValue(forKey: name) != fingerprint { differing.append(name) }
         }
         // The peer lacks the keys that it did not list.
@@ -337,20 +415,28 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             let name = DatabaseKeyName(database: key.database, name: key.name)
             if byName[name] != nil { differing.append(name) }
         }
-        guard !differing.isEmpty else { return }
+        return differing
+    }
+
+    /// Exchanges the states of small keys, and returns the ranges in which to compare the large ones.
+    private func repair(_ names: [DatabaseKeyName], _ job: SurveyScheduler.Job, _ link: PeerLink) -> [DigestRequest
+        .Ranges]
+    {
+        guard !names.isEmpty else { return [] }
+        var differing = names
+        var large: [DigestRequest.Ranges] = []
         probe("digests reveal differing keys")
         report(differing, job.partition, link)
-        for key in here where key.cellCount > cellsOfWholeKeyMax {
+        for key in job.survey.keys where key.cellCount > cellsOfWholeKeyMax {
             guard let index = differing.firstIndex(of: DatabaseKeyName(database: key.database, name: key.name)) else {
                 continue
             }
             differing.remove(at: index)
             let count = min(key.cellCount / cellsPerRange, DigestRequest.Ranges.countMax)
-            ask(
-                .ranges(.init(database: UInt8(key.database), key: key.name, count: count)),
-                expiry: job.expiryUnixMilliseconds, link)
+            large.append(.init(database: UInt8(key.database), key: key.name, count: count))
         }
         if !differing.isEmpty { exchange(differing, job.partition, link) }
+        return large
     }
 
     private func report(_ names: [DatabaseKeyName], _ partition: Int, _ link: PeerLink) {
@@ -399,8 +485,10 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 extension DigestRequest.Level {
     fileprivate var subject: PartitionSurvey.Subject {
         switch self {
-        case .partitions, .buckets: .buckets
-        case .keys(_, let bucket): .keys(bucket: bucket)
+        case .partitions: .total
+        case .buckets(_, let count, let salt, []): .buckets(KeyBuckets(count: count, salt: salt))
+        case .buckets(_, let count, let salt, let wanted):
+            .keys(KeyBuckets(count: count, salt: salt), wanted: Set(wanted))
         case .ranges(let ranges):
             .ranges(database: Int(ranges.database), key: ranges.key, count: ranges.count, wanted: Set(ranges.wanted))
         }

@@ -14,8 +14,9 @@ struct SurveyScheduler {
         /// The next partition of the link's `Round`.
         case round
         case answer(request: UInt64, DigestRequest.Level)
-        /// `sums` holds the fields of the peer's answer that follow `versions`.
-        case compare(DigestRequest.Level, versions: UInt64, sums: [UInt8])
+        case compareTotal(versions: UInt64, sum: UInt128)
+        /// `sums` holds the fields of the peer's answer that follow its version vector.
+        case compare(request: UInt64, DigestRequest.Level, sums: [UInt8])
     }
 
     struct Job {
@@ -39,12 +40,16 @@ struct SurveyScheduler {
     static let pacedStepsPerMillisecond = 24
     /// A small database is compared without any pause.
     private static let burstSteps = 250_000
-    /// Enough for every slot to differ on two links. Jobs beyond that are dropped, and the next round finds them again.
-    private static let jobsMax = 2 * Slots.partitionCount * Slots.perPartition
+    /// Enough for the rounds of 128 links. Jobs beyond that are dropped, and the next round finds them again.
+    private static let jobsMax = 128 * Slots.partitionCount
+    private static let waitingJobsMax = 1024
+    private static let waitMillisecondsMax: Int64 = 10_000
 
     private var lastRequest: UInt64 = 0
     private var current: Job?
     private var jobs: ArraySlice<Job> = []
+    /// Jobs that wait until their partition has these writes.
+    private var waiting: [(job: Job, versions: VersionVector, untilMilliseconds: Int64)] = []
     private var rounds: [Round] = []
     /// Steps that paced rounds may still take; negative while they pause.
     private var creditSteps = burstSteps
@@ -59,6 +64,35 @@ struct SurveyScheduler {
         if jobs.count < Self.jobsMax { jobs.append(job) }
     }
 
+    mutating func add(_ job: Job, after versions: VersionVector, _ now: Moment) {
+        guard waiting.count < Self.waitingJobsMax else { return }
+        waiting.append((job, versions, now.monotonicMilliseconds + Self.waitMillisecondsMax))
+    }
+
+    /// Schedules the jobs whose writes have arrived. Returns those that have waited in vain.
+    mutating func reviewWaiting(_ now: Moment, versions: (_ partition: Int) -> VersionVector) -> [Job] {
+        var overdue: [Job] = []
+        for entry in exchange(&waiting, with: []) {
+            if versions(entry.job.partition).covers(entry.versions) {
+                add(entry.job)
+            } else if entry.untilMilliseconds <= now.monotonicMilliseconds {
+                overdue.append(entry.job)
+            } else {
+                waiting.append(entry)
+            }
+        }
+        return overdue
+    }
+
+    /// Whether paced work may begin.
+    var hasCredit: Bool { creditSteps > 0 }
+
+    mutating func earnCredit(_ now: Moment) {
+        let passed = now.monotonicMilliseconds - (creditedMilliseconds ?? now.monotonicMilliseconds)
+        creditedMilliseconds = now.monotonicMilliseconds
+        creditSteps = min(creditSteps + Int(passed) * Self.pacedStepsPerMillisecond, Self.burstSteps)
+    }
+
     /// A periodic round may take longer than its interval. It is not restarted then, or it would never reach the end.
     mutating func begin(_ round: Round) {
         if round.isPaced, rounds.contains(where: { $0.link == round.link }) { return }
@@ -69,6 +103,7 @@ struct SurveyScheduler {
     mutating func removeAll(link: Int) {
         if current?.link == link { current = nil }
         jobs.removeAll { $0.link == link }
+        waiting.removeAll { $0.job.link == link }
         rounds.removeAll { $0.link == link }
     }
 
@@ -78,10 +113,7 @@ struct SurveyScheduler {
     mutating func resume(_ job: Job) { current = job }
 
     /// A round that may survey its `nextPartition` now. The rounds of several links take turns.
-    mutating func takeRoundStep(_ now: Moment) -> Round? {
-        let passed = now.monotonicMilliseconds - (creditedMilliseconds ?? now.monotonicMilliseconds)
-        creditedMilliseconds = now.monotonicMilliseconds
-        creditSteps = min(creditSteps + Int(passed) * Self.pacedStepsPerMillisecond, Self.burstSteps)
+    mutating func takeRoundStep() -> Round? {
         guard let index = rounds.firstIndex(where: { !$0.isPaced || creditSteps > 0 }) else { return nil }
         let round = rounds.remove(at: index)
         var rest = round

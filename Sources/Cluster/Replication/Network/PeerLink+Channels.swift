@@ -74,6 +74,7 @@ extension PeerLink {
     var hasPieces: Bool { !stream.isEmpty || !bulk.isEmpty || sending.largeFrame != nil }
 
     func send(_ message: LinkMessage) {
+        endRelayedRun()
         let mark = output.pointee.count
         output.pointee.append(message)
         if !message.kind.passesChannels { keepInOrder(from: mark) }
@@ -94,6 +95,7 @@ extension PeerLink {
         let buffer = self.channel(channel)
         if buffer.isEmpty || buffer.tellsUpTo > tellableEnd { return false }
         let length = min(buffer.waiting.pointee.count, MessageEnvelope.pieceBytesMax)
+        endRelayedRun()
         output.pointee.append(.piece(of: channel, buffer.waiting.pointee.view.slice(0, length)))
         buffer.noteSent(length)
         return true

@@ -39,6 +39,10 @@ final class PeerLink {
     var helper: UInt8?
     /// Set while the connection ends at a helper, which has not agreed to the tunnel yet.
     var tunnelRequest: Tunnels.Request?
+    /// The peer is in another region.
+    var isRemote = false
+    var relayOutbox = RelayOutbox()
+    let relayInbox = RelayInbox()
     var isClosing = false
     /// This node has sent its introduction; the other end has sent one.
     var hasIntroduced = false
@@ -53,6 +57,8 @@ final class PeerLink {
     var arrivingMembers: [MemberEntry] = []
     /// The connection did not take all of the output when it was last tried.
     var waitsForRoom = false
+    /// When that was last so.
+    var congestedMilliseconds = Int64.min
     /// A member has notified the peer of its removal.
     var isShutOut = false
 

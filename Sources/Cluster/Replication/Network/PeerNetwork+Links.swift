@@ -236,6 +236,7 @@ extension PeerNetwork {
         link.bytesSent &+= UInt64(byteCount)
         // Blocked output has drained, so the other end is alive, however long its answer takes.
         if link.waitsForRoom, byteCount > 0 { noteLife(of: link, now) }
+        if link.waitsForRoom { link.congestedMilliseconds = now.monotonicMilliseconds }
         link.waitsForRoom = link.unsentByteCount > 0
     }
 
@@ -253,7 +254,8 @@ extension PeerNetwork {
     /// Handles the received messages, and leaves an incomplete one in `bytes`.
     public func receive(link number: Int, _ bytes: inout ByteBuffer, _ now: Moment) {
         guard let link = link(number), !link.isClosing else { return bytes.removeAll() }
-        setClock(now)
+        setStreamClock(now)
+        if link.peer == nil { hasNews = true }
         noteLife(of: link, now)
         guard let sealed = link.sealed else { return takeMessages(&bytes, link, now) }
         open(link, sealed: sealed, bytes: &bytes, now: now)
@@ -271,10 +273,15 @@ extension PeerNetwork {
                 link.bytesReceived &+= UInt64(byteCount)
                 if link.peer == nil {
                     advance(link, message, now)
-                } else if case .piece(let channel, let piece) = message {
-                    take(piece, of: link.channel(channel), link, now)
+                } else if case .relay(.part(let origin, _, _, _)) = message {
+                    take(message, link, now)
+                    if let stream = downstream(from: origin) { takeWaitingMessages(stream, now) }
+                } else if link.relayInbox.isBlocked {
+                    link.relayInbox.waiting.append(bytes.view.slice(0, byteCount))
+                    // The next link resumes the stream.
+                    if link.relayInbox.waiting.count > 2 * RelayInbox.bytesMax { close(link) }
                 } else {
-                    take(believed(message, latest: latest, link, now), link, now)
+                    unwrap(message, latest: latest, link, now)
                 }
                 bytes.consume(byteCount)
             } catch {
@@ -282,6 +289,28 @@ extension PeerNetwork {
             }
         }
         bytes.removeAll()
+    }
+
+    /// Handles the messages that have waited for a relayed part.
+    private func takeWaitingMessages(_ link: PeerLink, _ now: Moment) {
+        let inbox = link.relayInbox
+        while !link.isClosing, !inbox.isBlocked,
+            let (message, byteCount, latest) = try? LinkMessage.decode(inbox.waiting.view, bytesMax: .max)
+        {
+            unwrap(message, latest: latest, link, now)
+            inbox.waiting.consume(byteCount)
+        }
+        inbox.waiting.shrink(to: 4096)
+    }
+
+    private func unwrap(_ message: LinkMessage, latest: Stamp, _ link: PeerLink, _ now: Moment) {
+        switch message {
+        case .compressed(let body):
+            guard let inner = compression.expand(body) else { return fail(link, "a malformed compressed message") }
+            unwrap(inner, latest: .zero, link, now)
+        case .piece(let channel, let piece): take(piece, of: link.channel(channel), link, now)
+        default: take(believed(message, latest: latest, link, now), link, now)
+        }
     }
 
     /// Handles the messages that a piece completes.
@@ -309,6 +338,10 @@ extension PeerNetwork {
     }
 
     private func take(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        switch message.kind {
+        case .frames, .relay, .publish, .acknowledgementRequest, .acknowledgement: streamMessageCount &+= 1
+        default: hasNews = true
+        }
         switch message {
         case .members(let entries): receive(exchange(&link.arrivingMembers, with: []) + entries, link, now)
         case .firstMembers(let entries):

@@ -15,6 +15,8 @@ import Synchronization
 private let outputBytesWanted = 1024 * 1024
 /// The target size while large messages are sent in pieces, which bounds the delay of small ones.
 private let outputBytesBesidePieces = 16 * 1024
+/// A link counts as congested for this long after its connection has refused output.
+private let congestionMilliseconds: Int64 = 20
 
 public final class PeerNetwork {
     var settings: ReplicationSettings
@@ -22,6 +24,14 @@ public final class PeerNetwork {
     var random: SeededRandom
     var actions: [PeerAction] = []
     private var protocols: [RegisteredProtocol] = []
+    /// By the raw value of a message's kind.
+    private var owners = [RegisteredProtocol?](repeating: nil, count: 256)
+    private var streamProtocols: [RegisteredProtocol] = []
+    /// Since the last full turn, the driver has brought something other than messages of the stream, which are counted.
+    var hasNews = true
+    var streamMessageCount: UInt64 = 0
+    var pace = SendPace()
+    let compression = LinkCompression()
     /// The time that the driver passed to the current call.
     private(set) var now = Moment(unixMilliseconds: 0, monotonicMilliseconds: 0)
 
@@ -102,6 +112,11 @@ public final class PeerNetwork {
     }
 
     func setClock(_ now: Moment) {
+        hasNews = true
+        setStreamClock(now)
+    }
+
+    func setStreamClock(_ now: Moment) {
         self.now = now
         notify(.clockSet)
     }
@@ -115,13 +130,19 @@ public final class PeerNetwork {
 
     /// Protocols run in the order of their registration. The caller keeps them alive.
     func register(_ handler: some PeerProtocol) {
-        let owned = protocols.flatMap(\.kinds)
-        precondition(!handler.kinds.contains(where: owned.contains), "a message kind has one owner")
         protocols.append(RegisteredProtocol(handler))
+        if handler.followsStream { streamProtocols += protocols.suffix(1) }
+        for kind in handler.kinds {
+            precondition(owners[Int(kind.rawValue)] == nil, "a message kind has one owner")
+            owners[Int(kind.rawValue)] = protocols.last
+        }
     }
 
     func notify(_ event: PeerEvent) {
-        for handler in protocols { handler.handle(event, now) }
+        switch event {
+        case .clockSet, .framesDue, .streamApplied: for handler in streamProtocols { handler.handle(event, now) }
+        default: for handler in protocols { handler.handle(event, now) }
+        }
     }
 
     func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {
@@ -133,8 +154,7 @@ public final class PeerNetwork {
     }
 
     func dispatch(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
-        let kind = message.kind
-        guard let owner = protocols.first(where: { $0.kinds.contains(kind) }) else { return reject(message, link) }
+        guard let owner = owners[Int(message.kind.rawValue)] else { return reject(message, link) }
         owner.receive(message, link, now)
     }
 
@@ -147,9 +167,31 @@ public final class PeerNetwork {
     func tick(_ now: Moment) -> Bool {
         for handler in protocols { handler.tick(now) }
         checkMembership(now)
+        return fillLinks(now)
+    }
+
+    func fillLinks(_ now: Moment) -> Bool {
+        releaseFrames(now)
         var hasMore = false
         for link in links where link.isEstablished { hasMore = fill(link, now) || hasMore }
         return hasMore
+    }
+
+    func releaseFrames(_ now: Moment) {
+        pace.advance(tellableEnd: tellableEnd, awaitedPosition: node.cluster.acknowledgements.awaitedPosition, now)
+        compression.beginTurn(now)
+        notify(.framesDue)
+    }
+
+    /// How much of the backlog the links may send in this turn.
+    var sendableEnd: UInt64 { min(pace.end, tellableEnd) }
+
+    public var isBatching: Bool { linksWithPeers && pace.isBatching }
+
+    var nextBatchMilliseconds: Int64 { pace.nextMilliseconds(tellableEnd: tellableEnd) }
+
+    func nextStreamMilliseconds(_ now: Moment) -> Int64 {
+        streamProtocols.reduce(nextBatchMilliseconds) { min($0, $1.nextTickMilliseconds(now)) }
     }
 
     func nextTickMilliseconds(_ now: Moment) -> Int64 {
@@ -159,9 +201,13 @@ public final class PeerNetwork {
     /// Lets the protocols send in turns until the output is full. Returns whether more could be sent at once.
     func fill(_ link: PeerLink, _ now: Moment) -> Bool {
         while link.unsentByteCount < outputBytesMax(link) {
+            let mark = link.output.pointee.count
             var hasSent = false
-            for handler in protocols where handler.send(link, now) { hasSent = true }
+            for handler in streamProtocols where handler.send(link, now) { hasSent = true }
             if !hasSent, !sendPieces(link) { return false }
+            guard link.isRemote, settings.compressesLinks else { continue }
+            let isCongested = link.congestedMilliseconds > now.monotonicMilliseconds - congestionMilliseconds
+            compression.compress(&link.output.pointee, from: mark, isCongested: isCongested)
         }
         return link.isUpstream || link.hasPieces
     }
@@ -189,6 +235,7 @@ public final class PeerNetwork {
 
     /// Sends a message that reveals the latest writes, once peers may learn of them.
     func sendRevealing(_ message: LinkMessage, on link: PeerLink) {
+        link.endRelayedRun()
         let mark = link.output.pointee.count
         link.output.pointee.append(message)
         link.stream.tellsUpTo = node.backlog.end

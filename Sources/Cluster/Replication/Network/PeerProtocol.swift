@@ -8,10 +8,12 @@ import A2PeerWire
 protocol PeerProtocol: AnyObject {
     var network: PeerNetwork { get }
     var kinds: [MessageKind] { get }
+    /// Whether its messages are ordered with the frames. Only then does it get to `send`, and the events of each batch.
+    var followsStream: Bool { get }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment)
     func handle(_ event: PeerEvent, _ now: Moment)
-    /// Called in each turn while the node is joining a cluster or is a member.
+    /// Called while the node is joining a cluster or is a member, in each turn but those of `TurnSchedule.isStreamTurn`.
     func tick(_ now: Moment)
     /// The monotonic time at which the next turn is due at the latest.
     func nextTickMilliseconds(_ now: Moment) -> Int64
@@ -22,6 +24,7 @@ protocol PeerProtocol: AnyObject {
 }
 
 extension PeerProtocol {
+    var followsStream: Bool { false }
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) { network.reject(message, link) }
     func tick(_ now: Moment) {}
     func nextTickMilliseconds(_ now: Moment) -> Int64 { .max }
@@ -93,7 +96,6 @@ enum PeerEvent {
 
 /// Erases a protocol's type. Unlike an existential, closures let the optimizer specialize a generic protocol.
 final class RegisteredProtocol {
-    let kinds: [MessageKind]
     let receive: (LinkMessage, PeerLink, Moment) -> Void
     let handle: (PeerEvent, Moment) -> Void
     let tick: (Moment) -> Void
@@ -102,7 +104,6 @@ final class RegisteredProtocol {
     let annotate: (inout Heartbeat, Moment) -> Void
 
     init(_ handler: some PeerProtocol) {
-        kinds = handler.kinds
         receive = { [unowned handler] in handler.receive($0, $1, $2) }
         handle = { [unowned handler] in handler.handle($0, $1) }
         tick = { [unowned handler] in handler.tick($0) }

@@ -35,6 +35,8 @@ struct MemberHoldings {
     @inline(__always)
     func receives(_ partition: Int) -> Bool { !isAnnouncing || own[partition].isHeld && logged[partition].isHeld }
 
+    var received: PartitionSet { isAnnouncing ? own.held.intersection(logged.held) : .all }
+
     /// Writes that these partitions lack do not hold back a peer's heartbeats and acknowledgements.
     var filling: PartitionSet { own.partitions(in: .filling).intersection(logged.partitions(in: .filling)) }
 }

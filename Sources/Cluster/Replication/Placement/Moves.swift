@@ -80,7 +80,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     func tick(_ now: Moment) {
         if doubt != nil, network.formation.isMember, !replicator.recovery.isAsking { doubt = nil }
-        guard holdings.isAnnouncing else { return }
+        // A review and a change of phase lock partitions, so moves wait for the end of a long script.
+        guard holdings.isAnnouncing, node.parked.isEmpty else { return }
         if let position = holdings.pendingPosition, node.isOnDisk(position) {
             holdings.pendingPosition = nil
             apply(asks: false)
@@ -93,6 +94,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func nextTickMilliseconds(_ now: Moment) -> Int64 {
+        if !node.parked.isEmpty { return .max }
         if !discards.isEmpty { return now.monotonicMilliseconds }
         if holdings.pendingPosition != nil { return now.monotonicMilliseconds + Self.reviewMilliseconds }
         return isReviewDeferred && (isMoving || isViewOutdated) ? nextReviewMilliseconds : .max

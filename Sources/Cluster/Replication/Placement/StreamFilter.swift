@@ -12,7 +12,7 @@ struct StreamFilter {
     private(set) var isActive = false
     /// The partitions that the peer's acknowledgements were last counted for.
     var counted: PartitionSet?
-    /// A link that is sent few frames is sent few positions too: after a heartbeat, or if a client waits for one.
+    /// A position without frames is sent only after a heartbeat, or if a client waits for one.
     var sentPosition: UInt64 = 0
     var isPositionDue = false
 
@@ -70,7 +70,7 @@ struct SharedPass {
     private static var linksMin: Int { 4 }
 
     mutating func run(_ network: PeerNetwork) {
-        let limit = network.tellableEnd
+        let limit = network.sendableEnd
         guard network.holdings.isSpread, limit > end else { return }
         let links = Array(network.upstreams).filter { $0.sending.filter.isActive && $0.sending.cursor >= end }
         guard links.count >= Self.linksMin, let start = links.map(\.sending.cursor).min() else { return end = limit }

@@ -73,7 +73,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         writes = []
     }
 
-    private var isIdle: Bool { unasked.isEmpty && reads.isEmpty && writes.isEmpty }
+    var isIdle: Bool { unasked.isEmpty && reads.isEmpty && writes.isEmpty }
 
     /// Answers and acknowledgements cause turns of their own; this one is for timeouts.
     func nextTickMilliseconds(_ now: Moment) -> Int64 { isIdle ? .max : now.monotonicMilliseconds + 10 }

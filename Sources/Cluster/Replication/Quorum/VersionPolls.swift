@@ -69,6 +69,7 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
                     phase: network.holdings.own[$0])
             }
             var answer = QuorumAnswer(round: round, copies: copies)
+            network.pace.flush(upTo: node.backlog.end)
             answer.isDurable = awaitsDisk
             answer.isIntact = isIntact
             link.tell(network.members)

@@ -16,7 +16,10 @@ private let partitionsPerTick = Slots.partitionCount / 8
 private let waitingMessagesMax = 4096
 
 final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
+    /// The keys whose clients asked for tokens just before a long script took their partition.
+    private var parkedCalls: [DatabaseKey] = []
     let network: PeerNetwork
+    let followsStream = true
     let kinds: [MessageKind] = [.quotas]
     /// Transfers are replicated writes, and a share depends on which of them have arrived.
     let replicator: Replicator<Locking>
@@ -65,7 +68,9 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     func tick(_ now: Moment) {
         guard node.quotas.isUsed.load(ordering: .relaxed) else { return }
-        for key in node.quotas.takeCalls() where serves(key) { pursue(key, now) { _ in } }
+        for key in exchange(&parkedCalls, with: []) + node.quotas.takeCalls() where serves(key) {
+            if isParked(key) { parkedCalls.append(key) } else { pursue(key, now) { _ in } }
+        }
         if now.monotonicMilliseconds >= dueMilliseconds {
             dueMilliseconds = now.monotonicMilliseconds + tickMilliseconds
             syncedPosition = 0
@@ -84,6 +89,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             return network.reject(message, link)
         }
         for message in messages where message.key.key.count <= QuotaHandle.nameBytesMax && serves(message.key) {
+            if isParked(message.key) { continue }
             switch message.content {
             case .offer(let offer): pursue(message.key, now) { $0.hear(offer, from: sender, isAnswer: false) }
             case .answer(let offer):
@@ -180,6 +186,10 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     private func serves(_ key: DatabaseKey) -> Bool { serves(key.key.withView { Slots.partition(of: $0) }) }
 
+    private func isParked(_ key: DatabaseKey) -> Bool {
+        !node.parked.isEmpty && node.parked.contains(key.key.withView { Slots.partition(of: $0) })
+    }
+
     private func withQuota<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
         let coordinator = node.quotas
         let context = replicator.executor.context
@@ -220,6 +230,10 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         let mayWrite = mayWrite(now)
         var offered = 0
         for key in keys where serves(key) {
+            if isParked(key) {
+                listed.append(key)
+                continue
+            }
             pursue(key, now) { quota in
                 let (stays, offers) = quota.tick(mayWrite: mayWrite)
                 if stays { listed.append(key) }
@@ -236,6 +250,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         let context = replicator.executor.context
         for _ in 0..<partitionsPerTick {
             nextPartition = (nextPartition + 1) % Slots.partitionCount
+            if node.parked.contains(nextPartition) { continue }
             guard serves(nextPartition) else {
                 replicator.executor.holdingQuotas(nextPartition) { $0.pointee.quotas.removeAccounts() }
                 continue
@@ -263,6 +278,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             return
         }
         outboxes[link.number, default: []].append((node.backlog.end, message))
+        network.pace.flush(upTo: node.backlog.end)
     }
 }
 

@@ -1,4 +1,6 @@
 /// Acknowledgements: sends how far each peer's backlog has been applied here, and records the peers' for WAIT.
+///
+/// A downstream acknowledges after a heartbeat, after a sync of its log, and on request.
 import A2Backlog
 import A2Base
 import A2Membership
@@ -10,6 +12,14 @@ struct Acknowledger {
     private let network: PeerNetwork
     /// The log's durable position when it was last acknowledged to peers.
     private var acknowledgedPosition: UInt64 = 0
+    var load = MergeLoad()
+    private(set) var throttle = WriteThrottle()
+    /// When replication last came across a blocked client.
+    var waitersMilliseconds = Int64.min
+
+    /// The least time between two requests while no client waits.
+    private static let requestMilliseconds: Int64 = 50
+    private static let waitersMillisecondsMax: Int64 = 2000
 
     init(_ network: PeerNetwork) { self.network = network }
 
@@ -21,6 +31,29 @@ struct Acknowledger {
             if network.holdings.isAnnouncing { reviewNewCopies(link, hasHoles) }
             acknowledge(link)
         }
+        throttleWrites(network.now)
+    }
+
+    private func unsentShare(_ link: PeerLink) -> Double {
+        Double(node.backlog.end - link.sending.cursor) / Double(node.backlog.capacity)
+    }
+
+    private mutating func throttleWrites(_ now: Moment) {
+        var share = 0.0
+        for link in network.links where link.sending.lag.throttles(now) { share = max(share, unsentShare(link)) }
+        guard let pause = throttle.pauseMilliseconds(unsentShare: share, now) else { return }
+        node.cluster.throttledUntilMilliseconds.store(now.monotonicMilliseconds + pause, ordering: .relaxed)
+        network.counters.throttledMilliseconds += pause
+    }
+
+    /// Call after sending frames or a position.
+    func requestIfDue(on link: PeerLink, _ now: Moment) {
+        guard link.sending.cursor > link.sending.requestedPosition, !link.sending.owesPosition else { return }
+        let isRested = link.sending.requestedMilliseconds <= now.monotonicMilliseconds - Self.requestMilliseconds
+        guard network.pace.isAwaited || isRested && !link.relayOutbox.isRunOpen else { return }
+        link.sending.requestedPosition = link.sending.cursor
+        link.sending.requestedMilliseconds = now.monotonicMilliseconds
+        link.send(.acknowledgementRequest)
     }
 
     private var serving: PartitionSet { network.holdings.own.partitions(in: .serving) }
@@ -40,6 +73,10 @@ struct Acknowledger {
 
     /// Sends the peer the position up to which its backlog has been applied here.
     private func acknowledge(_ link: PeerLink) {
+        if let requested = link.receiving.requestedPosition, requested <= link.receiving.appliedPosition {
+            link.receiving.requestedPosition = nil
+            link.receiving.owesAcknowledgement = true
+        }
         guard link.receiving.owesAcknowledgement else { return }
         // The writer must know every claim that this node knows. An acknowledgement would overtake a waiting table.
         link.tell(network.members)
@@ -54,6 +91,10 @@ struct Acknowledger {
             echoedUnixMilliseconds: link.receiving.echoUnixMilliseconds, frameCount: link.receiving.framesApplied)
         acknowledgement.holdingNumber = link.receiving.question.sentNumber
         acknowledgement.lagging = serving.subtracting(link.receiving.question.newCopies.caughtUp)
+        acknowledgement.relayedNumber = link.relayInbox.nextNumber
+        acknowledgement.hasWaiters =
+            waitersMilliseconds > network.now.monotonicMilliseconds - Self.waitersMillisecondsMax
+        acknowledgement.isSaturated = load.isSaturated && applied == link.receiving.receivedPosition
         link.send(.acknowledgement(acknowledgement))
         link.receiving.echoUnixMilliseconds = 0
     }
@@ -95,6 +136,10 @@ struct Acknowledger {
         }
         link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
         link.sending.framesAcknowledged = acknowledgement.frameCount
+        link.relayOutbox.remove(before: acknowledgement.relayedNumber, now)
+        link.sending.hasWaiters = acknowledgement.hasWaiters
+        if acknowledgement.hasWaiters { network.pace.hurry(now) }
+        link.sending.lag.note(unsentShare: unsentShare(link), isSaturated: acknowledgement.isSaturated, now)
         // The acknowledgement may have overtaken the holding that it names. The next one counts then.
         if acknowledgement.holdingNumber == link.sending.filter.number {
             count(acknowledgement, of: peer.node, link)

@@ -6,7 +6,7 @@ import A2PeerWire
 /// A large frame whose header has been sent. The link retains its records even if the backlog drops them.
 struct OutgoingFrame {
     private let records: LargeBody
-    private var sentBytes = 0
+    private(set) var sentBytes = 0
     /// The backlog's position after the frame.
     let next: UInt64
 

@@ -38,6 +38,7 @@ final class LogCatchUp {
         guard let chunk else { return readOn(link, now) }
         chunk.frames.withView { frames in
             let length = min(frames.count - sentBytes, Self.messageBytesMax)
+            link.endRelayedRun()
             let mark = link.output.pointee.beginFrames()
             link.output.pointee.append(frames.slice(sentBytes, length))
             let count = sentBytes == 0 ? UInt64(FrameCodec.count(frames)) : 0

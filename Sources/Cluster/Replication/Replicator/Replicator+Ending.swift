@@ -49,6 +49,7 @@ extension Replicator {
     func sendLast(_ now: Moment) {
         if let handOver { nameMembersBehind(handOver.position) }
         beat(now)
+        network.releaseFrames(now)
         for link in network.upstreams {
             _ = network.fill(link, now)
             while network.sendPiece(of: .stream, link) {}

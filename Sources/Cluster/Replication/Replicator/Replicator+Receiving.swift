@@ -22,6 +22,7 @@ extension Replicator {
         link.receiving.isResumed = false
         link.receiving.comparison.restart()
         link.receiving.incomingFrame = IncomingFrame()
+        staged.discard(executor) { number, _ in number == link.number }
         // The held frames may be from a run that crashed and lost them. The next version report says what exists.
         held.removeAll(origin: peer.replica)
         link.receiving.receivedPosition = position
@@ -34,17 +35,44 @@ extension Replicator {
     }
 
     func receiveFrames(_ link: PeerLink, position: UInt64, _ bytes: ByteView, _ now: Moment) {
-        guard link.receiving.incomingFrame.receive(bytes, { acceptWholeFrames($0, link, now) }) else { return }
+        let startTicks = executor.locking.ticks()
+        guard link.receiving.incomingFrame.receive(bytes, { acceptBatch($0, link, now) }) else { return }
+        acknowledger.load.mergingTicks &+= executor.locking.ticks() &- startTicks
         executor.writeStreamReceipts()
         guard position >= link.receiving.receivedPosition else {
             return network.fail(link, "a backlog position lower than the previous one")
         }
         link.receiving.receivedPosition = position
-        link.receiving.owesAcknowledgement = true
         noteProgress(link, now)
     }
 
     /// Returns the number of bytes consumed; nil if the link must close.
+    private func acceptBatch(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
+        guard let parallel, let origin = link.peer?.replica, faults.isEmpty,
+            let outcome = parallel.merge(bytes, beside: executor, rules: { laneRules(origin: origin, now) })
+        else { return acceptWholeFrames(bytes, link, now) }
+        let count = UInt64(outcome.appliedCount)
+        network.counters.framesReceived &+= count
+        network.counters.framesApplied &+= count
+        network.counters.framesMergedInParallel &+= count
+        link.receiving.framesReceived &+= count
+        link.receiving.framesApplied &+= count
+        if count > 0 { link.receiving.appliedMilliseconds = now.monotonicMilliseconds }
+        for place in outcome.left where acceptWholeFrames(bytes.slice(place.lowerBound, place.count), link, now) == nil
+        {
+            return nil
+        }
+        return acceptWholeFrames(bytes.dropFirst(outcome.byteCount), link, now).map { outcome.byteCount + $0 }
+    }
+
+    private func laneRules(origin: Replica, _ now: Moment) -> LaneRules {
+        let received = network.holdings.received
+        return LaneRules(
+            origin: origin, partitions: held.isEmpty ? received : received.subtracting(PartitionSet(held.occupied)),
+            latestStamp: network.latestFollowed(now), level: network.settings.readableLevel,
+            frameBytesMax: network.settings.bounds.stagedFrameBytesMin)
+    }
+
     private func acceptWholeFrames(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
         var rest = bytes
         var prefetcher = FramePrefetcher()
@@ -60,6 +88,7 @@ extension Replicator {
                         now: now)
                 else { return nil }
                 rest = rest.dropFirst(frame.byteCount)
+                if !staged.isEmpty { staged.discard(executor) { number, _ in number == link.number } }
             } catch {
                 guard error == .incomplete else {
                     network.fail(link, "a malformed frame: \(error)")
@@ -67,10 +96,47 @@ extension Replicator {
                 }
                 // The stream is making progress, so the frame need not be fetched from another peer: see `isCatchingUp`.
                 link.receiving.appliedMilliseconds = now.monotonicMilliseconds
+                if let (partition, stamp, records) = FrameCodec.peekLarge(rest), mayStage(in: partition) {
+                    _ = staged.stage(records, stamp: stamp, partition: partition, link: link.number, executor)
+                }
                 break
             }
         }
         return bytes.count - rest.count
+    }
+
+    /// A partition without clients needs no protection, and its memory may be exchanged for that of a base.
+    func mayStage(in partition: Int) -> Bool { network.holdings.own[partition].takesClients }
+
+    /// Nil if the partition is parked.
+    @inline(always)
+    private func merge(_ header: FrameHeader, records: ByteView, bytes: ByteView, link: Int) -> MergeOutcome? {
+        if parked.contains(header.partition) { return nil }
+        let outcome =
+            bytes.count < network.settings.bounds.stagedFrameBytesMin
+            ? executor.receiveUnlessParked(header, records: records, bytes: bytes)
+            : mergeLarge(header, records: records, bytes: bytes, link: link)
+        if outcome == nil { parked.insert(header.partition) }
+        return outcome
+    }
+
+    @inline(never)
+    private func mergeLarge(_ header: FrameHeader, records: ByteView, bytes: ByteView, link: Int) -> MergeOutcome? {
+        defer { staged.discard(executor) { number, _ in number == link } }
+        guard mayStage(in: header.partition), executor.versions(header.partition)[header.origin] == header.prev,
+            let frame = staged.stage(records, stamp: header.stamp, partition: header.partition, link: link, executor)
+        else { return executor.receiveUnlessParked(header, records: records, bytes: bytes) }
+        return executor.receive(header, records: records, bytes: bytes, staged: frame)
+    }
+
+    func retryUnparked(_ now: Moment) {
+        guard !parked.isEmpty, case let free = parked.subtracting(node.parked.partitions), !free.isEmpty else { return }
+        parked = parked.subtracting(free)
+        free.forEach {
+            retry($0, now)
+            requestGaps($0, answeredBy: nil, now)
+        }
+        for link in network.downstreams { noteProgress(link, now) }
     }
 
     /// Applies a frame, or holds it. Returns false if the link must close.
@@ -110,7 +176,7 @@ extension Replicator {
         if network.faults.contains(.ignoresPrevious) {
             header.prev = executor.versions(header.partition)[header.origin]
         }
-        switch executor.receive(header, records: records, bytes: bytes) {
+        switch merge(header, records: records, bytes: bytes, link: link.number) {
         case .applied:
             network.counters.framesApplied &+= 1
             link.receiving.framesApplied &+= 1
@@ -129,7 +195,7 @@ extension Replicator {
             {
                 need(header.partition, upTo: header.stamp, link, renews: false, now)
             }
-        case .waitsForCut:
+        case .waitsForCut, nil:
             hold(header, bytes: bytes, link: link, now: now)
         case .fork:
             probe("two histories of one replica meet")
@@ -189,7 +255,7 @@ extension Replicator {
                 if executor.versions(partition).covers(frame.header.stamp) { return true }
                 if network.isTooFarAhead(frame.header.stamp, now) { return false }
                 if barriers.stop(frame.header, records: frame.records) { return false }
-                switch executor.receive(frame.header, records: frame.records, bytes: bytes) {
+                switch merge(frame.header, records: frame.records, bytes: bytes, link: -1) {
                 case .applied:
                     network.counters.framesApplied &+= 1
                     return true
@@ -198,7 +264,7 @@ extension Replicator {
                 case .fork, .malformed:
                     dropped.append(frame.header.origin)
                     return true
-                case .gap, .waitsForCut: return false
+                case .gap, .waitsForCut, nil: return false
                 }
             }
         }

@@ -97,7 +97,7 @@ extension Replicator {
             nowMilliseconds: now.monotonicMilliseconds, isOpen: { self.network.link($0)?.isEstablished == true },
             isCovered: { self.executor.versions($0.partition).covers($0.wanted) },
             isAhead: { $0.wanted.stamps.contains { self.network.isTooFarAhead($0, now) } },
-            isComing: { self.isComing($0, from: catchingUp) })
+            isComing: { self.node.parked.contains($0.partition) || self.isComing($0, from: catchingUp) })
         for (need, request) in due {
             guard let link = network.link(need.link) else { continue }
             var body = ByteBuffer(capacity: 256)
@@ -136,6 +136,7 @@ extension Replicator {
         guard isLast else { return }
         let ownBefore = executor.versions(partition)[replica]
         let source = link.receiving.question.stateSource.take()
+        if node.parked.contains(partition) { return postpone(request, link, now) }
         let outcome = executor.join(
             partition, state: exchange(&link.state.pointee, with: ByteBuffer()),
             staged: link.receiving.stagedBase.take(), limit: network.latestFollowed(now),
@@ -145,10 +146,7 @@ extension Replicator {
             // Treat it like a held frame: request it again until its time has come.
             probe("a state is ahead of the clock")
             network.counters.framesAhead &+= 1
-            repair.postpone(
-                request: request, link: link.number, until: now.monotonicMilliseconds + settings.timing.gapMilliseconds)
-            link.receiving.stateRequest = nil
-            return
+            return postpone(request, link, now)
         case .joined(let keysChanged):
             if executor.versions(partition)[replica] > ownBefore { recovery.noteComeBack() }
             if let source { noteBase(partition, phase: source.phase, floor: source.floor) }
@@ -169,6 +167,12 @@ extension Replicator {
         requestGaps(partition, answeredBy: link, now)
         finishComparison(link, now)
         for other in network.downstreams { noteProgress(other, now) }
+    }
+
+    private func postpone(_ request: UInt64, _ link: PeerLink, _ now: Moment) {
+        let until = now.monotonicMilliseconds + settings.timing.gapMilliseconds
+        repair.postpone(request: request, link: link.number, until: until)
+        link.receiving.stateRequest = nil
     }
 
     /// A complete copy has every write up to any node's cut.

@@ -13,6 +13,7 @@ private let framesMessageBytesMax = 64 * 1024
 extension Replicator {
     /// Call after the handshake. The stream starts at the peer's resume position, or else at the backlog's end.
     func startSending(_ link: PeerLink, resume: UInt64?, _ now: Moment) {
+        link.isRemote = link.peer?.region != settings.region
         // Another run on the same copy may have used the same positions for other entries.
         let isCopy = recovery.isCopy && !faults.contains(.resumesFromCopy)
         if let resume, !isCopy, resume >= recovery.resumableFrom, goOn(link, from: resume, now) {
@@ -62,19 +63,33 @@ extension Replicator {
         guard link.isUpstream else { return false }
         sendHeartbeat(link, now)
         let hasFrames = link.stream.isEmpty ? sendNextFrames(link, now) : network.sendPiece(of: .stream, link)
+        acknowledger.requestIfDue(on: link, now)
         let hasState =
             link.bulk.isEmpty ? StateService(network).serve(link, executor) : network.sendPiece(of: .bulk, link)
         return hasFrames || hasState
     }
 
     private func sendNextFrames(_ link: PeerLink, _ now: Moment) -> Bool {
+        link.sending.awaitsEntry = false
+        if link.sending.cursor < network.pace.end, RegionRelay(network).leavesFramesToRelay(link, now) { return false }
+        let place = link.streamPlace
         guard var frame = link.sending.largeFrame.take() else {
             return link.sending.fromLog.map { $0.send(on: link, now) } ?? sendFrames(link, now)
         }
         let piece = frame.takePiece()
         if frame.isSent { link.sending.cursor = frame.next } else { link.sending.largeFrame = frame }
-        withExtendedLifetime(frame) { link.send(.frames(position: link.sending.cursor, frames: piece)) }
+        withExtendedLifetime(frame) { send(piece, count: 0, from: place, on: link, now) }
         return true
+    }
+
+    private func send(_ frames: ByteView, count: UInt64, from place: StreamPlace, on link: PeerLink, _ now: Moment) {
+        if !frames.isEmpty {
+            network.pace.noteFramesSent()
+            if handOver == nil { RegionRelay(network).share(frames, count: count, from: place, through: link, now) }
+        }
+        link.send(.frames(position: link.sending.cursor, frames: frames))
+        link.sending.framesSent &+= count
+        link.sending.notePositionSent()
     }
 
     /// The position that all linked peers have acknowledged, and whether a member has no link.
@@ -140,64 +155,54 @@ extension Replicator {
     /// Sends one message of frames, stopping at a pending heartbeat's position. Returns whether anything was sent.
     private func sendFrames(_ link: PeerLink, _ now: Moment) -> Bool {
         let heartbeatPosition = link.sending.heartbeat?.position ?? .max
-        let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, network.tellableEnd)
-        network.notify(.framesDue)
+        let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, network.sendableEnd)
         guard link.sending.cursor < limit || link.sending.owesPosition else { return false }
-        let mark = link.output.pointee.beginFrames()
-        let framesStart = link.output.pointee.count
+        let place = link.streamPlace
         var isLost = false
-        while link.sending.cursor < limit, link.output.pointee.count - mark < framesMessageBytesMax {
+        while link.sending.cursor < limit, outgoing.count < framesMessageBytesMax {
             if case let next = link.sending.filter.nextCandidate(from: link.sending.cursor), next > link.sending.cursor
             {
                 link.sending.cursor = min(next, limit)
                 link.sending.owesPosition = true
                 continue
             }
-            let before = link.output.pointee.count
-            switch node.backlog.read(at: link.sending.cursor, into: &link.output.pointee) {
+            let before = outgoing.count
+            switch node.backlog.read(at: link.sending.cursor, into: &outgoing) {
             case .frame(let next):
                 link.sending.cursor = next
-                link.sending.filter.apply(to: &link.output.pointee, from: before)
-                if link.output.pointee.count == before { link.sending.owesPosition = true }
-                let bytes = link.output.pointee.view.dropFirst(before)
-                link.sending.framesSent &+= UInt64(FrameCodec.count(bytes))
+                link.sending.filter.apply(to: &outgoing, from: before)
+                if outgoing.count == before { link.sending.owesPosition = true }
                 continue
             case .largeFrame(let records, let next):
-                let partition = FrameCodec.partition(ofOwn: link.output.pointee.view.dropFirst(before))
+                let partition = FrameCodec.partition(ofOwn: outgoing.view.dropFirst(before))
                 guard link.sending.filter.wanted.contains(partition) else {
-                    link.output.pointee.truncate(to: before)
+                    outgoing.truncate(to: before)
                     link.sending.cursor = next
                     link.sending.owesPosition = true
                     continue
                 }
                 link.sending.largeFrame = OutgoingFrame(records: records, next: next)
-                link.sending.framesSent &+= 1
             case .skipped(let next):
                 link.sending.cursor = next
                 link.sending.owesPosition = true
                 continue
-            case .end: break
+            case .end: link.sending.awaitsEntry = true
             case .lost: isLost = true
             }
             break
         }
-        let hasFrames = link.output.pointee.count > framesStart
-        let hasMessage = hasFrames || link.sending.owesPosition && maySayPosition(link)
+        let hasMessage = !outgoing.isEmpty || link.sending.owesPosition && maySayPosition(link)
         if hasMessage {
-            link.output.pointee.endFrames(mark, position: link.sending.cursor)
-            link.keepInOrder(from: mark)
-            link.sending.owesPosition = false
-            link.sending.filter.sentPosition = link.sending.cursor
-            link.sending.filter.isPositionDue = false
-        } else {
-            link.output.pointee.truncate(to: mark)
+            send(outgoing.view, count: UInt64(FrameCodec.count(outgoing.view)), from: place, on: link, now)
         }
+        outgoing.removeAll()
+        outgoing.shrink(to: 4 * framesMessageBytesMax)
         if isLost, !goOn(link, from: link.sending.cursor, now) { jump(link) }
         return hasMessage
     }
 
     /// Even if the backlog had nothing for the peer, it must learn the new position, for clients that wait for its
-    /// acknowledgement. That is sent once a millisecond, or before a heartbeat.
+    /// acknowledgement. That is sent once a millisecond at most, and otherwise with a heartbeat.
     private func maySayPosition(_ link: PeerLink) -> Bool {
         // Recovered own writes are not in the stream, so no peer may resume after them without a version report.
         if recovery.isAsking, !recovery.isWhole {
@@ -206,12 +211,15 @@ extension Replicator {
         }
         let now = executor.context.pointee.nowMilliseconds
         if !isHeartbeatNext(link) {
-            let isAwaited = node.cluster.acknowledgements.awaitedPosition > link.sending.filter.sentPosition
-            guard !link.sending.filter.isActive || link.sending.filter.isPositionDue || isAwaited else { return false }
-            guard link.sending.positionSaidMilliseconds != now else { return false }
+            guard isPositionWanted(link), link.sending.positionSaidMilliseconds != now else { return false }
         }
         link.sending.positionSaidMilliseconds = now
         return true
+    }
+
+    func isPositionWanted(_ link: PeerLink) -> Bool {
+        link.sending.filter.isPositionDue || network.pace.isAwaited && !link.sending.filter.isActive
+            || node.cluster.acknowledgements.awaitedPosition > link.sending.filter.sentPosition
     }
 
     /// The backlog has overrun the peer. It continues from the backlog's end and catches up by state transfer.

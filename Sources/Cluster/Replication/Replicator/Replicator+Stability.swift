@@ -31,10 +31,12 @@ extension Replicator {
         pace.skip(to: node.backlog.end)
         // All writes up to the fence are before this position.
         let position = node.backlog.end
+        network.pace.flush(upTo: position)
         if isLarge { reviewMembers() } else { recount() }
         let durablePosition = faults.contains(.announcesUnsynced) ? nil : node.backlog.log?.durablePosition
         let (announced, announcedCut) = announcing.advance(
-            fences: fences, of: replica, cut: stability.cut, at: position, durablePosition: durablePosition)
+            fences: fences, of: replica, cut: min(stability.cut, adoptedCut), at: position,
+            durablePosition: durablePosition)
         // Members that an earlier run met are in the table and counted, so nothing is stable without them.
         guard network.hasEverMet || network.formation.hasFounded else { return }
         stability.note(applied: announced, cut: announcedCut, by: replica)
@@ -67,7 +69,7 @@ extension Replicator {
         if recovery.isAsking || clock.isRefused { return }
         let sinceEpoch = UInt64(max(now.unixMilliseconds - Stamp.epochMilliseconds, 0))
         let tick = max(min(sinceEpoch << Stamp.counterBits, reservedTick), fences[replica].tick)
-        for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
+        guard executor.raiseFences(tick: tick) else { return }
         fences.advance(to: Stamp(tick: tick, replica: replica))
         network.membership.noteFence(fences[replica])
     }
@@ -188,12 +190,15 @@ extension Replicator {
             by: replica, with: network.links.compactMap { $0.isEstablished ? $0.peer?.replica : nil })
         let progress = stability.progress
         let own = network.holdings.own
+        var hasParked = false
         for partition in (faults.contains(.adoptsUnconfirmed) ? own.held : own.complete).array
         where network.holdings.receives(partition) {
-            executor.adopt(
+            let isAdopted = executor.adopt(
                 partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress,
                 shared: shared)
+            if !isAdopted { hasParked = true }
         }
+        if !hasParked { adoptedCut = stability.cut }
         if !held.isEmpty {
             let now = Moment(unixMilliseconds: executor.context.pointee.nowMilliseconds, monotonicMilliseconds: 0)
             for partition in held.occupied { retry(partition, now) }

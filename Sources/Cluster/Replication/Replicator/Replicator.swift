@@ -12,9 +12,10 @@ import A2PeerWire
 
 final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
+    let followsStream = true
     let kinds: [MessageKind] = [
         .frames, .jumped, .heartbeat, .acknowledgement, .versionsRequest, .versions, .stateRequest, .state,
-        .statePhase,
+        .statePhase, .acknowledgementRequest, .relay,
     ]
     /// The peer thread's only executor. The protocols that build on replication use it too.
     var executor: Executor<Locking>
@@ -26,6 +27,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var isCounting = false
     /// Cuts or fences have advanced and have not been passed to the partitions yet.
     var adoptsCuts = false
+    /// The cut that all partitions have. No later one is announced, because the frame of a long script carries it.
+    var adoptedCut = Stamp.distantFuture
     /// Replicas whose fences have been logged as violated.
     var brokenFences: Set<Replica> = []
 
@@ -38,12 +41,22 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var announcing = Announcing()
     var acknowledger: Acknowledger
     var sharedPass = SharedPass()
+    /// The frames of the message that is being made.
+    var outgoing = ByteBuffer()
+    /// Nil on a node with one thread.
+    let parallel: ParallelMerge<Locking>?
+    var staged = StagedFrames()
     var held: HeldFrames
+    /// The partitions whose frames are held because they were parked.
+    var parked = PartitionSet()
     var repair = RepairPlan()
     /// Set when the process is about to end.
     var handOver: HandOver?
 
-    init(_ network: PeerNetwork, executor: consuming Executor<Locking>, recovered: RecoveredState) {
+    init(
+        _ network: PeerNetwork, executor: consuming Executor<Locking>, threads: MergeThreads?, recovered: RecoveredState
+    ) {
+        parallel = threads.map { ParallelMerge($0, framesPerLaneMin: network.settings.bounds.framesPerLaneMin) }
         self.network = network
         executor.context.pointee.streamReceipts = StreamReceipts()
         self.executor = executor
@@ -113,26 +126,44 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         checkClock(now)
         if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }
         settle()
+        retryUnparked(now)
+        if !staged.isEmpty { staged.discard(executor) { network.link($0) == nil || !mayStage(in: $1) } }
         askForStates(now)
         checkLoading(now)
         advanceRecovery(now)
         leaveWhenAcknowledged()
+        if exchange(&executor.hasMetWaiters, with: false) {
+            acknowledger.waitersMilliseconds = now.monotonicMilliseconds
+        }
+        acknowledger.load.update(ticks: executor.locking.ticks(), now)
         acknowledger.tick(hasHoles: hasHoles)
-        sharedPass.run(network)
+    }
+
+    /// Whether the arrival of a frame calls for nothing but its acknowledgement.
+    var isSteady: Bool {
+        held.isEmpty && repair.isEmpty && !adoptsCuts && handOver == nil && !recovery.isAsking
+            && network.formation.isMember
     }
 
     func nextTickMilliseconds(_ now: Moment) -> Int64 {
         if recovery.phase == .opening { return now.monotonicMilliseconds }
         var next = min(pace.nextMilliseconds, repair.nextDueMilliseconds(after: now.monotonicMilliseconds) ?? .max)
-        for link in network.links where link.sending.owesPosition && link.stream.isEmpty {
-            next = min(next, now.monotonicMilliseconds + (link.sending.filter.isActive ? 10 : 1))
+        for link in network.links where link.isEstablished && link.stream.isEmpty {
+            guard link.sending.awaitsEntry || link.sending.owesPosition && isPositionWanted(link) else { continue }
+            next = min(next, now.monotonicMilliseconds + 1)
         }
-        return next
+        if !parked.isEmpty { next = min(next, now.monotonicMilliseconds + 5) }
+        return min(next, acknowledger.throttle.nextMilliseconds(now))
     }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
         switch (message, link.isUpstream) {
-        case (.frames(let position, let frames), false): receiveFrames(link, position: position, frames, now)
+        case (.frames(let position, let frames), false):
+            RegionRelay(network).forward(frames, position: position, from: link)
+            receiveFrames(link, position: position, frames, now)
+        case (.relay(let message), false):
+            RegionRelay(network).receive(message, link) { receiveFrames($0, position: $1, $2, now) }
+        case (.acknowledgementRequest, false): link.receiving.requestedPosition = link.receiving.receivedPosition
         case (.jumped(let position), false): receiveJump(link, to: position)
         case (.heartbeat(let heartbeat), false): receive(heartbeat, link, now)
         case (.versions(let report), false): receive(report, link, now)
@@ -157,6 +188,10 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         case .clockSet:
             executor.context.pointee.nowMilliseconds = now.unixMilliseconds
             executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now.unixMilliseconds / 1000)
+        case .framesDue:
+            sharedPass.run(network)
+            RegionRelay(network).resendOverdue(isEnding: handOver != nil, now)
+        case .startedOver: staged.discard(executor) { _, _ in true }
         case .peerMet: startCountingPartitions()
         case .peerReplaced(let peer):
             // The previous incarnation's lost frames will never arrive, and the frames held after them must not be

@@ -27,16 +27,17 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let planFollower: PlanFollower
     private let formatLevels: FormatLevelKeeper
     private let reporter: ClusterReporter<Locking>
+    private var schedule = TurnSchedule()
 
     public init(
         node: Node, locking: Locking, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
-        recovered: RecoveredState = RecoveredState()
+        threads: MergeThreads? = nil, recovered: RecoveredState = RecoveredState()
     ) {
         var random = random
         let executor = Executor(
             node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: random.next()))
         network = PeerNetwork(node: node, settings: settings, random: random, recovered: recovered)
-        replicator = Replicator(network, executor: executor, recovered: recovered)
+        replicator = Replicator(network, executor: executor, threads: threads, recovered: recovered)
         moves = Moves(replicator, recovered: recovered)
         antiEntropy = AntiEntropy(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
@@ -85,7 +86,13 @@ public final class PeerStack<Locking: PartitionLocking> {
 
     /// Runs the due timers and fills the links' outputs. Returns the latest monotonic time for the next call.
     public func turn(_ now: Moment) -> Int64 {
-        network.setClock(now)
+        network.setStreamClock(now)
+        if isStreamTurn(now) {
+            replicator.acknowledger.tick(hasHoles: replicator.hasHoles)
+            if network.fillLinks(now) { return now.monotonicMilliseconds }
+            return max(min(schedule.dueMilliseconds, network.nextStreamMilliseconds(now)), now.monotonicMilliseconds)
+        }
+        network.hasNews = false
         replicator.advanceFormation(now)
         network.dialDueTargets(now)
         network.dropSilent(now)
@@ -104,8 +111,19 @@ public final class PeerStack<Locking: PartitionLocking> {
         #if DEBUG
             if Invariants.isObserved { moves.checkInvariants() }
         #endif
-        let next = min(network.tendDirectLinks(now), network.nextTickMilliseconds(now))
+        let timers = min(network.tendDirectLinks(now), network.nextTickMilliseconds(now))
+        schedule.noteFullTurn(timersMilliseconds: timers, now)
+        let next = min(timers, network.nextBatchMilliseconds)
         return hasMore ? now.monotonicMilliseconds : max(next, now.monotonicMilliseconds)
+    }
+
+    private func isStreamTurn(_ now: Moment) -> Bool {
+        let node = network.node
+        if node.listeners.interest.hasNews { network.streamMessageCount &+= 1 }
+        return schedule.isStreamTurn(
+            traffic: node.backlog.end &+ network.streamMessageCount, durablePosition: node.backlog.log?.durablePosition,
+            now) && !network.hasNews && replicator.isSteady && quorums.isIdle && !node.quotas.hasCalls
+            && node.backlog.log?.tellsOnlyDurable != true
     }
 
     public func logRead(link number: Int, _ outcome: LogReadOutcome, _ now: Moment) {

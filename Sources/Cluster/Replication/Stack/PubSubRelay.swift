@@ -33,6 +33,7 @@ private struct MessageQueue {
 
 final class PubSubRelay: PeerProtocol {
     let network: PeerNetwork
+    let followsStream = true
     let kinds: [MessageKind] = [.interest, .publish]
     /// Whether writes that a link's peer has sent are not applied yet.
     private let hasHoles: (PeerLink) -> Bool
@@ -49,6 +50,7 @@ final class PubSubRelay: PeerProtocol {
         guard !link.isUpstream, let peer = link.peer else { return network.reject(message, link) }
         switch message {
         case .interest(let changes):
+            if changes.contains(where: { $0.topic.kind == .queue }) { network.pace.hurry(now) }
             node.listeners.interest.hear(changes, of: peer.node, nowMilliseconds: now.unixMilliseconds)
         case .publish(let channel, let payload):
             if !enqueue(Publication(channel, payload.array, position: 0), link) {
@@ -93,6 +95,7 @@ final class PubSubRelay: PeerProtocol {
     private func passOnNews() {
         guard node.listeners.interest.hasNews else { return }
         let news = node.listeners.interest.takeNews()
+        for (message, _) in news.messages { network.pace.flush(upTo: message.position) }
         var undelivered = news.messages.reduce(0) { $0 + $1.nodes.count }
         for link in network.upstreams {
             tell(news.changes, link)

@@ -40,7 +40,7 @@ final class ReadRelay<Locking: PartitionLocking>: PeerProtocol {
         while !reader.isAtEnd {
             guard let report = ReadReport(&reader) else { return network.fail(link, "a malformed report of reads") }
             let partition = Slots.partition(of: report.name)
-            locking.acquire(partition)
+            guard replicator.executor.acquireUnlessParked(partition) else { continue }
             report.apply(to: &node.partitions[partition].pointee, &context.pointee)
             locking.release(partition)
         }
@@ -88,7 +88,8 @@ final class ReadRelay<Locking: PartitionLocking>: PeerProtocol {
     private func wantedRoundSeconds() -> Int {
         var chooser = EvictionChooser()
         guard !node.memory.evictionPolicy.countsFrequency,
-            let coldness = chooser.choose(on: node, locking: replicator.executor.locking, context)?.coldness
+            let coldness = chooser.choose(
+                on: node, locking: replicator.executor.locking, skipping: node.parked.partitions, context)?.coldness
         else {
             return Self.roundSecondsMax
         }
@@ -98,8 +99,7 @@ final class ReadRelay<Locking: PartitionLocking>: PeerProtocol {
     private func sendReports() {
         let locking = replicator.executor.locking
         var reports: [(partition: Int, bytes: [UInt8])] = []
-        for partition in 0..<Slots.partitionCount {
-            locking.acquire(partition)
+        for partition in 0..<Slots.partitionCount where replicator.executor.acquireUnlessParked(partition) {
             let bytes = node.partitions[partition].pointee.readReports.take()
             locking.release(partition)
             if !bytes.isEmpty { reports.append((partition, bytes)) }

@@ -106,6 +106,10 @@ extension InfoReport {
             ("a2_log_frames_served", "\(cluster.framesServedFromLog)"),
             ("a2_log_bytes_served", "\(cluster.bytesServedFromLog)"),
             ("a2_keys_repaired", "\(cluster.keysRepaired)"), ("a2_keys_diverged", "\(cluster.divergedKeys)"),
+            ("a2_frames_merged_in_parallel", "\(cluster.framesMergedInParallel)"),
+            ("a2_relayed_bytes", "\(cluster.bytesRelayed)"), ("a2_relay_resent_bytes", "\(cluster.bytesResent)"),
+            ("a2_writes_throttled_ms", "\(cluster.throttledMilliseconds)"),
+            ("a2_oldest_comparison_ms", "\(cluster.oldestComparisonMilliseconds ?? -1)"),
             ("a2_digest_rounds", "\(cluster.digestRounds)"), ("a2_links_refused", "\(cluster.refusals)"),
             ("a2_relayed_requests", "\(node.cluster.routing.relayedRequests.load(ordering: .relaxed))"),
         ]

@@ -46,6 +46,9 @@ open class Walk {
     /// Processes about `bucketsMax` buckets of the locked partition and sets `partition` to the one to visit next.
     open func visit(_ partition: inout PartitionVisit) {}
 
+    /// Moves past a partition without its lock, if `ParkedPartitions` has all that the walk needs.
+    open func passParked() -> Bool { false }
+
     /// Writes the reply once `partition` is nil.
     open func finish(_ call: inout Invocation) {}
 

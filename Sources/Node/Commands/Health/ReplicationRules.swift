@@ -51,7 +51,7 @@ let replicationRules: [FindingRule] = [
         code: "catching-up", severity: .warning, meaning: "The node is fetching writes that it has missed.",
         nextStep: "wait; :lag shows the progress"
     ) { facts in
-        let names = facts.peers.filter { $0.incoming == "syncing" }.map(\.name)
+        let names = facts.peers.filter { $0.incoming == "syncing" && facts.node.parked.isEmpty }.map(\.name)
         return .when(
             !names.isEmpty || facts.cluster.freshness == .behindSinceAbsence,
             "it is catching up with " + (names.isEmpty ? "the other holders" : names.joined(separator: ", ")))
@@ -156,7 +156,7 @@ extension HealthFacts {
     /// A node with a sick disk or a refused clock looks like a bad network.
     fileprivate func causeOfDelay(with peer: ClusterReport.Peer) -> String? {
         // A node that rejects writes does not advance its fence, from which lag is measured.
-        let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady] : []
+        let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady, "script-slow"] : []
         for case let end? in [node.health.latest?.health, peerReports[peer.replica]?.health] {
             guard let code = ([.diskFull, .diskSlow] + codes).first(where: end.has) else { continue }
             return "this follows from \(code) on \(end.name)"

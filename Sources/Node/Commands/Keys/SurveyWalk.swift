@@ -71,5 +71,17 @@ final class SurveyWalk: Walk {
         advance()
     }
 
+    override func passParked() -> Bool {
+        guard let summary = partition.flatMap({ node.parked[$0] }) else { return false }
+        for (database, counts) in zip(survey.databases.indices, summary.databases) {
+            survey.databases[database].keys += counts.keys
+            survey.databases[database].volatileKeys += counts.volatileKeys
+        }
+        survey.spanBytes += summary.spanBytes
+        survey.latest.formUnion(summary.contents.versions)
+        advance()
+        return true
+    }
+
     override func finish(_ call: inout Invocation) { reply(&call, survey) }
 }

@@ -196,6 +196,12 @@ private struct Metrics {
         add("a2_window_bytes", "Bytes in the replication backlog.", report.backlogBytes)
         add("a2_antientropy_rounds_total", "Comparisons of digests with peers.", report.cluster.digestRounds)
         add(
+            "a2_antientropy_age_seconds", "The longest time for which a partition has not been compared with a peer.",
+            seconds(report.cluster.uncomparedMilliseconds))
+        add(
+            "a2_writes_throttled_seconds_total", "Time for which writes waited because a peer merged too slowly.",
+            seconds(report.cluster.throttledMilliseconds))
+        add(
             "a2_diverged_keys_total", "Keys that differed although both nodes had the same writes.",
             report.cluster.divergedKeys)
     }

@@ -344,7 +344,8 @@ struct Admission {
             return writesCopiedKey || reserved.intersects(executed.partitions.union(session.pointee.watchedPartitions))
         }
         examine(command, arguments)
-        return writesCopiedKey
-            || reserved.intersects(flags.contains(.walks) ? .all : command.pointee.partitions(of: arguments))
+        // INFO and the metrics read the summaries of parked partitions.
+        let needsAll = flags.contains(.walks) && flags.isDisjoint(with: [.informative, .allowBusy])
+        return writesCopiedKey || reserved.intersects(needsAll ? .all : command.pointee.partitions(of: arguments))
     }
 }

@@ -8,9 +8,7 @@ import A2NodeState
 extension Executor {
     /// Locks the partition for one slice. Returns whether the survey has ended.
     public func advance(_ survey: inout PartitionSurvey, _ partition: Int) -> Bool {
-        locking.acquire(partition)
-        defer { locking.handOver(partition) }
-        return survey.advance(partitions[partition], stepsMax: 1024)
+        sliceUnlessParked(of: partition) { survey.advance(partitions[partition], stepsMax: 1024) } ?? true
     }
 
     public func writeKeyStates(

@@ -38,7 +38,9 @@ extension Executor {
             if held.intersects(reserved) { return held }
             held.forEach { locking.acquire($0) }
             context.pointee.drafts = true
+            if parksPartitions { held.forEach { node.parked.insert(partitions[$0]) } }
             rehearse(session, reply, body)
+            if parksPartitions { node.parked.removeAll() }
             guard let interruption = interruption.take() else { break }
             undo(held, reply, to: mark)
             session.pointee.database = database
@@ -67,6 +69,7 @@ extension Executor {
         if held.contains(partition) { return true }
         guard !reserved.contains(partition), locking.tryAcquire(partition) else { return false }
         held.insert(partition)
+        if parksPartitions { node.parked.insert(partitions[partition]) }
         return true
     }
 
@@ -87,6 +90,28 @@ extension Executor {
     }
 
     // MARK: partitions held by a long script
+
+    @inline(__always)
+    public func acquireUnlessParked(_ partition: Int) -> Bool {
+        locking.acquire(partition) { node.parked.contains(partition) }
+    }
+
+    /// Like `slice`, but returns nil for a parked partition.
+    public func sliceUnlessParked<Result>(of partition: Int, _ body: () -> Result) -> Result? {
+        guard acquireUnlessParked(partition) else { return nil }
+        defer { locking.handOver(partition) }
+        return body()
+    }
+
+    /// Reads a fact from the locked partition, or from its summary.
+    @inline(__always)
+    func read<Fact>(_ partition: Int, parked: (ParkedPartitions.Summary) -> Fact, locked: () -> Fact) -> Fact {
+        while !acquireUnlessParked(partition) {
+            if let summary = node.parked[partition] { return parked(summary) }
+        }
+        defer { locking.release(partition) }
+        return locked()
+    }
 
     /// From now on this executor locks none of these.
     public mutating func keepOut(of partitions: PartitionSet) {

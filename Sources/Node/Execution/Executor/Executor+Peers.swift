@@ -15,14 +15,27 @@ extension Executor {
         locking.release(partition)
     }
 
+    /// The same in all partitions. Returns false if one is parked, because its script may have an earlier stamp.
+    public mutating func raiseFences(tick: UInt64) -> Bool {
+        for partition in 0..<Slots.partitionCount {
+            guard acquireUnlessParked(partition) else { return false }
+            partitions[partition].pointee.causal.raiseFence(tick: tick)
+            if partitions[partition].pointee.hasWaiters { hasMetWaiters = true }
+            locking.release(partition)
+        }
+        return true
+    }
+
     /// Passes the node's cuts and fences to a partition and settles it. Patches are packed up to `shared` in the same
     /// step, because only now is the partition's cut known to be as high as the one that the node has announced.
+    /// Returns false if the partition is parked.
+    @discardableResult
     public mutating func adopt(
         _ partition: Int, cut: Stamp, settleCut: Stamp, fences: VersionVector,
         members: MemberProgress = MemberProgress(),
         shared: Stamp = .zero
-    ) {
-        locking.acquire(partition)
+    ) -> Bool {
+        guard acquireUnlessParked(partition) else { return false }
         partitions[partition].pointee.causal.members = members
         partitions[partition].pointee.adopt(cut: cut, settleCut: settleCut, fences: fences)
         partitions[partition].pointee.settleWhatIsStable(&context.pointee)
@@ -32,6 +45,7 @@ extension Executor {
             commitOne(partition)
         }
         locking.release(partition)
+        return true
     }
 
     /// Whether the node may write frames of its own accord. The partition must be locked.
@@ -43,14 +57,53 @@ extension Executor {
     public mutating func receive(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome {
         node.backlog.log?.reserve(header.stamp)
         locking.acquire(header.partition)
+        return mergeAndRelease(header, records: records, bytes: bytes)
+    }
+
+    /// The same, but returns nil if the partition is parked, or has blocked clients and `avoidsWaiters` is set.
+    @inline(__always)
+    public mutating func receiveUnlessParked(
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, avoidsWaiters: Bool = false
+    ) -> MergeOutcome? {
+        node.backlog.log?.reserve(header.stamp)
+        guard acquireUnlessParked(header.partition) else { return nil }
+        if avoidsWaiters, partitions[header.partition].pointee.hasWaiters {
+            locking.release(header.partition)
+            return nil
+        }
+        return mergeAndRelease(header, records: records, bytes: bytes)
+    }
+
+    /// The same for a frame whose cells `stage` has prepared.
+    public mutating func receive(
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, staged: StagedFrame
+    ) -> MergeOutcome? {
+        node.backlog.log?.reserve(header.stamp)
+        let copy = node.backlog.log == nil ? nil : LogBody(bytes)
+        guard acquireUnlessParked(header.partition) else { return nil }
+        context.pointee.stagedFrame = staged
+        defer { context.pointee.stagedFrame = nil }
+        return mergeAndRelease(header, records: records, bytes: bytes, copy: copy)
+    }
+
+    /// Stages those of a frame's records that have arrived, in slices.
+    public func stage(_ frame: StagedFrame, records: ByteView) {
+        func step() -> Bool { frame.stage(records, cellsMax: Self.sliceCellsMax, context) }
+        while sliceUnlessParked(of: frame.partitionIndex, step) == true {}
+    }
+
+    private mutating func mergeAndRelease(
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, copy: LogBody? = nil
+    ) -> MergeOutcome {
         let outcome = partitions[header.partition].pointee.receive(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
             hasAllDependencies: header.hasAllDependencies, records: records,
             &context.pointee)
-        if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes) }
+        if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes, owned: copy) }
         if node.memory.limitBytes > 0 { node.memory.report(partitions[header.partition]) }
         tellListeners()
         if partitions[header.partition].pointee.hasWaiters {
+            hasMetWaiters = true
             node.listeners[header.partition].wakeStalledReaders(node.clientEvents)
         }
         // Write these before any peer learns that the deadline arrived here and can reclaim the collection.
@@ -67,7 +120,7 @@ extension Executor {
         }
         for stream in streams {
             let partition = stream.key.withView { Slots.partition(of: $0) }
-            locking.acquire(partition)
+            guard acquireUnlessParked(partition) else { continue }
             if mayWrite(in: partition), partitions[partition].pointee.draftReceipt(for: stream, &context.pointee) {
                 commitOne(partition)
             }

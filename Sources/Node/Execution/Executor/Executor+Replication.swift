@@ -7,20 +7,14 @@ import A2NodeState
 
 extension Executor {
     public func versions(_ partition: Int) -> VersionVector {
-        locking.acquire(partition)
-        defer { locking.release(partition) }
-        return partitions[partition].pointee.versions
+        read(partition, parked: \.contents.versions) { partitions[partition].pointee.versions }
     }
 
     /// The latest time of any partition's hybrid logical clock.
     public func latestMomentMilliseconds() -> Int64 {
-        var latest = Int64.min
-        for partition in 0..<Slots.partitionCount {
-            locking.acquire(partition)
-            latest = max(latest, partitions[partition].pointee.momentMilliseconds)
-            locking.release(partition)
+        (0..<Slots.partitionCount).reduce(.min) { latest, index in
+            max(latest, read(index, parked: \.momentMilliseconds) { partitions[index].pointee.momentMilliseconds })
         }
-        return latest
     }
 
     /// Leaves standalone mode: writes that only this node has are no longer stable.
@@ -79,9 +73,7 @@ extension Executor {
 
     /// A request that describes the partition's contents, so that a peer can send the rest.
     public func stateRequest(_ partition: Int) -> StateRequest {
-        locking.acquire(partition)
-        defer { locking.release(partition) }
-        return partitions[partition].pointee.stateRequest()
+        read(partition, parked: \.contents) { partitions[partition].pointee.stateRequest() }
     }
 
     /// Writes the next piece of a partition's state, in slices short enough not to stall clients. Returns whether it

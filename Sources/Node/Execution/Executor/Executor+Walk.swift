@@ -13,7 +13,7 @@ extension Executor {
     /// Visits the walk's next partition once. Returns whether the walk is done.
     public mutating func stepWalk(_ walk: Walk, bucketsMax: Int) -> Bool {
         guard let index = walk.partition else { return true }
-        if reserved.contains(index) { return false }
+        if reserved.contains(index) { return walk.passParked() && walk.partition == nil }
         locking.acquire(index)
         var visit = PartitionVisit(partition: partitions[index], context: context, bucketsMax: bucketsMax)
         walk.visit(&visit)

@@ -46,6 +46,10 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var hasFlushed = false
     /// Partitions that this executor must not lock: on a loop those of a long script, on the script thread all others.
     public internal(set) var reserved = PartitionSet()
+    /// Set on the script thread; see `ParkedPartitions`.
+    public var parksPartitions = false
+    /// Replication has come across a partition with blocked clients.
+    public var hasMetWaiters = false
     var errands: [(partition: Int, errand: Errand)] = []
     /// Opened by the thread's first script.
     var scripts: (run: ScriptRun, lua: ScriptState)?

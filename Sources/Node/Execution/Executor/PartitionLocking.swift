@@ -6,6 +6,8 @@ public protocol PartitionLocking: Sendable {
     func acquire(_ partition: Int)
     /// Returns whether it was acquired. Never waits, so any order is safe.
     func tryAcquire(_ partition: Int) -> Bool
+    /// Waits only while `givesUp` returns false. Returns whether it was acquired.
+    func acquire(_ partition: Int, unless givesUp: () -> Bool) -> Bool
     func release(_ partition: Int)
     /// Releases between two slices, and lets a waiting thread acquire the partition before the caller does again.
     func handOver(_ partition: Int)
@@ -15,6 +17,12 @@ public protocol PartitionLocking: Sendable {
 
 extension PartitionLocking {
     public func handOver(_ partition: Int) { release(partition) }
+
+    public func acquire(_ partition: Int, unless givesUp: () -> Bool) -> Bool {
+        if givesUp() { return false }
+        acquire(partition)
+        return true
+    }
 
     /// The default, for a single thread.
     public func tryAcquire(_ partition: Int) -> Bool {

@@ -130,6 +130,15 @@ public struct ClusterReport: Sendable {
     public var keysRepaired: UInt64 = 0
     public var divergedKeys: UInt64 = 0
     public var digestRounds: UInt64 = 0
+    /// The longest time for which a partition has not been compared with a peer; nil until each has been.
+    public var oldestComparisonMilliseconds: Int64?
+    /// The same, where a partition that was never compared counts from its first round.
+    public var uncomparedMilliseconds: Int64 = 0
+    public var framesMergedInParallel: UInt64 = 0
+    /// Bytes of frames that a relay has spared this node from sending, and those that it had to send after all.
+    public var bytesRelayed: UInt64 = 0
+    public var bytesResent: UInt64 = 0
+    public var throttledMilliseconds: Int64 = 0
     public var spareReplicaCount = 0
     /// The names that A2.ADMIT accepts.
     public var retiredNames: [String] = []

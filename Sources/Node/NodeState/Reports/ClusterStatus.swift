@@ -1,5 +1,6 @@
 /// The state of replication as the peer thread publishes it for the loops.
 import A2Base
+import Synchronization
 
 public struct ClusterStatus: ~Copyable, Sendable {
     private let report = Guarded(ClusterReport())
@@ -9,6 +10,8 @@ public struct ClusterStatus: ~Copyable, Sendable {
     public let routing = RoutingStatus()
     public let source = SourceStatus()
     public let holdings = HoldingDirectory()
+    /// Client writes wait until this monotonic time; see `WriteThrottle`.
+    public let throttledUntilMilliseconds = Atomic<Int64>(0)
 
     public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
         report.withLock { body(&$0) }

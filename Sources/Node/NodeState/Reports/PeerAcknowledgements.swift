@@ -27,8 +27,7 @@ public final class PeerAcknowledgements: Sendable {
 
     public init() {}
 
-    /// The highest position that a client has asked about. A peer that needs none of the frames before it is still sent
-    /// the position, so that it acknowledges it.
+    /// The highest position that a client has asked about. When it rises, the peers are asked to acknowledge at once.
     public var awaitedPosition: UInt64 { awaited.load(ordering: .relaxed) }
 
     /// The node's next positions count only for these partitions.
@@ -69,7 +68,7 @@ public final class PeerAcknowledgements: Sendable {
 
     /// How many peers have everything before `position`.
     public func count(_ kind: Kind, upTo position: UInt64) -> Int {
-        _ = notes.load(ordering: .sequentiallyConsistent)
+        prepareReading(upTo: position)
         var count = 0
         for mark in marks {
             let value =

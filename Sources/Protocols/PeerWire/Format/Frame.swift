@@ -183,6 +183,15 @@ public enum FrameCodec {
         return (partition, ByteView(start: bytes.start + offset, count: checked &- offset), whole)
     }
 
+    /// The start of a large frame that has not arrived whole, without checking it.
+    public static func peekLarge(_ bytes: ByteView) -> (partition: Int, stamp: Stamp, records: ByteView)? {
+        guard bytes.count >= stampOffset + 8, bytes[prefixBytes] & flagLarge != 0 else { return nil }
+        let headerBytes = prefixBytes + Int(bytes.word32(at: 0).littleEndian & 0xFF_FFFF)
+        let partition = partition(ofOwn: bytes)
+        guard headerBytes < bytes.count, partition < Slots.partitionCount else { return nil }
+        return (partition, Stamp(rawValue: bytes.word64(at: stampOffset).littleEndian), bytes.dropFirst(headerBytes))
+    }
+
     /// The replica that wrote the frame at the front of `bytes`, which need not be whole.
     @inline(__always)
     public static func origin(of bytes: ByteView) throws(Failure) -> Replica {

@@ -28,6 +28,11 @@ public enum LinkMessage: Equatable {
     /// Consecutive frames from the backlog, and the backlog position after the last complete one. The last frame may be
     /// incomplete; the next `frames` message continues it.
     case frames(position: UInt64, frames: ByteView)
+    /// Asks for an acknowledgement as soon as the frames so far are applied. Otherwise it follows the next heartbeat.
+    case acknowledgementRequest
+    case relay(RelayMessage)
+    /// One message of frames or one piece; see `LinkCompression`.
+    case compressed(ByteView)
     /// The backlog has overrun the downstream, which must catch up to this position by other means.
     case jumped(position: UInt64)
     case heartbeat(Heartbeat)
@@ -82,6 +87,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case challenge, consent, welcome, refuse, greeting, proof, introduction, direct
     case frames = 16
     case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas, reads, health
+    case acknowledgementRequest, relay, compressed
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply
@@ -311,6 +317,12 @@ public struct Acknowledgement: Equatable, Sendable {
     public var holdingNumber: UInt64 = 0
     /// The exceptions: new copies that may still lack earlier writes of the upstream.
     public var lagging = PartitionSet()
+    /// The number of the next relayed part that the downstream expects.
+    public var relayedNumber: UInt64 = 0
+    /// The downstream has blocked clients, for which frames should not be delayed.
+    public var hasWaiters = false
+    /// Merging takes most of the downstream's time.
+    public var isSaturated = false
 
     public init(
         appliedPosition: UInt64, durablePosition: UInt64, echoedUnixMilliseconds: Int64, frameCount: UInt64
@@ -353,8 +365,8 @@ public struct DigestRequest: Equatable, Sendable {
     public enum Level: Equatable, Sendable {
         /// The periodic round is paced; that of A2.SYNC is not.
         case partitions(isPaced: Bool)
-        case buckets(partition: Int)
-        case keys(partition: Int, bucket: Int)
+        /// Divides the keys by their salted hashes. The peer lists the keys of the wanted buckets, or else sends all sums.
+        case buckets(partition: Int, count: Int, salt: UInt64, wanted: [Int])
         case ranges(Ranges)
     }
 
@@ -380,6 +392,8 @@ public struct DigestRequest: Equatable, Sendable {
     /// Both sides exclude keys that expire before this time. The responder may have to choose a later one.
     public var expiryUnixMilliseconds: Int64
     public var level: Level
+    /// The peer waits until it has these writes of the partition.
+    public var versions = VersionVector()
 
     public init(request: UInt64, expiryUnixMilliseconds: Int64, level: Level) {
         self.request = request

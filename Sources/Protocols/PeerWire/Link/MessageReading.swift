@@ -71,6 +71,9 @@ extension LinkMessage {
             return .piece(of: channel, reader.rest())
         case .heartbeat: return reader.heartbeat().map { .heartbeat($0) }
         case .acknowledgement: return .acknowledgement(reader.acknowledgement())
+        case .acknowledgementRequest: return .acknowledgementRequest
+        case .relay: return RelayMessage(&reader).map { .relay($0) }
+        case .compressed: return .compressed(reader.rest())
         case .alive: return .alive
         case .reads: return .reads(reader.rest())
         case .health: return .health(reader.rest())
@@ -226,7 +229,7 @@ extension ByteReader {
         return isValid && bytes.count <= MessageEnvelope.proofBytesMax ? bytes.array : nil
     }
 
-    fileprivate mutating func replica() -> Replica? {
+    mutating func replica() -> Replica? {
         let number = littleEndian(UInt16.self)
         guard isValid, Int(number) < Replica.countMax, number & 0xFF != 0 else { return nil }
         return Replica(rawValue: number)
@@ -397,6 +400,11 @@ extension ByteReader {
         )
         acknowledgement.holdingNumber = varint()
         acknowledgement.lagging = partitions()
+        acknowledgement.relayedNumber = varint()
+        let flags = byte()
+        if flags > 3 { fail() }
+        acknowledgement.hasWaiters = flags & 1 != 0
+        acknowledgement.isSaturated = flags & 2 != 0
         return acknowledgement
     }
 
@@ -446,32 +454,34 @@ extension ByteReader {
     fileprivate mutating func digestRequest() -> DigestRequest? {
         let request = varint()
         let expiry = zigzag()
+        guard let stamps = list(atMost: Int(Replica.countMax), { $0.stamp() }) else { return nil }
         let level: DigestRequest.Level
         switch byte() {
         case 0: level = .partitions(isPaced: true)
         case 4: level = .partitions(isPaced: false)
         case 1:
             guard let partition = partition() else { return nil }
-            level = .buckets(partition: partition)
-        case 2:
-            guard let partition = partition() else { return nil }
-            let bucket = varint()
-            guard bucket < UInt64(Slots.perPartition) else { return nil }
-            level = .keys(partition: partition, bucket: Int(bucket))
+            let salt = littleEndian(UInt64.self)
+            guard let (count, wanted) = wantedParts() else { return nil }
+            level = .buckets(partition: partition, count: count, salt: salt, wanted: wanted)
         case 3:
             let database = byte()
             let key = lengthPrefixed().array
-            let count = varint()
-            let wanted = varint()
-            guard 1...UInt64(DigestRequest.Ranges.countMax) ~= count, wanted <= min(count, UInt64(remaining)) else {
-                return nil
-            }
-            level = .ranges(
-                .init(
-                    database: database, key: key, count: Int(count),
-                    wanted: (0..<wanted).map { _ in Int(clamping: varint()) }))
+            guard let (count, wanted) = wantedParts() else { return nil }
+            level = .ranges(.init(database: database, key: key, count: count, wanted: wanted))
         default: return nil
         }
-        return DigestRequest(request: request, expiryUnixMilliseconds: expiry, level: level)
+        var digest = DigestRequest(request: request, expiryUnixMilliseconds: expiry, level: level)
+        digest.versions = VersionVector(stamps)
+        return digest
+    }
+
+    private mutating func wantedParts() -> (count: Int, wanted: [Int])? {
+        let count = varint()
+        let wanted = varint()
+        guard 1...UInt64(DigestRequest.Ranges.countMax) ~= count, wanted <= min(count, UInt64(remaining)) else {
+            return nil
+        }
+        return (Int(count), (0..<wanted).map { _ in Int(clamping: varint()) })
     }
 }

@@ -110,7 +110,8 @@ extension ByteBuffer {
         case .heartbeat(let heartbeat): append(heartbeat)
         case .interest(let changes): append(interest: changes)
         case .entrance(let entrance): append(entrance)
-        case .reads(let reports), .health(let reports): append(reports)
+        case .reads(let body), .health(let body), .compressed(let body): append(body)
+        case .relay(let message): message.encode(to: &self)
         case .quotas(let messages):
             append(varint: messages.count)
             for message in messages { message.encode(to: &self) }
@@ -124,7 +125,7 @@ extension ByteBuffer {
         case .members(let entries), .firstMembers(let entries):
             append(varint: entries.count)
             for entry in entries { append(entry) }
-        case .versionsRequest, .alive: break
+        case .versionsRequest, .alive, .acknowledgementRequest: break
         case .versions(let report):
             append(UInt8(report.isComplete ? 1 : 0))
             append(report.applied)
@@ -155,6 +156,8 @@ extension ByteBuffer {
         append(varint: acknowledgement.frameCount)
         append(varint: acknowledgement.holdingNumber)
         append(acknowledgement.lagging)
+        append(varint: acknowledgement.relayedNumber)
+        append(UInt8(acknowledgement.hasWaiters ? 1 : 0) | UInt8(acknowledgement.isSaturated ? 2 : 0))
     }
 
     mutating func append(_ partitions: PartitionSet) {
@@ -392,6 +395,9 @@ extension LinkMessage {
         case .introduction: .introduction
         case .direct: .direct
         case .frames: .frames
+        case .acknowledgementRequest: .acknowledgementRequest
+        case .relay: .relay
+        case .compressed: .compressed
         case .jumped: .jumped
         case .piece: .piece
         case .heartbeat: .heartbeat
@@ -429,21 +435,25 @@ extension ByteBuffer {
     fileprivate mutating func appendBody(of digest: DigestRequest) {
         append(varint: digest.request)
         append(zigzag: digest.expiryUnixMilliseconds)
+        append(varint: digest.versions.stamps.count)
+        for stamp in digest.versions.stamps { append(littleEndian: stamp.rawValue) }
         switch digest.level {
         case .partitions(let isPaced): append(UInt8(isPaced ? 0 : 4))
-        case .buckets(let partition):
+        case .buckets(let partition, let count, let salt, let wanted):
             append(UInt8(1))
             append(varint: partition)
-        case .keys(let partition, let bucket):
-            append(UInt8(2))
-            append(varint: partition)
-            append(varint: bucket)
+            append(littleEndian: salt)
+            append(wanted: wanted, of: count)
         case .ranges(let ranges):
             append(UInt8(3))
             ranges.key.withView { appendKeyName(database: ranges.database, $0) }
-            append(varint: ranges.count)
-            append(varint: ranges.wanted.count)
-            for range in ranges.wanted { append(varint: range) }
+            append(wanted: ranges.wanted, of: ranges.count)
         }
+    }
+
+    private mutating func append(wanted: [Int], of count: Int) {
+        append(varint: count)
+        append(varint: wanted.count)
+        for index in wanted { append(varint: index) }
     }
 }

@@ -209,7 +209,7 @@ extension EventLoop {
 
     func continueWalk(_ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<Connection>) {
         if waitsForDisk, kept.hasWrites { return }
-        if let next = walk.partition, executor.reserved.contains(next) { return }
+        if let next = walk.partition, executor.reserved.contains(next), !walk.passParked() { return }
         scheduler.areWalksHeld = false
         guard advance(walk) else { return }
         kept.forEach { command, arguments in

@@ -4,6 +4,7 @@ import A2Base
 import A2Commands
 import A2Keyspace
 import A2NodeState
+import A2OS
 import A2RESP
 import Synchronization
 
@@ -33,6 +34,8 @@ extension EventLoop {
         if wait.isSatisfied(on: node) { return wait.reply(to: connection, on: node) }
         let until = request.timeoutMilliseconds == 0 ? .max : steadyMilliseconds + Int64(request.timeoutMilliseconds)
         scheduler.suspend(connection, for: .peers(wait), untilMilliseconds: until)
+        // The peers acknowledge at once only on request.
+        shared.peers.wakeUp.signal()
         // The peer thread did not notify this loop of acknowledgements from before the client began waiting.
         review(connection, isOverdue: false)
     }

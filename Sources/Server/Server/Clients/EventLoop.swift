@@ -51,8 +51,10 @@ final class EventLoop {
     var hasClientOverSoftLimit = false
     /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
     var syncsBeforeReply = false
-    /// The log cannot accept this turn's writes.
+    /// The log cannot accept this turn's writes, or they are throttled.
     var holdsWrites = false
+    /// The end of the pause of `WriteThrottle` that this loop has seen.
+    private var throttledUntilMilliseconds = Int64.max
     var reservations = Reservations()
     var isStopping = false
     var upkeep: Upkeep
@@ -125,6 +127,7 @@ final class EventLoop {
             let count = awaitEvents()
             readClock()
             lookAtLog()
+            if throttledUntilMilliseconds <= steadyMilliseconds { endThrottling() }
             if spread.beginTurn() { followPlacement() }
             // Send the replies that another thread's sync has made durable, before this turn writes more.
             if !scheduler.awaitingSync.isEmpty { sendSyncedReplies() }
@@ -182,9 +185,17 @@ final class EventLoop {
     /// Determines whether this turn may write, and whether its replies wait for the disk.
     @inline(__always)
     func lookAtLog() {
+        let until = node.cluster.throttledUntilMilliseconds.load(ordering: .relaxed)
+        holdsWrites = until > steadyMilliseconds
+        if holdsWrites { throttledUntilMilliseconds = until }
         guard let log = shared.log else { return }
         syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
-        holdsWrites = log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds)
+        if log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds) { holdsWrites = true }
+    }
+
+    private func endThrottling() {
+        throttledUntilMilliseconds = .max
+        resumePaused()
     }
 
     /// The poll timeout: zero while there is work, which the tick may have left; else until the next tick or deadline.
@@ -192,7 +203,7 @@ final class EventLoop {
         if scheduler.hasWork || upkeep.isBehind || !dueHandshakes.isEmpty || node.clientEvents.hasEvents(for: index) {
             return 0
         }
-        let next = min(upkeep.nextTickMilliseconds, scheduler.nextDeadlineMilliseconds)
+        let next = min(upkeep.nextTickMilliseconds, scheduler.nextDeadlineMilliseconds, throttledUntilMilliseconds)
         return max(Int((usesOtherNodes ? min(next, nextRemoteMilliseconds) : next) - steadyMilliseconds), 0)
     }
 

@@ -39,6 +39,8 @@ protocol PeerMachine: ~Copyable {
     func isProved(link: Int) -> Bool
     /// Delivers the result of a log read that the machine requested.
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment)
+    /// New frames wait for the deadline of the last turn, so they need not wake the thread.
+    var isBatching: Bool { get }
     /// The number of log entries that the machine has written so far.
     var logEntriesWritten: UInt64 { get }
     /// Whether the node is sure to have all its own writes.
@@ -63,6 +65,7 @@ extension PeerMachine where Self: ~Copyable {
     func hasHandedOver(_ now: Moment) -> Bool { true }
     func encrypted(link: Int, binding: [UInt8]) {}
     func take(_ notice: DirectLinkNotice, _ now: Moment) {}
+    var isBatching: Bool { false }
     var logEntriesWritten: UInt64 { 0 }
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment) {}
 }

@@ -19,6 +19,7 @@ extension PeerOptions {
         result.isNodeNumberGiven = isNumberGiven
         result.otherLinkKeys = otherSecrets.map { PeerSecret.key($0, cluster: settings.text(.cluster)) }
         result.demandsEncryption = encrypts
+        result.compressesLinks = settings.flag(.peerCompression)
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000
         result.timing.stabilityMilliseconds = Int64(stabilityTimeoutSeconds) * 1000
         result.timing.quotaIsolationMilliseconds = Int64(settings.integer(.quotaIsolation)) * 1000

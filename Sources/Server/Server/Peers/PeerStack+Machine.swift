@@ -29,6 +29,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func isProved(link: Int) -> Bool { network.isProved(link: link) }
     func deliveryDelayMilliseconds(link: Int) -> Int { network.deliveryDelayMilliseconds(link: link) }
     func take(_ notice: DirectLinkNotice, _ now: Moment) { network.take(notice, now) }
+    var isBatching: Bool { network.isBatching }
     func takeActions() -> [PeerAction] { network.takeActions() }
 }
 
@@ -46,6 +47,7 @@ extension PeerStack where Locking == PartitionLocks {
         self.init(
             node: shared.node, locking: shared.locks, settings: replication,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
-            random: SeededRandom(seed: Entropy.seed), recovered: recovered)
+            random: SeededRandom(seed: Entropy.seed), threads: MergePool.threads(loopCount: shared.mailboxes.count),
+            recovered: recovered)
     }
 }

@@ -16,30 +16,6 @@ import A2Replication
 import A2TLS
 import Synchronization
 
-/// Limits how often new frames wake the thread, so that under load they are sent in batches.
-struct FramePace {
-    private var position: UInt64 = 0
-    private var milliseconds: Int64 = 0
-    private var turns = 0
-
-    private static let turnsPerMillisecond = 4
-
-    /// Call at the start of a turn, with the backlog's end.
-    mutating func note(_ position: UInt64, _ milliseconds: Int64) {
-        if milliseconds != self.milliseconds {
-            self.milliseconds = milliseconds
-            turns = 0
-        }
-        if position != self.position { turns += 1 }
-        self.position = position
-    }
-
-    /// Whether this millisecond's wake-ups are used up.
-    func isSpent(_ milliseconds: Int64) -> Bool {
-        milliseconds == self.milliseconds && turns >= Self.turnsPerMillisecond
-    }
-}
-
 final class PeerThread<Machine: PeerMachine & ~Copyable> {
     let shared: ProcessState
     let control: PeerControl
@@ -69,7 +45,6 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     var deafUntilMilliseconds: Int64?
     var refusals = LogLimiter(intervalMilliseconds: 10_000)
     private var noteCountSeen: UInt64 = 0
-    private var pace = FramePace()
     private var phase = Phase.running
     /// Sent after the next turn's actions, which persist what the requests changed.
     private var requestReplies: [PendingReply] = []
@@ -114,7 +89,6 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         machine.start(now)
         while true {
             let seen = shared.node.backlog.end
-            pace.note(seen, now.monotonicMilliseconds)
             shared.wakeForClientEvents()
             let wanted = machine.turn(now)
             needsTurn = false
@@ -154,16 +128,12 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         if let deafUntilMilliseconds { wake = min(wake, deafUntilMilliseconds) }
         if case .closing(let until) = phase { wake = min(wake, until) }
         // A blocked socket wakes the thread when it drains, so the machine's pending output must not keep it spinning.
-        if sockets.values.contains(where: { $0.isLink && !$0.hasRoom }) {
-            wake = max(wake, now.monotonicMilliseconds + Self.cloggedMilliseconds)
+        if orderedSockets.contains(where: { $0.isLink && !$0.hasRoom }) {
+            wake = max(wake, now.monotonicMilliseconds + (machine.isBatching ? 1 : Self.cloggedMilliseconds))
         }
-        let hasWork = needsTurn || sockets.values.contains { $0.wantsReading }
+        let hasWork = needsTurn || orderedSockets.contains { $0.wantsReading }
         var timeout = hasWork ? 0 : max(wake - SystemClock.monotonicMilliseconds, 0)
-        var isArmed = timeout > 0 && control.linkCount.load(ordering: .relaxed) > 0
-        if isArmed, pace.isSpent(now.monotonicMilliseconds) {
-            isArmed = false
-            timeout = 1
-        }
+        let isArmed = timeout > 0 && control.linkCount.load(ordering: .relaxed) > 0 && !machine.isBatching
         if isArmed, !control.notifier.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
         let count = poller.wait(timeoutMilliseconds: Int(clamping: timeout))
         if isArmed { control.notifier.disarm() }

@@ -44,6 +44,11 @@ struct PartitionLocks: PartitionLocking, @unchecked Sendable {
     @inline(__always)
     func release(_ partition: Int) { lock(partition).pointee.unlock() }
 
+    @inline(__always)
+    func acquire(_ partition: Int, unless givesUp: () -> Bool) -> Bool {
+        tryAcquire(partition) || lock(partition).pointee.lock(unless: givesUp)
+    }
+
     func handOver(_ partition: Int) { lock(partition).pointee.handOver() }
 
     @inline(__always)

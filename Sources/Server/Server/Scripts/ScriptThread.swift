@@ -79,6 +79,7 @@ final class ScriptThread {
         var executor = Executor(
             node: shared.node, locking: shared.locks, statistics: shared.node.statistics.loops[shared.mailboxes.count],
             random: SeededRandom(seed: Entropy.seed))
+        executor.parksPartitions = true
         while true {
             let hasExamined = executor.examineLibrary()
             if hasExamined { executor.lookAfterScripts() }

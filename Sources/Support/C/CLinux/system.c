@@ -170,6 +170,11 @@ void a2_futex_wait(const void *word, uint32_t expected) {
     syscall(SYS_futex, word, FUTEX_WAIT_PRIVATE, expected, NULL, NULL, 0);
 }
 
+void a2_futex_wait_briefly(const void *word, uint32_t expected, int microseconds) {
+    struct timespec timeout = {.tv_nsec = microseconds * 1000L};
+    syscall(SYS_futex, word, FUTEX_WAIT_PRIVATE, expected, &timeout, NULL, 0);
+}
+
 void a2_futex_wake_one(const void *word) { syscall(SYS_futex, word, FUTEX_WAKE_PRIVATE, 1, NULL, NULL, 0); }
 
 int a2_random(void *bytes, size_t count) {

@@ -19,10 +19,11 @@ struct Scenario: Sendable {
     var clients: [Clients]
     /// The faults of one element happen at the same time.
     var faults: [[Fault]]
+    var thinkMilliseconds = 100
 
     func run(seed: UInt64, mutations: Mutations = Mutations()) -> SimulatedCluster.Outcome {
         SimulatedCluster.run(layout, seed: seed, mutations: mutations) { cluster in
-            cluster.serving(clients) {
+            cluster.serving(clients, thinkMilliseconds: thinkMilliseconds) {
                 for group in faults {
                     let threads = group.map { fault in
                         defer { cluster.pass(milliseconds: cluster.random(below: 1000)) }
@@ -65,6 +66,8 @@ extension Scenario {
             return [.blackout, .expel, .replace].contains(fault) || random.below(3) > 0 ? [fault] : [fault, other]
         }
         if layout.copies != 1, layout.regions != [1], random.below(3) == 0 { loseMember() }
+        // Only busy nodes send batches and use relays.
+        if layout.copies == nil, layout.regions.count > 1, layout.regions[0] > 1 { thinkMilliseconds = 15 }
     }
 
     /// The same with one more member, which dies first and never returns. The steps that wait for it become replacements.

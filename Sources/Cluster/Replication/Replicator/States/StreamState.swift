@@ -4,7 +4,18 @@ import A2Keyspace
 import A2Membership
 import A2PeerWire
 
+/// How much of its stream a link has sent.
+struct StreamPlace: Equatable {
+    let cursor: UInt64
+    let largeFrameBytes: Int?
+}
+
 extension PeerLink {
+    /// Inlined, it crashes the optimizer of Swift 6.3.
+    var streamPlace: StreamPlace {
+        @inline(never) get { StreamPlace(cursor: sending.cursor, largeFrameBytes: sending.largeFrame?.sentBytes) }
+    }
+
     /// The upstream's state: the position in the local backlog, and what is queued for the peer.
     struct Sending {
         /// The backlog position of the next frame to send.
@@ -19,6 +30,14 @@ extension PeerLink {
         var owesPosition = false
         /// When a position was last sent for that reason alone.
         var positionSaidMilliseconds: Int64 = 0
+        /// The entry at the cursor is still being written.
+        var awaitsEntry = false
+        /// The cursor and the monotonic time at the last request for an acknowledgement.
+        var requestedPosition: UInt64 = 0
+        var requestedMilliseconds = Int64.min
+        /// See `Acknowledgement.hasWaiters`.
+        var hasWaiters = false
+        var lag = WriteThrottle.Lag()
         /// A heartbeat to send once the cursor has passed its position and the bulk channel has been sent up to
         /// `heartbeatBulkEnd`.
         var heartbeat: Heartbeat?
@@ -34,6 +53,12 @@ extension PeerLink {
         var filter = StreamFilter()
         /// Far more than `RepairPlan` asks for at a time.
         static let exportsMax = 64
+
+        mutating func notePositionSent() {
+            owesPosition = false
+            filter.sentPosition = cursor
+            filter.isPositionDue = false
+        }
     }
 
     struct Export {
@@ -53,6 +78,8 @@ extension PeerLink {
         var durable = DurableProgress<UInt64>(0)
         var acknowledgedDurable: UInt64 = 0
         var owesAcknowledgement = false
+        /// The upstream waits for the acknowledgement of this position.
+        var requestedPosition: UInt64?
         var incomingFrame = IncomingFrame()
         var framesReceived: UInt64 = 0
         /// Frames superseded by state transfer are counted once none of the peer's own writes is missing.

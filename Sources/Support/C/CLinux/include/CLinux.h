@@ -145,6 +145,7 @@ int a2_thread_yield(void);
 int a2_core_count(void);
 // Sleeps while *word == expected; wakes one sleeper.
 void a2_futex_wait(const void *_Nonnull word, uint32_t expected);
+void a2_futex_wait_briefly(const void *_Nonnull word, uint32_t expected, int microseconds);
 void a2_futex_wake_one(const void *_Nonnull word);
 
 static inline void a2_pause(void) {

@@ -1,0 +1,97 @@
+/// The partitions that are compared bucket by bucket, or wait for that, and the age of each one's last comparison.
+import A2Base
+import A2Keyspace
+import A2Membership
+import A2PeerWire
+
+struct KeyComparisons {
+    struct Running {
+        let link: Int
+        let partition: Int
+        let buckets: KeyBuckets
+        /// The partition notes the keys of all later writes.
+        let versions: VersionVector
+        var deadlineMilliseconds: Int64
+        /// The requests whose answers have not been compared. `isAnswered` keeps a peer from causing a second survey.
+        var questions: [(request: UInt64, level: DigestRequest.Level, isAnswered: Bool)] = []
+    }
+
+    private struct History {
+        /// The time of the last comparison, or else of the first round.
+        var milliseconds: Int64
+        var isCompared: Bool
+    }
+
+    var running: [Running] = []
+    private var waiting: [(link: Int, partition: Int, isPaced: Bool)] = []
+    /// By link number: the partitions in `waiting`. Looked up, never iterated.
+    private var listed: [Int: PartitionSet] = [:]
+    private var bucketCounts = [Int](repeating: bucketsMin, count: Slots.partitionCount)
+    private var histories = [History?](repeating: nil, count: Slots.partitionCount)
+
+    static let patienceMilliseconds: Int64 = 60_000
+    static let bucketsMin = 64
+    /// Seven of eight buckets are then free of writes.
+    private static let bucketsPerWrittenKey = 8
+    /// Several, because each spends most of its time waiting for the network.
+    private static let runningMax = 8
+
+    mutating func enqueue(_ partition: Int, link: Int, isPaced: Bool) {
+        if !isPaced {
+            waiting.removeAll { $0.link == link && $0.partition == partition }
+        } else if listed[link]?.contains(partition) == true {
+            return
+        }
+        listed[link, default: PartitionSet()].insert(partition)
+        waiting.insert((link, partition, isPaced), at: isPaced ? waiting.count : 0)
+    }
+
+    mutating func takeNext(hasCredit: Bool) -> (link: Int, partition: Int, bucketCount: Int)? {
+        guard running.count < Self.runningMax,
+            let index = waiting.firstIndex(where: { next in !running.contains { $0.partition == next.partition } }),
+            hasCredit || !waiting[index].isPaced
+        else { return nil }
+        let (link, partition, _) = waiting.remove(at: index)
+        listed[link]?.remove(partition)
+        return (link, partition, bucketCounts[partition])
+    }
+
+    func place(of request: UInt64, link: Int) -> (comparison: Int, question: Int)? {
+        for (index, comparison) in running.enumerated() where comparison.link == link {
+            if let question = comparison.questions.firstIndex(where: { $0.request == request }) {
+                return (index, question)
+            }
+        }
+        return nil
+    }
+
+    mutating func removeAll(link: Int) {
+        listed[link] = nil
+        waiting.removeAll { $0.link == link }
+        for index in running.indices where running[index].link == link { running[index].questions = [] }
+    }
+
+    mutating func note(writtenKeys: Int, in partition: Int) {
+        bucketCounts[partition] = max(writtenKeys * Self.bucketsPerWrittenKey, Self.bucketsMin)
+    }
+
+    // MARK: Ages
+
+    mutating func noteRound(of partition: Int, _ now: Moment) {
+        histories[partition] =
+            histories[partition] ?? History(milliseconds: now.monotonicMilliseconds, isCompared: false)
+    }
+
+    mutating func noteCompared(_ partition: Int, _ now: Moment) {
+        histories[partition] = History(milliseconds: now.monotonicMilliseconds, isCompared: true)
+    }
+
+    /// Call when a partition may have lost its other holders.
+    mutating func forgetAges() { histories = histories.map { _ in nil } }
+
+    func oldestAge(among partitions: PartitionSet, _ now: Moment) -> (milliseconds: Int64, areAllCompared: Bool) {
+        let known = partitions.array.compactMap { histories[$0] }
+        guard let oldest = known.map(\.milliseconds).min() else { return (0, false) }
+        return (now.monotonicMilliseconds - oldest, known.allSatisfy(\.isCompared))
+    }
+}

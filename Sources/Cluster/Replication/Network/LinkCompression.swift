@@ -1,0 +1,97 @@
+/// Compresses the frames and states that go to other regions, message by message.
+///
+///     compressed = length(4) block padding
+///
+/// A link has no compression state, so a batch is compressed once for all regions. The padding bounds the memory and the
+/// work that a received byte can cause.
+import A2Base
+import A2Membership
+import A2PeerWire
+import A2Zstd
+
+final class LinkCompression {
+    private let zstd = Zstd()
+    /// This turn's messages, each followed by the form in which it was sent.
+    private var recent = ByteBuffer()
+    private var places: [(original: Range<Int>, sent: Range<Int>)] = []
+    private var expanded = ByteBuffer()
+    private var creditBytes = 0
+    private var creditedMilliseconds: Int64 = 0
+
+    private static let messageBytesMin = 384
+    private static let ratioMax = 32
+    /// About a tenth of a core. More is compressed only for a congested link, so that compression never limits a fast one.
+    private static let bytesPerMillisecond = 16 << 10
+    private static let creditBytesMax = 1 << 20
+    private static let recentBytesMax = 2 << 20
+
+    /// The kinds that carry data.
+    static func admits(_ kind: MessageKind?) -> Bool { kind == .frames || kind == .piece }
+
+    func beginTurn(_ now: Moment) {
+        let passed = now.monotonicMilliseconds - exchange(&creditedMilliseconds, with: now.monotonicMilliseconds)
+        creditBytes = min(creditBytes + Int(min(max(passed, 0), 1000)) * Self.bytesPerMillisecond, Self.creditBytesMax)
+        if !places.isEmpty { forgetRecent() }
+    }
+
+    private func forgetRecent() {
+        recent.removeAll()
+        places.removeAll(keepingCapacity: true)
+    }
+
+    /// Replaces the whole messages after `mark`.
+    func compress(_ output: inout ByteBuffer, from mark: Int, isCongested: Bool) {
+        var offset = mark
+        while let count = LinkMessage.byteCount(output.view.dropFirst(offset)) {
+            let message = output.view.slice(offset, count)
+            guard count >= Self.messageBytesMin,
+                Self.admits(MessageKind(rawValue: message[MessageEnvelope.prefixBytes])),
+                let sent = compressed(message, isCongested: isCongested), !sent.isEmpty
+            else {
+                offset += count
+                continue
+            }
+            let later = output.view.dropFirst(offset + count).array
+            output.truncate(to: offset)
+            output.append(view(sent))
+            output.append(later)
+            offset += sent.count
+        }
+    }
+
+    private func view(_ range: Range<Int>) -> ByteView { recent.view.slice(range.lowerBound, range.count) }
+
+    /// The place of the compressed message in `recent`, which is empty if it would be no smaller.
+    private func compressed(_ message: ByteView, isCongested: Bool) -> Range<Int>? {
+        if let known = places.first(where: { view($0.original) == message }) { return known.sent }
+        guard creditBytes > 0 || isCongested else { return nil }
+        if !isCongested { creditBytes -= message.count }
+        if recent.count > Self.recentBytesMax { forgetRecent() }
+        recent.append(message)
+        let mark = recent.beginMessage(.compressed)
+        let body = recent.count
+        recent.append(littleEndian: UInt32(0))
+        if zstd.compress(message, into: &recent) {
+            recent.patch(littleEndian: UInt32(recent.count - body - 4), at: body)
+            while (recent.count - body) * Self.ratioMax < message.count { recent.append(littleEndian: UInt64(0)) }
+            recent.endMessage(mark)
+        } else {
+            recent.truncate(to: mark)
+        }
+        places.append((mark - message.count..<mark, mark..<recent.count))
+        return mark..<recent.count
+    }
+
+    /// The message in a compressed one, valid until the next call. Nil if it is invalid.
+    func expand(_ body: ByteView) -> LinkMessage? {
+        var reader = ByteReader(body)
+        let block = reader.view(Int(reader.littleEndian(UInt32.self)))
+        let bytesMax = min(body.count * Self.ratioMax, MessageEnvelope.prefixBytes + MessageEnvelope.wholeBytesMax)
+        expanded.removeAll()
+        guard reader.isValid, zstd.decompress(block, bytesMax: bytesMax, into: &expanded),
+            let (message, byteCount, _) = try? LinkMessage.decode(expanded.view, bytesMax: bytesMax),
+            byteCount == expanded.count, Self.admits(message.kind)
+        else { return nil }
+        return message
+    }
+}

@@ -1,0 +1,118 @@
+/// The two ends of a link whose frames may take a detour through a relay; see `RegionRelay`.
+///
+/// The parts of the stream that take the detour are numbered, and the link itself has a mark before and after each run of
+/// them. So the downstream handles all messages in the order in which the upstream sent them, whichever path is faster.
+import A2Base
+import A2Membership
+import A2PeerWire
+
+/// One message of frames.
+struct RelayedFrames {
+    let origin: Replica
+    let position: UInt64
+    let frames: [UInt8]
+
+    /// A part is never sent in pieces, so it can pass the messages that wait for it.
+    private static let partBytesMax = 96 << 10
+
+    var partCount: Int { (frames.count + Self.partBytesMax - 1) / Self.partBytesMax }
+
+    func send(on link: PeerLink, firstNumber: UInt64) {
+        link.endRelayedRun()
+        frames.withView { frames in
+            for index in 0..<partCount {
+                let rest = frames.dropFirst(index * Self.partBytesMax)
+                let part = RelayMessage.part(
+                    origin: origin, number: firstNumber &+ UInt64(index),
+                    position: index == partCount - 1 ? position : 0,
+                    frames: rest.slice(0, min(rest.count, Self.partBytesMax)))
+                link.output.pointee.append(.relay(part))
+            }
+        }
+    }
+}
+
+struct RelayOutbox {
+    /// Random at first, so that a late part of an earlier link fits nowhere. Zero until the first run.
+    var nextNumber: UInt64 = 0
+    var isRunOpen = false
+    /// The number of the link through which the unacknowledged parts went.
+    var relay = 0
+    private(set) var unacknowledged = Fifo<(firstNumber: UInt64, message: RelayedFrames)>()
+    private(set) var byteCount = 0
+    /// When the downstream last had all parts, or got further.
+    private(set) var progressMilliseconds: Int64 = 0
+    /// A relay has failed, so none is used until then.
+    var directUntilMilliseconds = Int64.min
+
+    mutating func append(_ message: RelayedFrames, _ now: Moment) {
+        if unacknowledged.isEmpty { progressMilliseconds = now.monotonicMilliseconds }
+        unacknowledged.append((nextNumber, message))
+        byteCount += message.frames.count
+        nextNumber += UInt64(message.partCount)
+    }
+
+    mutating func remove(before number: UInt64, _ now: Moment) {
+        while let (first, message) = unacknowledged.first, first + UInt64(message.partCount) <= number {
+            unacknowledged.removeFirst()
+            byteCount -= message.frames.count
+            progressMilliseconds = now.monotonicMilliseconds
+        }
+    }
+}
+
+final class RelayInbox {
+    private(set) var nextNumber: UInt64 = 0
+    /// The end of the current run, once its mark has arrived.
+    private var endNumber: UInt64? = 0
+    /// Parts that have overtaken the link. Looked up by number.
+    private var early: [UInt64: (position: UInt64, frames: [UInt8])] = [:]
+    private var earlyBytes = 0
+    /// The link's messages that follow a missing part.
+    var waiting = ByteBuffer(capacity: 16)
+    /// On a relay: the receivers of the link's next message of frames.
+    var targets: [(replica: Replica, number: UInt64)] = []
+
+    static let bytesMax = 32 << 20
+    private static let overheadBytes = 96
+    private static let leadMax: UInt64 = 1 << 32
+
+    var isBlocked: Bool { endNumber ?? nextNumber != nextNumber }
+
+    func begin(at number: UInt64) {
+        nextNumber = number
+        endNumber = nil
+        early = early.filter { $0.key &- number < Self.leadMax }
+        earlyBytes = early.values.reduce(0) { $0 + $1.frames.count + Self.overheadBytes }
+    }
+
+    func end(before number: UInt64) { endNumber = number }
+
+    /// The origin sends a dropped part again, in order.
+    func insert(_ frames: ByteView, number: UInt64, position: UInt64) {
+        guard number >= nextNumber, early[number] == nil, number == nextNumber || earlyBytes < Self.bytesMax else {
+            return
+        }
+        early[number] = (position, frames.array)
+        earlyBytes += frames.count + Self.overheadBytes
+    }
+
+    func takeNext() -> (position: UInt64, frames: [UInt8])? {
+        guard endNumber != nextNumber, let part = early.removeValue(forKey: nextNumber) else { return nil }
+        nextNumber &+= 1
+        earlyBytes -= part.frames.count + Self.overheadBytes
+        return part
+    }
+}
+
+extension PeerLink {
+    /// Call before appending to the output.
+    @inline(__always)
+    func endRelayedRun() {
+        guard relayOutbox.isRunOpen else { return }
+        relayOutbox.isRunOpen = false
+        output.pointee.append(.relay(.end(number: relayOutbox.nextNumber)))
+        // The unused number stops the downstream, if the next run overtakes this mark.
+        relayOutbox.nextNumber += 1
+    }
+}

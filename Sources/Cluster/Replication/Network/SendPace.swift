@@ -1,0 +1,73 @@
+/// Decides when new frames are sent: at once on a quiet node, and in batches on a busy one.
+///
+/// A batch costs a wake-up and system calls on every node, which is far more than its frames do. So each batch uses up
+/// credit, which returns with time. Batches are cheaper while a client waits for them, here or on a peer.
+import A2Membership
+
+struct SendPace {
+    /// The links may send the backlog up to here.
+    private(set) var end: UInt64 = 0
+    private var creditMicroseconds = creditMicrosecondsMax
+    private var nowMilliseconds: Int64 = 0
+    private var urgentEnd: UInt64 = 0
+    private var awaitedPosition: UInt64 = 0
+    private var awaitedUntilMilliseconds = Int64.min
+    private var hurriedUntilMilliseconds = Int64.min
+    /// The cost of the current batch, until it turns out to have a frame of this node.
+    private var unpaidMicroseconds: Int64?
+    private var lastBatchMilliseconds: Int64 = 0
+    private var batchesWithoutPause = 0
+
+    private static let batchMicroseconds: Int64 = 5000
+    private static let hurriedBatchMicroseconds: Int64 = 250
+    private static let burstBatches = 8
+    private static let creditMicrosecondsMax = Int64(burstBatches) * batchMicroseconds
+    /// A larger batch would save nothing more.
+    private static let fullBatchBytes: UInt64 = 128 << 10
+    /// A client that has waited once is expected to do so again for this long.
+    private static let hurryMilliseconds: Int64 = 2000
+    private static let pauseMillisecondsMin: Int64 = 25
+
+    /// New frames wait for `nextMilliseconds`, and need not cause a turn.
+    var isBatching: Bool { creditMicroseconds <= 0 }
+    /// Clients of this node wait for acknowledgements.
+    var isAwaited: Bool { nowMilliseconds < awaitedUntilMilliseconds }
+    var isBusy: Bool { batchesWithoutPause > Self.burstBatches }
+
+    func nextMilliseconds(tellableEnd: UInt64) -> Int64 {
+        guard isBatching else { return .max }
+        return end < min(urgentEnd, tellableEnd) ? nowMilliseconds : nowMilliseconds + 1 - creditMicroseconds / 1000
+    }
+
+    /// A message or a client waits for the frames before this position.
+    mutating func flush(upTo position: UInt64) { urgentEnd = max(urgentEnd, position) }
+
+    /// Clients of a peer wait for frames that are yet to be written.
+    mutating func hurry(_ now: Moment) {
+        hurriedUntilMilliseconds = now.monotonicMilliseconds + Self.hurryMilliseconds
+        creditMicroseconds = max(creditMicroseconds, 1)
+    }
+
+    /// Call once in each turn, before the links are filled.
+    mutating func advance(tellableEnd: UInt64, awaitedPosition awaited: UInt64, _ now: Moment) {
+        let passedMilliseconds = min(max(now.monotonicMilliseconds - nowMilliseconds, 0), 1000)
+        nowMilliseconds = now.monotonicMilliseconds
+        creditMicroseconds = min(creditMicroseconds + passedMilliseconds * 1000, Self.creditMicrosecondsMax)
+        if nowMilliseconds - lastBatchMilliseconds >= Self.pauseMillisecondsMin { batchesWithoutPause = 0 }
+        if exchange(&awaitedPosition, with: awaited) != awaited {
+            hurry(now)
+            awaitedUntilMilliseconds = hurriedUntilMilliseconds
+        }
+        guard tellableEnd > end, !isBatching || end < urgentEnd else { return }
+        let isHurried = nowMilliseconds < hurriedUntilMilliseconds || tellableEnd - end >= Self.fullBatchBytes
+        unpaidMicroseconds = isBatching ? 0 : isHurried ? Self.hurriedBatchMicroseconds : Self.batchMicroseconds
+        end = tellableEnd
+    }
+
+    mutating func noteFramesSent() {
+        guard let cost = unpaidMicroseconds.take() else { return }
+        creditMicroseconds -= cost
+        lastBatchMilliseconds = nowMilliseconds
+        batchesWithoutPause += 1
+    }
+}

@@ -1,0 +1,27 @@
+/// Spares a busy node most of the work of a turn. While only frames come and go, the protocols run from their timers.
+import A2Membership
+
+struct TurnSchedule {
+    private var lastFullMilliseconds = Int64.min
+    private var timersMilliseconds = Int64.min
+    private var durablePosition: UInt64?
+    private var traffic: UInt64 = 0
+
+    /// The protocols that poll for the effects of frames are delayed by this much, and by twice as much at most.
+    private static let pollMilliseconds: Int64 = 20
+
+    /// Whether the turn need only move the stream on. `traffic` changes with every frame or published message.
+    mutating func isStreamTurn(traffic: UInt64, durablePosition: UInt64?, _ now: Moment) -> Bool {
+        let isSynced = exchange(&self.durablePosition, with: durablePosition) != durablePosition
+        return exchange(&self.traffic, with: traffic) != traffic && !isSynced
+            && now.monotonicMilliseconds < min(timersMilliseconds, lastFullMilliseconds + Self.pollMilliseconds)
+    }
+
+    mutating func noteFullTurn(timersMilliseconds: Int64, _ now: Moment) {
+        self.timersMilliseconds = timersMilliseconds
+        lastFullMilliseconds = now.monotonicMilliseconds
+    }
+
+    /// After a stream turn: when the next full one is due.
+    var dueMilliseconds: Int64 { min(timersMilliseconds, lastFullMilliseconds + 2 * Self.pollMilliseconds) }
+}

@@ -1,0 +1,34 @@
+/// Replication beside a long script. The simulator has no script thread, so the test parks the partition itself.
+import A2Base
+import A2NodeState
+import A2RESP
+import Testing
+
+@testable import A2Simulator
+
+@Suite struct ParkedPartitionTests {
+    @Test("Only the parked partition's frames wait, nothing settles, and no state is needed afterwards") func frames() {
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        scenario.pass(3000)
+        scenario.run(0, "SET {b}source v")
+        scenario.pass(100)
+        let core = scenario.node(1).core
+        core.node.parked.insert(core.partition(Slots.partition("{a}")))
+        let (start, states) = (scenario.cluster.now, scenario.sum(\.statesJoined))
+        for _ in 0..<8 {
+            for key in ["{a}n", "{c}n"] { scenario.run(0, "INCR \(key)") }
+            scenario.pass(1000)
+        }
+        scenario.run(0, "RENAME {b}source {a}destination")
+        scenario.pass(100)
+        #expect(scenario.run(1, "EXISTS {a}n") == .integer(0))
+        #expect(scenario.run(1, "EXISTS {b}source") == .integer(1))
+        #expect(scenario.shown("{c}n").count == 1)
+        #expect(scenario.report(0).stableUnixMilliseconds < start + 1000)
+        core.node.parked.removeAll()
+        scenario.pass(50)
+        #expect(scenario.shown("{a}n").count == 1 && scenario.shown("{b}source").count == 1)
+        #expect(scenario.sum(\.statesJoined) == states)
+        #expect(scenario.rest() == [])
+    }
+}
