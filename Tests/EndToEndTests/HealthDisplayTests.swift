@@ -5,7 +5,9 @@ extension EndToEnd {
     @Suite struct HealthDisplays {
         @Test(
             "The tools tell what clients get",
-            arguments: ["refusing_node", "differing_settings", "report", "systemd", "histogram"])
+            arguments: [
+                "refusing_node", "differing_settings", "report", "systemd", "histogram", "slow_script", "busy_digest",
+            ])
         func steps(name: String) throws { try runSteps(name, of: "health.py") }
     }
 }

@@ -67,6 +67,32 @@ def repeating(client, commands, pause_seconds=0.05):
         stop.set(), thread.join()
 
 
+def slow_script():
+    """The script's node goes on replicating the other partitions, and answers INFO and the metrics."""
+    first, second = start(2, "--script-time-limit 0")
+    assert first.call("SET held 0") == b"OK" and first.call("WAIT 1 0") == 1
+    runner = Client(second.port)
+    runner.send("EVAL", "redis.call('DEL', KEYS[1]) while true do end", 1, "held")
+    until(lambda: "script-slow" in str(findings(first)))
+    first.call("SET held 1"), first.call("SET unrelated 1")
+    until(lambda: second.call("GET unrelated") == b"1")
+    seconds = expect(second, "script-slow")
+    assert info(second)["db0"].startswith("keys=2,") and first.call("WAIT 1 1") == 0
+    assert second.call("SCRIPT KILL") == b"OK" and first.call("WAIT 1 0") == 1
+    until(lambda: second.call("GET held") == b"1")
+    return seconds
+
+
+def busy_digest():
+    first, second = start(2, "--repair-interval 3600")
+    line = f"inspect digest --node :{first.port} --node :{second.port}"
+    assert first.call("SET {s}damaged good") == b"OK" and first.call("WAIT 1 0") == 1
+    with repeating(Client(first.port), [("INCR", "{s}busy")], pause_seconds=0.001):
+        until(lambda: "apart from 1 key" in (ended := a2(line)).stderr and ended.returncode == 0)
+        second.call("A2.DEBUG CORRUPT {s}damaged")
+        until(lambda: "busy" not in (ended := a2(line)).stdout and "damaged" in ended.stdout and ended.returncode == 1)
+
+
 def dead_node():
     first, second = start()
     second.kill()
@@ -173,7 +199,7 @@ def differing_settings():
 
 def incidents():
     for incident in (dead_node, memory_full, full_cache, hot_key, big_key, failing_commands, refusing_node, certificate,
-                     lost_quorum, lag, slow_commands, differing_settings):
+                     lost_quorum, lag, slow_commands, slow_script, differing_settings):
         seconds = incident()
         print(f"{incident.__name__}: {seconds:.1f} s", flush=True)
         assert seconds <= DETECTION_SECONDS_MAX

@@ -2,6 +2,7 @@
 import A2Base
 import A2CRDT
 import A2DataTools
+import A2OS
 import A2Options
 import A2RESP
 import A2RESPClient
@@ -43,12 +44,18 @@ enum DigestVerb {
         let shared = Slots.partitionCount - tree.uncomparedCount
         let scope =
             tree.isSpread ? " where several of them hold a partition (\(shared) of \(Slots.partitionCount))" : ""
-        tool.note(tree.isEqual ? "equal" + scope : "the nodes differ")
+        if let age = tree.oldestComparisonMilliseconds {
+            tool.note("anti-entropy has compared every partition within the last \(age / 1000 + 1) s")
+        }
+        let exception = tree.busyKeyCount > 0 ? ", apart from \(tree.busyKeyCount) keys that were being written" : ""
+        tool.note(tree.isEqual ? "equal" + scope + exception : "the nodes differ")
     }
 
     private static func printJSON(_ tree: DigestTree, _ names: [String], _ tool: Tool) {
         tool.printJSON { json in
             json.field("equal", tree.isEqual)
+            if tree.busyKeyCount > 0 { json.field("keys-being-written", tree.busyKeyCount) }
+            if let age = tree.oldestComparisonMilliseconds { json.field("oldest-comparison-ms", age) }
             if tree.isSpread { json.field("partitions-not-covered", tree.uncomparedCount) }
             json.array("nodes") { json in
                 for (index, name) in names.enumerated() {
@@ -102,7 +109,14 @@ private struct DigestTree {
     private(set) var uncomparedCount = 0
     /// By node, on spread data.
     private(set) var heldCounts: [Int] = []
+    /// Nil until each node has compared all its partitions with a peer.
+    private(set) var oldestComparisonMilliseconds: Int?
+    /// The keys whose difference has not lasted.
+    private(set) var busyKeyCount = 0
     private var hasDifference = false
+
+    /// With a longer lag, nodes that differ are reported as such.
+    private static let lagMillisecondsMax = 10_000
 
     private static let empty = String(repeating: "0", count: 32)
 
@@ -111,8 +125,7 @@ private struct DigestTree {
         self.depth = depth
     }
 
-    /// In a spread cluster the roots differ anyway, and only the copies of a partition can be compared.
-    var isEqual: Bool { isSpread ? !hasDifference : Set(roots).count < 2 }
+    var isEqual: Bool { !hasDifference }
     var showsRoots: Bool { !isSpread || nodes.count == 1 }
 
     private func ask(_ words: String...) throws -> [ReplyValue] {
@@ -136,11 +149,19 @@ private struct DigestTree {
     mutating func walk(_ tool: Tool) throws {
         roots = try ask().map { $0.text ?? "" }
         isSpread = try nodes.contains { try $0.info("placement")["a2_spread"] == "1" }
-        guard isSpread || depth > 0 && (nodes.count == 1 || !isEqual) else { return }
+        oldestComparisonMilliseconds = try highest("a2_oldest_comparison_ms")
+        // In a spread cluster the roots differ anyway, and only the copies of a partition can be compared.
+        hasDifference = !isSpread && Set(roots).count > 1
+        guard isSpread || hasDifference || depth > 0 && nodes.count == 1 else { return }
         let partitions = parts(Slots.partitionCount, of: try ask("PARTITIONS"))
         uncomparedCount = partitions.count { $0.compactMap { $0 }.count < min(nodes.count, 2) }
         heldCounts = nodes.indices.map { node in partitions.count { $0[node] != nil } }
-        hasDifference = nodes.count > 1 && partitions.contains(where: isWorthShowing)
+        if isSpread { hasDifference = nodes.count > 1 && partitions.contains(where: isWorthShowing) }
+        if hasDifference, let lag = try highest("a2_stable_ms"), lag < Self.lagMillisecondsMax,
+            try parts(Slots.partitionCount, of: ask("PARTITIONS")) != partitions
+        {
+            return try walkBusy(partitions, lagMilliseconds: lag, tool)
+        }
         let progress = Progress(tool, "comparing")
         for (partition, digests) in partitions.enumerated() where depth > 0 && isWorthShowing(digests) {
             progress.show("partition \(partition + 1) of \(Slots.partitionCount)")
@@ -150,19 +171,49 @@ private struct DigestTree {
         progress.end()
     }
 
+    /// Nil unless every node knows the figure.
+    private func highest(_ field: String) throws -> Int? {
+        let values = try nodes.map { try $0.info("a2")[field].flatMap { Int($0) } ?? -1 }
+        return values.allSatisfy { $0 >= 0 } ? values.max() : nil
+    }
+
+    /// Under writes, the sums always differ. So this compares keys, and reports those that differ in the same way after
+    /// all writes that were in flight have arrived.
+    private mutating func walkBusy(_ partitions: [[String?]], lagMilliseconds: Int, _ tool: Tool) throws {
+        tool.note("the data is being written: comparing key by key, without strong keyspaces")
+        var suspects = try partitions.indices.map {
+            isWorthShowing(partitions[$0]) ? try differingKeys(["\($0)"]) : [:]
+        }
+        // Twice, because a key can return to a former value.
+        for _ in 0..<2 where suspects.contains(where: { !$0.isEmpty }) {
+            MachineFacts.pause(milliseconds: UInt32(lagMilliseconds))
+            for (partition, former) in suspects.enumerated() where !former.isEmpty {
+                suspects[partition] = try differingKeys(["\(partition)"]).filter { former[$0.key] == $0.value }
+                busyKeyCount += former.count - suspects[partition].count
+            }
+        }
+        hasDifference = suspects.contains { !$0.isEmpty }
+        for (partition, keys) in suspects.enumerated() where depth > 0 && !keys.isEmpty {
+            lines.append(Line(partition: partition, digests: partitions[partition]))
+            if depth > 2 { list(keys, in: partition) }
+        }
+    }
+
     private mutating func walkBuckets(_ partition: Int) throws {
         for (bucket, digests) in parts(Slots.perPartition, of: try ask("\(partition)", "BUCKETS")).enumerated()
         where isWorthShowing(digests) {
             lines.append(Line(partition: partition, bucket: bucket, digests: digests))
-            if depth > 2 { try walkKeys(partition, bucket) }
+            if depth > 2 { list(try differingKeys(["\(partition)", "\(bucket)"]), in: partition) }
         }
     }
 
-    private mutating func walkKeys(_ partition: Int, _ bucket: Int) throws {
+    /// `scope` names a partition or one of its buckets.
+    private func differingKeys(_ scope: [String]) throws -> [DatabaseKey: [String?]] {
         var found: [DatabaseKey: [String?]] = [:]
         var holders: [Int] = []
         for (index, node) in nodes.enumerated() {
-            let reply = try node.ask("A2.DIGEST", "\(partition)", "\(bucket)", "KEYS")
+            let reply = try node.ask(
+                (["A2.DIGEST"] + scope + ["KEYS"]).map { Array($0.utf8) }, timeoutMilliseconds: 600_000)
             if !reply.isNull { holders.append(index) }
             for row in reply["keys"]?.elements ?? [] {
                 guard let parts = row.elements, parts.count == 3, let database = parts[0].integer,
@@ -172,8 +223,12 @@ private struct DigestTree {
                 found[key, default: Array(repeating: nil, count: nodes.count)][index] = parts[2].text
             }
         }
-        for key in found.keys.sorted() {
-            guard let digests = found[key], Set(holders.map { digests[$0] }).count > 1 else { continue }
+        return found.filter { _, digests in Set(holders.map { digests[$0] }).count > 1 }
+    }
+
+    private mutating func list(_ keys: [DatabaseKey: [String?]], in partition: Int) {
+        for (key, digests) in keys.sorted(by: { $0.key < $1.key }) {
+            let bucket = key.key.withView { Slots.slot(of: $0) } % Slots.perPartition
             lines.append(Line(partition: partition, bucket: bucket, key: key, digests: digests))
         }
     }

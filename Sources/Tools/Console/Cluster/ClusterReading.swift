@@ -91,6 +91,8 @@ struct NodeReading: Equatable {
     var healthReports: [NodeHealth] = []
     var keysRepaired: Int64 = 0
     var keysDiverged: Int64 = 0
+    /// Negative until anti-entropy has compared every partition.
+    var oldestComparisonMilliseconds: Int64?
     var comparisons: Int64 = 0
     /// At most one for each node id.
     var peers: [PeerReading] = []
@@ -285,6 +287,7 @@ extension NodeReading {
         if condition.isForeign { healthReports = [foreignHealth] }
         keysRepaired = number("a2_keys_repaired")
         keysDiverged = number("a2_keys_diverged")
+        oldestComparisonMilliseconds = information["a2_oldest_comparison_ms"].flatMap { Int64($0) }
         comparisons = number("a2_digest_rounds")
         keys = (0..<16).reduce(0) { sum, database in
             guard let parts = fields["db\(database)"]?.split(separator: ",") else { return sum }

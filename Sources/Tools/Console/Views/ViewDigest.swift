@@ -43,10 +43,26 @@ struct ViewDigest: ClusterView {
             let root = place.map { reading.compared[$0].root } ?? style.none
             table.rows.append([ViewCell(node.label, .strong), ViewCell(root), place.map(stateCell) ?? node.stateCell])
         }
-        var lines = table.lines(style) + [.empty] + ([verdict] + reading.missing.map(line)).wrapped(style)
+        var lines =
+            table.lines(style) + [.empty] + ([verdict] + comparisonLines + reading.missing.map(line)).wrapped(style)
         if showsPartitions { lines += [.empty] + picture(style) }
         if !reading.keys.isEmpty { lines += [.empty] + keyLines(style) }
         return lines + reading.cluster.remarks.wrapped(style)
+    }
+
+    /// Nil until each node has compared all its partitions with a peer.
+    private var oldestComparisonMilliseconds: Int64? {
+        let ages = reading.compared.map { reading.cluster.nodes[$0.index].oldestComparisonMilliseconds ?? -1 }
+        return ages.allSatisfy { $0 >= 0 } ? ages.max() : nil
+    }
+
+    /// The nodes' own comparisons also cover the busy partitions that this one has not looked into.
+    private var comparisonLines: [ViewLine] {
+        guard let age = oldestComparisonMilliseconds else { return [] }
+        let found = reading.compared.map { reading.cluster.nodes[$0.index].keysDiverged }.max() ?? 0
+        let result = found == 0 ? "no difference" : Self.counted(Int(found), "differing key") + " since the start"
+        let text = "anti-entropy has compared every partition within \(ViewNumber.duration(milliseconds: age))"
+        return [ViewLine("\(text), and found \(result)", found == 0 ? .good : .warning)]
     }
 
     private func stateCell(_ place: Int) -> ViewCell {
@@ -203,6 +219,7 @@ struct ViewDigest: ClusterView {
                 "partitions_in_flight": numbers(.inFlight), "partitions_diverged": numbers(.diverged),
                 "missing": .list(reading.missing.map(document)), "keys": .list(reading.keys.map(document)),
                 "keys_omitted": .number(reading.keysOmitted), "partitions_omitted": .number(reading.partitionsOmitted),
+                "oldest_comparison_ms": .number(oldestComparisonMilliseconds),
             ])
     }
 
