@@ -1,9 +1,9 @@
 #!/usr/bin/python3 -B
 """Measures a2 against Valkey, Redis and etcd, and prints Tests/Figures.md.
 
-    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table cpu|memory|strong|spread] [--only TEXT] [--rounds N]
+    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread] [--only TEXT] [--rounds N]
 
-Needs a release build, redis-py, redis-benchmark and etcd in PATH, 8 GB of memory and an idle Linux machine. Takes about eight
+Needs a release build, redis-py, redis-benchmark and etcd in PATH, 8 GB of memory and an idle Linux machine. Takes about twelve
 minutes on two cores.
 """
 import argparse, concurrent.futures, contextlib, ctypes, itertools, os, pathlib, random, re, select, socket, statistics
@@ -247,6 +247,88 @@ def cpu_table():
                   for _ in range(arguments.rounds + 1)][1:]
         print_times("INCR with a peer: the writing node", [[times[0], *times[2:]] for times in rounds])
         print_times("INCR with a peer: the other node", [times[1:] for times in rounds])
+
+
+# MARK: As deployed. A request is one action of an application. Only a read replies with a bulk string.
+
+PACED_REQUESTS_PER_SECOND = 5000
+
+
+def document(size):
+    """Text that compresses about as well as JSON."""
+    return "".join(f'"item{random.randrange(50)}":{random.randrange(10 ** 6)},' for _ in range(size // 10))[:size]
+
+
+def key_among(count):
+    return f"key:{random.randrange(count)}"
+
+
+ACTIONS = {
+    "cache: 300 bytes, a fifth writes":
+        lambda: [("GET", key_among(5000)) if random.randrange(5) else ("SET", key_among(5000), document(300), "EX", 600)],
+    "counter": lambda: [("INCR", key_among(100))],
+    "session: HGET, HSET, EXPIRE":
+        lambda: [("HGET", key := key_among(5000), "page"), ("HSET", key, "page", document(30), "step", 1), ("EXPIRE", key, 600)],
+    "rate limiter: INCR, EXPIRE": lambda: [("INCR", key := key_among(5000)), ("EXPIRE", key, 600)],
+    "queue: LPUSH, RPOP": lambda: [("LPUSH", "queue", document(200)), ("RPOP", "queue")],
+    "leaderboard: ZINCRBY": lambda: [("ZINCRBY", "scores", 3, key_among(20_000))],
+    "PFADD": lambda: [("PFADD", "seen", key_among(10 ** 9))],
+    "SETBIT": lambda: [("SETBIT", "bits", random.randrange(10 ** 6), 1)],
+    "HINCRBYFLOAT": lambda: [("HINCRBYFLOAT", key_among(100), "sum", 0.25)],
+}
+
+
+def start_replicated_valkey(scope):
+    flags = ["--save", "", "--appendonly", "yes", "--repl-diskless-sync-delay", 0]
+    primary = Server(scope, arguments.valkey, *flags)
+    replicas = [Server(scope, arguments.valkey, *flags, "--replicaof", "127.0.0.1", primary.port) for _ in range(2)]
+    patiently(lambda: all(replica.info("master_link_status") == "up" for replica in replicas))
+    return [primary, *replicas]
+
+
+def deployed_cpu(nodes, action, pipeline):
+    """Five clients take turns. Without a pipeline they keep a fixed rate, at which the servers are mostly idle."""
+    count = 2 * PACED_REQUESTS_PER_SECOND if pipeline == 1 else REQUESTS // 4
+    work = [[encode(*words) for _ in range(pipeline) for words in action()] for _ in range(count // pipeline)]
+
+    def load():
+        start = time.monotonic()
+        for first in range(0, len(work), len(clients)):
+            turn = list(zip(clients, work[first:first + len(clients)]))
+            for client, commands in turn:
+                client.write(b"".join(commands))
+                client.flush()
+            for client in (client for client, commands in turn for _ in commands):
+                line = client.readline()
+                if line[:1] in b"-":
+                    sys.exit(f"a request has failed: {line}")
+                if line[:1] == b"$" and line[1:2] != b"-":
+                    client.readline()
+            if pipeline == 1:
+                time.sleep(max(start + first / PACED_REQUESTS_PER_SECOND - time.monotonic(), 0))
+        # WAIT would make a2 send smaller batches in the next round.
+        nodes[0].send(encode("SET", "end", start))
+        patiently(lambda: all(str(start).encode() in node.send(encode("GET", "end")) for node in nodes), 0.02)
+        return count
+
+    with contextlib.ExitStack() as scope:
+        clients = [scope.enter_context(scope.enter_context(nodes[0].connect()).makefile("rwb")) for _ in range(5)]
+        return total_cpu(load, nodes)
+
+
+def deployed_table():
+    print_text(f"""Three nodes of a2 in one region, against a Valkey primary with two replicas. All have one event loop and
+        sync their logs every second. The figures are the CPU time of all three, including the kernel's, as medians of three
+        rounds. At pipeline 1, {PACED_REQUESTS_PER_SECOND:,} requests arrive each second. The goal is 0.8.""")
+    print_head("µs of CPU per request", "pipeline", "a2", "Valkey", "a2 / Valkey")
+    for name in (name for name in ACTIONS if arguments.only in name):
+        with contextlib.ExitStack() as scope:
+            sides = [start_cluster(scope, 3, "--data-dir", "data"), start_replicated_valkey(scope)]
+            for pipeline in 1, PIPELINE:
+                rounds = [[deployed_cpu(nodes, ACTIONS[name], pipeline) for nodes in sides] for _ in range(3)]
+                ratio = statistics.median(ours / theirs for ours, theirs in rounds)
+                print_row(name, str(pipeline), *(f"{statistics.median(times):.1f}" for times in zip(*rounds)), f"{ratio:.2f}")
+                note_ratio(f"as deployed, {name} at pipeline {pipeline}", ratio, "Valkey's CPU")
 
 
 # MARK: Memory. A shape takes the numbers of some keys, and yields their commands.
@@ -581,7 +663,7 @@ def spread_table():
 
 # MARK: The page
 
-TABLES = {"cpu": ("CPU", cpu_table), "memory": ("Memory", memory_table),
+TABLES = {"deployed": ("As deployed", deployed_table), "cpu": ("CPU", cpu_table), "memory": ("Memory", memory_table),
           "strong": ("Strong keyspaces", strong_table), "spread": ("Spread data", spread_table)}
 
 
