@@ -1,5 +1,5 @@
 /// Which snapshots are kept for an undo.
-
+import A2Base
 import Testing
 
 @testable import A2Storage
@@ -23,6 +23,16 @@ import Testing
         #expect(manifest.undoReachUnixMilliseconds == reach)
         #expect(manifest.logNeededFrom == logFrom)
         #expect(manifest.logStart(ofNewest: 2) == 4000)
+    }
+
+    @Test("The manifest keeps a snapshot's size before compression", arguments: [10, 500] as [UInt64])
+    func uncompressedSize(bytes: UInt64) throws {
+        var facts = SnapshotFacts(number: 1, start: 0, end: 0, createdUnixMilliseconds: 1, bytes: 10, keys: 1)
+        facts.uncompressedBytes = bytes
+        var manifest = Manifest()
+        _ = manifest.add(facts, keeping: 1, durablePosition: 0)
+        let decoded = manifest.encode().withView { try? Manifest.decode($0, path: "manifest") }
+        #expect(decoded?.snapshots == [facts])
     }
 
     @Test("History is bounded by the largest snapshot, which a flush does not shrink, and by the floor")

@@ -1,7 +1,8 @@
 /// The manifest: the valid snapshots, and how far the log was known to be durable. It is replaced atomically.
 ///
-///     preamble(16) durablePosition(8) nextNumber(8) beganEmptyUnixMilliseconds(8, or 0) count(4) snapshots crc(4)
+///     preamble(16) durablePosition(8) nextNumber(8) beganEmptyUnixMilliseconds(8, or 0) count(4) snapshots sizes crc(4)
 ///     snapshot     number(8) start(8) end(8) createdUnixMilliseconds(8) bytes(8) keys(8)
+///     sizes        uncompressedBytes(8) for each snapshot, or nothing if none is compressed
 import A2Base
 
 public struct SnapshotFacts: Equatable, Sendable {
@@ -12,6 +13,8 @@ public struct SnapshotFacts: Equatable, Sendable {
     /// When the snapshot ended. It holds no later write.
     public var createdUnixMilliseconds: Int64
     public var bytes: UInt64
+    /// The measure of the data, and of the work of writing it.
+    public var uncompressedBytes: UInt64
     public var keys: UInt64
 
     public init(
@@ -22,6 +25,7 @@ public struct SnapshotFacts: Equatable, Sendable {
         self.end = end
         self.createdUnixMilliseconds = createdUnixMilliseconds
         self.bytes = bytes
+        uncompressedBytes = bytes
         self.keys = keys
     }
 
@@ -100,6 +104,9 @@ public struct Manifest: Equatable, Sendable {
             out.append(littleEndian: snapshot.bytes)
             out.append(littleEndian: snapshot.keys)
         }
+        if snapshots.contains(where: { $0.uncompressedBytes != $0.bytes }) {
+            for snapshot in snapshots { out.append(littleEndian: snapshot.uncompressedBytes) }
+        }
         out.append(littleEndian: checksum(out.view))
         return out.array
     }
@@ -121,7 +128,8 @@ public struct Manifest: Equatable, Sendable {
         let began = reader.littleEndian(Int64.self)
         manifest.beganEmptyUnixMilliseconds = began == 0 ? nil : began
         let count = Int(reader.littleEndian(UInt32.self))
-        if reader.isValid, count * factBytes == reader.remaining {
+        let hasSizes = count * (factBytes + 8) == reader.remaining
+        if reader.isValid, hasSizes || count * factBytes == reader.remaining {
             for _ in 0..<count {
                 let number = reader.littleEndian(UInt64.self)
                 let start = reader.littleEndian(UInt64.self)
@@ -132,6 +140,9 @@ public struct Manifest: Equatable, Sendable {
                     SnapshotFacts(
                         number: number, start: start, end: end, createdUnixMilliseconds: created, bytes: size,
                         keys: reader.littleEndian(UInt64.self)))
+            }
+            for index in 0..<count where hasSizes {
+                manifest.snapshots[index].uncompressedBytes = reader.littleEndian(UInt64.self)
             }
         }
         guard reader.isValid, reader.isAtEnd else {

@@ -12,6 +12,7 @@ public struct LogArchive {
         public let unixMilliseconds: Int64
         /// The log written during the snapshot, which must be replayed to make it consistent. Empty at the beginning.
         public let walk: Range<UInt64>
+        public let uncompressedBytes: Int
         fileprivate let file: (path: String, contents: FileContents)?
 
         /// Nil at the empty beginning.
@@ -39,14 +40,16 @@ public struct LogArchive {
         durablePosition = max(identity.logPosition, manifest.durablePosition)
         try openSegments(directory)
         if let began = manifest.beganEmptyUnixMilliseconds {
-            starts.append(Start(unixMilliseconds: began, walk: 0..<0, file: nil))
+            starts.append(Start(unixMilliseconds: began, walk: 0..<0, uncompressedBytes: 0, file: nil))
         }
         for facts in manifest.snapshots {
             let path = FileNames.join(directory.snapshotPath, facts.fileName)
             do throws(StorageError) {
                 let file = (path, try disk.contents(of: path))
                 starts.append(
-                    Start(unixMilliseconds: facts.createdUnixMilliseconds, walk: facts.start..<facts.end, file: file))
+                    Start(
+                        unixMilliseconds: facts.createdUnixMilliseconds, walk: facts.start..<facts.end,
+                        uncompressedBytes: Int(clamping: facts.uncompressedBytes), file: file))
             } catch {
                 guard error.errno == StorageError.noEntry else { throw error }
             }

@@ -17,6 +17,7 @@ public struct SnapshotEncoder: ~Copyable {
     private var endedCount = 0
     private var isFinished = false
     fileprivate var zstd: Zstd?
+    fileprivate var savedBytes = 0
 
     public init(_ header: SnapshotHeader, partitionsMax: Int = 1 << 16) {
         precondition(partitionsMax > 0 && partitionsMax <= 1 << 16, "\(partitionsMax) partitions")
@@ -49,6 +50,7 @@ public struct SnapshotEncoder: ~Copyable {
             if zstd?.compress(content, into: &compressed) == true {
                 flags |= SnapshotBlock.isCompressed
                 content = compressed.view
+                savedBytes += length - content.count
             }
             block(.piece, flags: flags, partition: partition, content)
             openBytes[partition] += UInt64(content.count)
@@ -130,6 +132,7 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
     }
 
     public var byteCount: Int { encoder.byteCount }
+    public var uncompressedBytes: Int { encoder.byteCount + encoder.savedBytes }
 
     public mutating func enableCompression() { encoder.zstd = Zstd() }
 

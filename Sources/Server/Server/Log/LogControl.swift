@@ -52,6 +52,9 @@ final class LogControl: Sendable {
     let syncsLazily = Atomic<Bool>(false)
     /// Where the next batch of the log begins.
     let endPosition = Atomic<UInt64>(0)
+    /// Where the log outgrows the last snapshot's uncompressed size. By the file's size alone, data that compresses well
+    /// would be saved without pause.
+    let snapshotPaysFrom = Atomic<UInt64>(.max)
     /// The log position up to which everything is durable. Published before the backlog's.
     let durableEnd = Atomic<UInt64>(0)
     let isRunning = Atomic<Bool>(false)

@@ -112,7 +112,8 @@ final class LogThread {
             node.persistence.withLock { $0 }, logEnd: logEnd, dataBytes: node.memory.dataBytes, settings: node.settings,
             nowMilliseconds: now)
         node.persistence.withLock { $0.diskIsPressed = decision.isDiskPressed }
-        if decision.isSnapshotDue {
+        if decision.isSnapshotDue, decision.isDiskPressed || logEnd >= control.snapshotPaysFrom.load(ordering: .relaxed)
+        {
             control.snapshots.ask()
         } else if decision.isDiskPressed {
             control.snapshots.wakeUp.signal()

@@ -28,6 +28,12 @@ final class SnapshotThread {
         self.store = store
         poller = try Poller(capacity: 2)
         try poller.add(log.snapshots.wakeUp.descriptor, token: 0, for: .read)
+        postponeNext()
+    }
+
+    private func postponeNext() {
+        let position = store.kept.snapshots.last.map { $0.start &+ $0.uncompressedBytes }
+        log.snapshotPaysFrom.store(position ?? 0, ordering: .relaxed)
     }
 
     /// Runs until a stop is requested.
@@ -52,7 +58,7 @@ final class SnapshotThread {
         let kept = store.kept
         let logEnd = log.endPosition.load(ordering: .acquiring)
         let reach = retention.reachUnixMilliseconds(
-            snapshotBytes: kept.snapshots.map(\.bytes), logBytes: logEnd - min(kept.logNeededFrom, logEnd))
+            snapshotBytes: kept.snapshots.map(\.uncompressedBytes), logBytes: logEnd - min(kept.logNeededFrom, logEnd))
         guard let shorter = kept.withoutOldest(keeping: retention.count, reaching: reach) else { return }
         do throws(StorageError) {
             try store.shorten(to: shorter)
@@ -161,11 +167,13 @@ final class SnapshotThread {
             SnapshotFooter(
                 partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keysAndSystemRecords),
                 digest: digest.sum, end: end, versions: origin.encoded))
-        let facts = SnapshotFacts(
+        var facts = SnapshotFacts(
             number: number, start: start, end: end, createdUnixMilliseconds: SystemClock.wallMilliseconds,
             bytes: UInt64(byteCount),
             keys: UInt64(digest.keys))
+        facts.uncompressedBytes = UInt64(writer.uncompressedBytes)
         try store.keep(facts, durablePosition: log.durableEnd.load(ordering: .acquiring))
+        postponeNext()
         log.mailbox.post(.servePeersFrom(store.kept.logStart(ofNewest: settings.integer(.snapshotKeep))))
         return facts
     }

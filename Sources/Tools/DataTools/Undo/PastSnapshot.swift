@@ -92,7 +92,7 @@ final class PastSnapshot: SnapshotSource {
         let end =
             archive.starts.dropFirst(earlier.count).first?.walk.upperBound ?? archive.segments.last?.header.position
             ?? 0
-        let bytes = start.snapshotBytes + max(Int(end) - Int(start.walk.lowerBound), 0)
+        let bytes = start.uncompressedBytes + max(Int(end) - Int(start.walk.lowerBound), 0)
         partitionsPerShare = (Slots.partitionCount - 1) / (bytes / Self.shareBytes + 1) + 1
     }
 
