@@ -28,7 +28,6 @@ public final class Node: Sendable {
     public let identity: NodeIdentity
     public let process: ProcessInterface
     public let scripts = ScriptStore()
-    public let parked = ParkedPartitions()
     public let users: UserDirectory
     public let quotas: QuotaCoordinator
     public let clientEvents: ClientEvents
@@ -67,6 +66,7 @@ public final class Node: Sendable {
     }
 
     public var health: HealthMonitor { statistics.health }
+    public var parked: ParkedPartitions { scripts.parked }
 
     /// Without the system databases.
     public var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }

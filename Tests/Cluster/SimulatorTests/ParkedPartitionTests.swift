@@ -14,7 +14,8 @@ import Testing
         scenario.pass(100)
         let core = scenario.node(1).core
         core.node.parked.insert(core.partition(Slots.partition("{a}")))
-        let (start, states) = (scenario.cluster.now, scenario.sum(\.statesJoined))
+        let start = scenario.cluster.now
+        let states = scenario.sum(\.statesJoined)
         for _ in 0..<8 {
             for key in ["{a}n", "{c}n"] { scenario.run(0, "INCR \(key)") }
             scenario.pass(1000)

@@ -37,7 +37,8 @@ extension SimulatedCluster {
     @Test("A single write and a WAIT are not delayed, and a stream of writes wakes the peers rarely") func batches() {
         simulate(Layout(fsync: "everysec")) { cluster in
             func wakeUps() -> Int { cluster[2].process?.wakeUps.first { $0.thread == "a2-peers" }?.count ?? 0 }
-            let (writer, reader) = (cluster.client(1), cluster.client(2))
+            let writer = cluster.client(1)
+            let reader = cluster.client(2)
             cluster.pass(milliseconds: 3000)
             for number in 0..<10 {
                 writer.call("SET quiet \(number)")
@@ -114,9 +115,9 @@ extension SimulatedCluster {
                     cluster.expect(found == .integer(400), "the job came before its data: \(found)")
                 }
                 cluster.pass(milliseconds: 20)
-                cluster.ask(cluster[1], keys.map { ["HSET", $0, "f", "v"] } + ["LPUSH jobs\(round) job".words])
+                _ = cluster.ask(cluster[1], keys.map { ["HSET", $0, "f", "v"] } + ["LPUSH jobs\(round) job".words])
                 join()
-                cluster.ask(cluster[1], keys.flatMap { [["RENAME", $0, $0 + "x"], ["INCR", $0]] })
+                _ = cluster.ask(cluster[1], keys.flatMap { [["RENAME", $0, $0 + "x"], ["INCR", $0]] })
             }
             cluster.pass(milliseconds: 200)
             cluster.expect(cluster.figure("a2_frames_merged_in_parallel", at: 2) > 1000, "no lanes were used")
@@ -130,11 +131,11 @@ extension SimulatedCluster {
     func largeCopy(add: String) {
         simulate(Layout(regions: [1, 1], fsync: "everysec")) { cluster in
             let padding = String(repeating: "m", count: 100)
-            cluster.ask(cluster[1], [[add, "source"] + (0..<3000).flatMap { ["\($0)", "\($0)\(padding)"] }])
-            cluster.ask(cluster[1], ["EXPIRE source 1000".words, "\(add) replaced 1 old".words])
+            _ = cluster.ask(cluster[1], [[add, "source"] + (0..<3000).flatMap { ["\($0)", "\($0)\(padding)"] }])
+            _ = cluster.ask(cluster[1], ["EXPIRE source 1000".words, "\(add) replaced 1 old".words])
             cluster.awaitEqualData([1, 2])
             cluster.ask(cluster[2], "\(add) merged -1 concurrent")
-            cluster.ask(cluster[1], ["COPY source merged".words, "RENAME source replaced".words])
+            _ = cluster.ask(cluster[1], ["COPY source merged".words, "RENAME source replaced".words])
             cluster.awaitEqualData([1, 2])
             cluster.restart(cluster[2])
             cluster.awaitEqualData([1, 2])

@@ -58,6 +58,7 @@ public final class ScriptStore: Sendable {
     /// The total of all threads' Lua states.
     public let memoryBytes = Atomic<Int>(0)
     public let long = Guarded<LongScript?>(nil)
+    let parked = ParkedPartitions()
     /// SCRIPT KILL sets it, and the script thread clears it before its next script.
     public let isKilled = Atomic<Bool>(false)
     /// The script on a strong keyspace, once it has run for as long as a loop would allow.
