@@ -17,18 +17,18 @@ import Testing
         let start = scenario.cluster.now
         let states = scenario.sum(\.statesJoined)
         for _ in 0..<8 {
-            for key in ["{a}n", "{c}n"] { scenario.run(0, "INCR \(key)") }
+            for key in ["{a}count", "{c}count"] { scenario.run(0, "INCR \(key)") }
             scenario.pass(1000)
         }
         scenario.run(0, "RENAME {b}source {a}destination")
         scenario.pass(100)
-        #expect(scenario.run(1, "EXISTS {a}n") == .integer(0))
+        #expect(scenario.run(1, "EXISTS {a}count") == .integer(0))
         #expect(scenario.run(1, "EXISTS {b}source") == .integer(1))
-        #expect(scenario.shown("{c}n").count == 1)
+        #expect(scenario.shown("{c}count").count == 1)
         #expect(scenario.report(0).stableUnixMilliseconds < start + 1000)
         core.node.parked.removeAll()
         scenario.pass(50)
-        #expect(scenario.shown("{a}n").count == 1 && scenario.shown("{b}source").count == 1)
+        #expect(scenario.shown("{a}count").count == 1 && scenario.shown("{b}source").count == 1)
         #expect(scenario.sum(\.statesJoined) == states)
         #expect(scenario.rest() == [])
     }

@@ -13,6 +13,7 @@ import Testing
 private final class Echo: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.publish]
+    let followsStream = true
     private(set) var openLinks: Set<Int> = []
     private(set) var received: [[UInt8]] = []
     private var outbox: [(channel: Topic, payload: [UInt8])] = []

@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.longRunning, .needsDebugBuild) struct DiskSpaceTests {
     @Test("The writes of a peer leave room for DEL and FLUSHALL") func filledByPeer() {
-        simulate(Layout(regions: [2], fsync: "everysec")) { cluster in
+        simulate(Layout(regions: [2], fsync: "everysec", options: ["snapshot-compression=no"])) { cluster in
             cluster.expectedErrors += ["No space left", "the disk is full"]
             cluster[1].machine.disk.capacityBytes = cluster[1].machine.disk.usedBytes + 300_000
             for number in 0..<110 {

@@ -63,7 +63,7 @@ extension SimulatedCluster {
     }
 
     @Test("The network is not blamed for a full disk") func fullDisk() {
-        simulate(Layout(regions: [2], fsync: "everysec")) { cluster in
+        simulate(Layout(regions: [2], fsync: "everysec", options: ["snapshot-compression=no"])) { cluster in
             cluster.expectedErrors += ["No space left", "the disk is full"]
             cluster[2].machine.disk.capacityBytes = cluster[2].machine.disk.usedBytes + 300_000
             for number in 0..<150 {
