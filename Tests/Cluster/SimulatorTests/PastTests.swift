@@ -13,7 +13,7 @@ import Testing
     func randomMoments() throws {
         var undone = UndoCounts()
         var run = Cluster.Counts()
-        for seed in Search.seeds(count: 6) {
+        for seed in Search.seeds(count: 10) {
             var plan = ClusterPlan(seed % 4 == 3 ? .slowWalks : .snapshots, nodes: 3)
             plan.undoes = true
             plan.milliseconds = 8000
