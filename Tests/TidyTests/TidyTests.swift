@@ -118,6 +118,7 @@ import Testing
                 "a job belongs to one thread at a time, and travels by mail",
             "Sources/Server/Server/Peers/DirectLinkTable.swift":
                 "a link travels by mail, and then belongs to one thread",
+            "Sources/Server/Server/Strong/RunnerPool.swift": "a runner belongs to the thread that has taken it",
             "Sources/Server/Server/Peers/TunnelThread.swift": "the same, for a tunnel",
             "Sources/Server/Server/Log/Store.swift": "of a directory's own nothing ever changes",
             "Sources/Data/Storage/Directory/Disk.swift": "bytes of a file, which never change",

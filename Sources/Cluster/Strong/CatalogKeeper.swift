@@ -49,7 +49,7 @@ public final class CatalogKeeper {
     private var creator: KeyspaceCreator
     private var progress: [KeyspaceID: Progress] = [:]
     private var seenGeneration: UInt64 = 0
-    private var drops: [(ticket: UInt64, ids: [KeyspaceID])] = []
+    private var drops: [(ticket: UInt64, ids: [KeyspaceID], reply: String)] = []
     private var recoveries: [(ticket: UInt64, old: KeyspaceCatalog.Entry, new: KeyspaceID, first: Configuration?)] = []
     private var edits: [Transaction] = []
     /// Keyspaces that the protocol has opened, and changes that wait for that, as they do right after a CREATE.
@@ -83,7 +83,7 @@ public final class CatalogKeeper {
             if !ids.isEmpty {
                 edits.append(.setCatalogFields(ids.map { (KeyspaceCatalog.Field.dropped.name(of: $0), []) }))
             }
-            drops.append((ticket, ids))
+            drops.append((ticket, ids, "+OK"))
         case .recover(let id):
             guard let old = catalog[id], old.isOpen, !recoveries.contains(where: { $0.old.id == id }) else {
                 return answers.append((ticket, "-" + CommandError.keyspaceNotOpen.text.text))
@@ -100,11 +100,16 @@ public final class CatalogKeeper {
         case .prepared(let id, let applicant): progress[id]?.applicant = applicant
         case .route(let id, _): routed.insert(id)
         case .changed(let ticket, let failure): answers.append((ticket, failure.map { "-" + $0 } ?? "+OK"))
-        case .recovered(let id, let first):
+        case .recovered(let id, let first, let loss):
             guard let index = recoveries.firstIndex(where: { $0.new == id }) else { return }
             let recovery = recoveries.remove(at: index)
             guard let first, let definition = recovery.old.definition else {
-                answers.append((recovery.ticket, "-ERR this node holds no copy of the keyspace; try a voter"))
+                let reason =
+                    loss.map {
+                        "no node in reach has a usable copy of the keyspace (\($0)); start another voter, or restore a backup"
+                    }
+                answers.append(
+                    (recovery.ticket, "-ERR " + (reason ?? "this node holds no copy of the keyspace; try a voter")))
                 break
             }
             edits.append(
@@ -113,7 +118,9 @@ public final class CatalogKeeper {
                     (KeyspaceCatalog.Field.open.name(of: id), first.encoded),
                     (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), [1]),
                 ]))
-            drops.append((recovery.ticket, [recovery.old.id]))
+            let warning = loss.map { "\($0): the writes from that entry on are lost" }
+            if let warning { node.process.log(3, "keyspace \(definition.name) is recovered, but \(warning)") }
+            drops.append((recovery.ticket, [recovery.old.id], warning.map { "+OK " + $0 } ?? "+OK"))
         default: return
         }
         nextStepMilliseconds = now
@@ -148,7 +155,7 @@ public final class CatalogKeeper {
             }
         }
         edits += creator.step(contents, mayWrite: mayWrite, answers: &answers, now: now)
-        for drop in drops where drop.ids.allSatisfy({ isForgotten($0) }) { answers.append((drop.ticket, "+OK")) }
+        for drop in drops where drop.ids.allSatisfy({ isForgotten($0) }) { answers.append((drop.ticket, drop.reply)) }
         drops.removeAll { $0.ids.allSatisfy { isForgotten($0) } }
         if mayWrite { writeEdits(&executor) }
         for change in exchange(&changes, with: []) {

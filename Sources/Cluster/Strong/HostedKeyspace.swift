@@ -19,22 +19,29 @@ final class HostedKeyspace {
     let id: KeyspaceID
     let state: KeyspaceState
     private let scope: KeyspaceScope
-    private let runner: RequestExecutor
+    /// That of the thread which has the keyspace now.
+    var runner: RequestExecutor { didSet { owner?.runner = runner } }
     private var role = Role.unreadable
     private var requests: [QueuedRequest] = []
     /// Reads that any committed state may answer, if it is recent enough.
     private var staleReads: [QueuedRequest] = []
-    /// Requests that wait for a library to be replicated to this node.
+    /// Requests that wait for a library to be replicated to this node, or for the index of names.
     private var parked: [QueuedRequest] = []
     private var reportedSummary: KeyspaceSummary?
     private var nextTickMilliseconds: Int64 = 0
     private var isUpkeepBehind = false
-    /// An owner without a usable clock runs nothing. It steps down, unless it is the single voter.
-    private var waitsForClock = false
-    private var hasWarnedOfTime = false
+    private var isIndexing = false
+    private var hasUnstartedReads = false
+    /// The monotonic time of the last order or request.
+    private var activeMilliseconds: Int64 = 0
+    /// The log's time minus the monotonic clock is at least this, because an entry is applied after it is written.
+    private var timeLeadMilliseconds: Int64?
     var outputs: [ConsensusInput] = []
 
     private static let tickMilliseconds: Int64 = 100
+    private static let idleTickMilliseconds: Int64 = 5000
+    /// The index of names is built in slices if there are more keys.
+    private static let indexedAtOnceMax = 2000
     /// An origin repeats a stale read sooner than this.
     private static let parkedMillisecondsMax: Int64 = 2000
     private static let missingLibrary = CommandError.fixed(
@@ -53,24 +60,39 @@ final class HostedKeyspace {
 
     /// The monotonic time of the next `step` if nothing arrives.
     var nextStepMilliseconds: Int64 {
-        if let owner, owner.isPaused || waitsForClock { return nextTickMilliseconds }
-        if isUpkeepBehind || !requests.isEmpty { return .min }
-        return parked.isEmpty ? nextTickMilliseconds : nextTickMilliseconds - Self.tickMilliseconds / 2
+        if let owner, owner.isPaused { return nextTickMilliseconds }
+        return isUpkeepBehind || isIndexing || hasUnstartedReads || !requests.isEmpty ? .min : nextTickMilliseconds
     }
 
-    func follow(_ order: RunnerOrder, snapshotBucketsMax: Int) throws(ReplayFailure) {
+    private func noteActivity(at steady: Int64) {
+        activeMilliseconds = steady
+        nextTickMilliseconds = min(nextTickMilliseconds, steady + Self.tickMilliseconds)
+    }
+
+    /// The log's time has reached at least this.
+    private func timeMilliseconds(at steady: Int64) -> Int64 {
+        max(state.timeMilliseconds, timeLeadMilliseconds.map { $0 + steady } ?? 0)
+    }
+
+    func follow(_ order: RunnerOrder, _ now: Moment, snapshotBucketsMax: Int) throws(ReplayFailure) {
+        let steady = now.monotonicMilliseconds
+        noteActivity(at: steady)
         runner.context.pointee.audience.events = []
         try state.follow(order, runner.context)
         switch order {
-        case .reset, .close, .finishLoading: break
+        case .reset, .close: break
+        case .finishLoading: timeLeadMilliseconds = state.timeMilliseconds - steady
         case .load: report(.loaded)
-        case .apply(_, let index): report(.applied(through: index))
+        case .apply(let entries, let index):
+            if !entries.isEmpty { timeLeadMilliseconds = state.timeMilliseconds - steady }
+            report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
         case .serve(let ballot):
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
-            state.partition.pointee.endSweepPause()
             isUpkeepBehind = maintainAsFollower()
-            role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, runner: runner))
+            let clock = LogClock(
+                after: timeMilliseconds(at: steady), offsetMilliseconds: state.offsetMilliseconds, now, runner.clocks)
+            role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, clock: clock, runner: runner))
             reportedSummary = nil
         case .stop:
             owner?.dropClients()
@@ -87,9 +109,19 @@ final class HostedKeyspace {
 
     /// A request for the owner is dropped elsewhere: its origin repeats it when it learns of the next owner.
     func receive(_ queued: QueuedRequest) {
-        if queued.request.allowsStaleState {
+        noteActivity(at: queued.arrivalMilliseconds)
+        let request = queued.request
+        if request.intent == .cancel || request.intent == .withdraw {
+            requests.removeAll(where: queued.isSame)
+            parked.removeAll(where: queued.isSame)
+            staleReads.removeAll(where: queued.isSame)
+        }
+        if request.intent == .acknowledge {
+            owner?.noteDelivered(queued.id)
+        } else if request.allowsStaleState {
             staleReads.append(queued)
-        } else if owner != nil {
+            if case .unreadable = role { report(.readWaits) }
+        } else if owner != nil, request.intent != .withdraw {
             requests.append(queued)
         }
     }
@@ -101,12 +133,21 @@ final class HostedKeyspace {
         parked.removeAll { $0.sender == sender }
     }
 
-    func step(_ now: Moment, isClockUsable: Bool) {
+    func step(_ now: Moment) {
         let steady = now.monotonicMilliseconds
         let isTick = steady >= nextTickMilliseconds
-        if isTick { nextTickMilliseconds = steady + Self.tickMilliseconds }
+        defer { if isTick { scheduleTick(after: steady) } }
+        if let owner {
+            owner.readClock(now)
+            timeLeadMilliseconds = owner.timeMilliseconds - steady
+        }
+        if isIndexing {
+            _ = state.partition.pointee.orderedNames(database: state.definition.database, bucketsMax: 256)
+            isIndexing = !state.partition.pointee.hasOrderedNames
+        }
         let maintains = isTick || isUpkeepBehind
         isUpkeepBehind = false
+        hasUnstartedReads = false
         if !staleReads.isEmpty { answerStaleReads(steady) }
         switch role {
         case .unreadable: break
@@ -115,10 +156,8 @@ final class HostedKeyspace {
             isUpkeepBehind = maintainAsFollower(atUnixMilliseconds: wrongTime)
         case .follower: break
         case .owner(let owner):
-            waitsForClock = !isClockUsable
-            if owner.isPaused || waitsForClock { return }
-            if isTick { warnIfFrozen(now) }
-            runBatch(owner, now, isTimeDue: isTick && owner.isTimeDue(wallMilliseconds: now.unixMilliseconds))
+            if owner.isPaused { return }
+            runBatch(owner, now, isTimeDue: isTick && owner.restMilliseconds == 0)
             if maintains { isUpkeepBehind = owner.maintain(sweeps: sweeps) }
             propose(owner, needsRound: true)
             if isTick, state.summary != reportedSummary {
@@ -126,6 +165,13 @@ final class HostedKeyspace {
                 report(.summary(state.summary.encoded))
             }
         }
+    }
+
+    /// Idle keyspaces have their ticks at the same times, so that one wake-up serves many.
+    private func scheduleTick(after steady: Int64) {
+        let isActive = steady - activeMilliseconds <= Self.parkedMillisecondsMax
+        let rest = min(isActive ? 0 : owner?.restMilliseconds ?? .max, Self.idleTickMilliseconds)
+        nextTickMilliseconds = ((steady + rest) / Self.tickMilliseconds + 1) * Self.tickMilliseconds
     }
 
     private var sweeps: Bool { runner.node.memory.sweepsExpired.load(ordering: .relaxed) }
@@ -138,30 +184,35 @@ final class HostedKeyspace {
         return state.maintain(runner.context, sweeps: sweeps)
     }
 
-    private func warnIfFrozen(_ now: Moment) {
-        let seconds = (state.timeMilliseconds - now.unixMilliseconds) / 1000
-        guard seconds >= 60, !exchange(&hasWarnedOfTime, with: true) else { return }
-        runner.node.process.log(
-            3,
-            "the time of strong keyspace \(state.definition.name) is \(seconds) s ahead of this node's clock, and none of "
-                + "its keys expires until then: check the clocks of all voters")
+    /// Begins to build the index of names if the request needs it.
+    private func awaitsIndex(_ queued: QueuedRequest) -> Bool {
+        guard state.keyCount > Self.indexedAtOnceMax, !state.partition.pointee.hasOrderedNames,
+            runner.scansRange(queued.request)
+        else { return false }
+        isIndexing = true
+        return true
     }
 
     private func runBatch(_ owner: KeyspaceOwner, _ now: Moment, isTimeDue: Bool) {
         let steady = now.monotonicMilliseconds
         if !parked.isEmpty {
-            let isDue = parked.map { runner.hasLibraries(for: $0.request) || hasWaitedEnough($0, steady) }
+            let isDue = parked.map {
+                !awaitsIndex($0) && (runner.hasLibraries(for: $0.request) || hasWaitedEnough($0, steady))
+            }
             requests = zip(parked, isDue).filter(\.1).map(\.0) + requests
             parked = zip(parked, isDue).filter { !$0.1 }.map(\.0)
         }
         if requests.isEmpty, !isTimeDue { return owner.continueAtLogTime() }
         owner.beginBatch(
-            mayWrite: isTimeDue || requests.contains { $0.request.mayWrite }, wallMilliseconds: now.unixMilliseconds)
+            mayWrite: isTimeDue || requests.contains { $0.request.mayWrite })
+        let start = runner.ticks
         var count = 0
-        while count < requests.count, !owner.isBatchFull {
+        while count < requests.count, !owner.isBatchFull, count == 0 || !runner.hasUsedSlice(sinceTicks: start) {
             let queued = requests[count]
             count += 1
-            if runner.hasLibraries(for: queued.request) {
+            if awaitsIndex(queued) {
+                parked.append(queued)
+            } else if runner.hasLibraries(for: queued.request) {
                 owner.handle(queued)
             } else if hasWaitedEnough(queued, steady) {
                 owner.handle(queued, failure: Self.missingLibrary)
@@ -191,8 +242,16 @@ final class HostedKeyspace {
         if case .unreadable = role { return }
         runner.enter(state, scope)
         owner?.continueAtLogTime()
+        // TTLs count down without entries, but only an entry lets a key expire.
+        let lastUnexpired = max(state.partition.pointee.nextExpiryMilliseconds, state.timeMilliseconds + 1) - 1
+        runner.context.pointee.nowMilliseconds = min(timeMilliseconds(at: steadyMilliseconds), lastUnexpired)
+        let start = runner.ticks
         for queued in exchange(&staleReads, with: []) {
-            guard queued.request.minimumIndex <= state.index, runner.hasLibraries(for: queued.request) else {
+            hasUnstartedReads = hasUnstartedReads || runner.hasUsedSlice(sinceTicks: start)
+            guard !hasUnstartedReads, queued.request.minimumIndex <= state.index,
+                runner.hasLibraries(for: queued.request),
+                !awaitsIndex(queued)
+            else {
                 staleReads.append(queued)
                 continue
             }
@@ -216,7 +275,7 @@ final class HostedKeyspace {
         guard queued.request.context.loadScripts(on: runner.node) else { return .needsScripts }
         var watch: WatchToken?
         switch runner.run(queued.request, queued.id, watch: &watch, ballot: nil) {
-        case .finished(let outcome): return outcome
+        case .finished(let outcome, _): return outcome
         case .blocked(let waiter):
             if waiter.claim() { runner.executor.dequeue(waiter) }
             return .cancelled

@@ -40,7 +40,8 @@ struct KeyspaceCreator {
     }
 
     mutating func makeID(scanTag: Int) -> KeyspaceID {
-        KeyspaceID(rawValue: (random.next() | 0x100) & ~0xFF | UInt64(scanTag))
+        let tagCount = UInt64(KeyspaceID.scanTagCount)
+        return KeyspaceID(rawValue: (random.next() | tagCount) & ~(tagCount - 1) | UInt64(scanTag))
     }
 
     mutating func begin(_ definition: KeyspaceDefinition, ticket: UInt64?, now: Int64) {
@@ -73,9 +74,11 @@ struct KeyspaceCreator {
             verdict = .refused("node \(silent) has not voted; all members must be up and accept writes")
         }
         if verdict == nil {
+            let load = load
             func configuration(scope: CommitScope) throws(VoterChoiceError) -> Configuration {
                 try Configuration.first(
-                    applicants: applicants, scope: scope, namedNodes: definition.namedNodes, founder: entry.creator)
+                    applicants: applicants, scope: scope, namedNodes: definition.namedNodes, founder: entry.creator,
+                    load: load)
             }
             // A declared keyspace must open on any cluster. Its owner changes the layout once enough nodes have joined.
             let isDeclared = creations.contains { $0.wish == entry.id && $0.ticket == nil }
@@ -94,6 +97,18 @@ struct KeyspaceCreator {
         }
         if creations.contains(where: { $0.wish == entry.id }) { verdicts[entry.id] = verdict }
         return [.setCatalogFields([(KeyspaceCatalog.Field.dropped.name(of: entry.id), [])])]
+    }
+
+    private var load: KeyspaceLoad {
+        var load = KeyspaceLoad()
+        var counted: Set<KeyspaceID> = []
+        for status in node.process.keyspaceStatuses() where counted.insert(status.keyspace).inserted {
+            load.add(status.configuration, owner: status.owner)
+        }
+        for entry in node.cluster.keyspaces.contents.catalog.entries where entry.isOpen && !counted.contains(entry.id) {
+            if let first = entry.firstVoters { load.add(first, owner: nil) }
+        }
+        return load
     }
 
     // MARK: Creations
@@ -188,7 +203,8 @@ struct KeyspaceCreator {
         if isLate { return "-ERR other keyspaces were being created at the same time; try again" }
         guard now >= creation.nextWishMilliseconds else { return nil }
         let usedTags = Set(live.map(\.id.scanTag))
-        let id = makeID(scanTag: (0..<256).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
+        let id = makeID(
+            scanTag: (0..<KeyspaceID.scanTagCount).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
         var wished = definition
         wished.hashSeed = random.next()
         creation.wish = id

@@ -20,6 +20,8 @@ public final class KeyspaceDestination: RemoteDestination {
         var seenIndexes: [KeyspaceID: Int] = [:]
         /// Keyspaces whose owner may have a watch of the client.
         var watched: [KeyspaceID] = []
+        /// No further command of the client may start.
+        var isAbandoned = false
     }
 
     private let node: Node
@@ -29,6 +31,10 @@ public final class KeyspaceDestination: RemoteDestination {
     private var slots: [Slot] = []
     private var freeSlots: [Int] = []
     private var slotsByClient: [ObjectIdentifier: Int] = [:]
+
+    /// The writes of a client that sends and disconnects at once still run, as in Redis. Those that are this old do not.
+    private static let slowMilliseconds: Int64 = 1000
+    private static let notStarted = CommandError.fixed("ERR the connection was closed before the command started")
 
     /// `leaseMilliseconds` is later than any time at which an earlier process of this node ran.
     public init(node: Node, loop: Int, leaseMilliseconds: Int64) {
@@ -75,6 +81,7 @@ public final class KeyspaceDestination: RemoteDestination {
             default: break
             }
         }
+        if slots[slot].isAbandoned, case .commands = batch.purpose { request.intent = .cancel }
         let usesWatch = batch.pieces.contains { $0.watchRole != .none }
         if usesWatch, !slots[slot].watched.contains(id) { slots[slot].watched.append(id) }
         if batch.watchedKeyspace == id {
@@ -102,6 +109,15 @@ public final class KeyspaceDestination: RemoteDestination {
         let isTimeout = if case .timeout = client.batch?.interruption { client.address != nil } else { false }
         tracker.cancel(requestSlot: slot, isTimeout: isTimeout, now: now)
         followProgress(now: now)
+    }
+
+    public override func abandon(_ client: RemoteClient, isExpelled: Bool, now: Int64) {
+        guard let slot = slotsByClient[ObjectIdentifier(client)], let batch = client.batch,
+            case .commands = batch.purpose,
+            isExpelled || now - batch.startMilliseconds >= Self.slowMilliseconds
+        else { return }
+        slots[slot].isAbandoned = true
+        cancelWait(of: client, now: now)
     }
 
     public override func subscribe(_ client: RemoteClient, isAwaited: Bool) -> [RemoteBatch.Target] {
@@ -158,9 +174,9 @@ public final class KeyspaceDestination: RemoteDestination {
         case .kill:
             guard let request = StrongRequest(decoding: bytes) else { return }
             let id = RequestID(node: sender, requestSlot: request.requestSlot, number: request.number)
-            var outcome = Outcome.busy(node.scripts.strong.withLock { $0?.kind })
+            var outcome = Outcome.busy(node.scripts.strong.withLock { $0[request.keyspace]?.kind })
             if let kind = request.intent.killedKind {
-                let reply = Array((node.scripts.killStrong(kind) ? "+OK\r\n" : ":0\r\n").utf8)
+                let reply = Array((node.scripts.killStrong(kind, in: request.keyspace) ? "+OK\r\n" : ":0\r\n").utf8)
                 outcome = .done(replies: [UInt8(reply.count)] + reply)
             }
             tracker.messages.append(StrongReply.message(id, index: 0, keyCount: 0, outcome: outcome.encoded))
@@ -188,6 +204,7 @@ public final class KeyspaceDestination: RemoteDestination {
                 slots[slot].seenIndexes[id] = max(slots[slot].seenIndexes[id] ?? 0, reply.index)
                 if reply.index > 0 { node.cluster.keyspaces.noteKeyCount(reply.keyCount, of: id, atIndex: reply.index) }
                 take(reply, for: slots[slot].pieces, of: batch, client)
+                batch.isSlow = now - batch.startMilliseconds >= Self.slowMilliseconds
             case .unanswered(let sent):
                 giveUp(slots[slot].pieces, of: batch, in: id, mayHaveWritten: sent?.mayWrite == true)
                 guard let sent, batch.blockingCommand != nil else { break }
@@ -202,7 +219,7 @@ public final class KeyspaceDestination: RemoteDestination {
     private func take(_ reply: StrongReply, for pieces: [Int], of batch: RemoteBatch, _ client: RemoteClient) {
         switch (reply.outcome, batch.purpose) {
         case (_, .subscription): batch.answer(pieces[0], with: .empty)
-        case (.done(let replies, let token, let restitution), _) where !replies.isEmpty:
+        case (.done(let replies, let token, let restitution), _) where !replies.isEmpty || pieces.count > 1:
             let count = batch.answer(pieces, withCounted: replies, on: node)
             if pieces[..<count].contains(where: { batch.pieces[$0].watchRole != .none }) {
                 client.watch = token.map { .owner($0) }
@@ -211,6 +228,7 @@ public final class KeyspaceDestination: RemoteDestination {
             batch.scriptCalls += reply.details.calls
             batch.uncachedKeys += reply.details.readKeys
         case (.cancelled, _) where batch.interruption != nil: break
+        case (.cancelled, .commands): for index in pieces { batch.fail(index, with: Self.notStarted) }
         case (.refused(let error), _): for index in pieces { batch.fail(index, with: .bytes(error)) }
         case (_, .gathering): batch.fail(pieces[0], with: RequestMemory(node).refusal)
         case (_, .restitution): batch.answer(pieces[0], with: .empty)

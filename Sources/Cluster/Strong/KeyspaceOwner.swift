@@ -7,6 +7,7 @@ import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
+import A2Membership
 import A2NodeState
 import A2Remote
 
@@ -17,6 +18,8 @@ struct QueuedRequest {
     let arrivalMilliseconds: Int64
 
     var id: RequestID { RequestID(node: sender.node, requestSlot: request.requestSlot, number: request.number) }
+
+    func isSame(as other: QueuedRequest) -> Bool { id.number == other.id.number && id.slotKey == other.id.slotKey }
 }
 
 final class KeyspaceOwner {
@@ -33,7 +36,12 @@ final class KeyspaceOwner {
     private let state: KeyspaceState
     private let scope: KeyspaceScope
     private let invalidations: CacheInvalidations
-    private let runner: RequestExecutor
+    var runner: RequestExecutor
+    private var clock: LogClock
+    private var entryMilliseconds: Int64 = 0
+    /// Requests whose outcomes the next entry frees.
+    private var delivered: [RequestID] = []
+    private var answerBytes = 0
     /// By request slot key.
     private var clients: [UInt64: Client] = [:]
     /// Waiters that the passing of time can make ready.
@@ -44,11 +52,12 @@ final class KeyspaceOwner {
     private var rows = ByteBuffer()
     private var answers: [(id: RequestID, outcome: [UInt8], details: RunDetails)] = []
 
-    /// A batch that only reads needs no entry while the last one is younger than this.
+    /// While keys keep expiring, reads cause one entry in this time.
     private static let readTimeMillisecondsMax: Int64 = 10
     private static let batchBytesMax = 4 << 20
 
-    init(ballot: Ballot, state: KeyspaceState, scope: KeyspaceScope, runner: RequestExecutor) {
+    init(ballot: Ballot, state: KeyspaceState, scope: KeyspaceScope, clock: LogClock, runner: RequestExecutor) {
+        self.clock = clock
         invalidations = CacheInvalidations(of: scope.writes)
         self.ballot = ballot
         self.state = state
@@ -58,28 +67,53 @@ final class KeyspaceOwner {
 
     private var faults: StrongFaults { runner.faults }
 
-    var isBatchFull: Bool { runner.frames.bytes.count + rows.count >= Self.batchBytesMax }
+    var isBatchFull: Bool { runner.frames.bytes.count + rows.count + answerBytes >= Self.batchBytesMax }
 
     // MARK: Batches
 
-    /// Whether an idle owner has to advance the log's time: for the sweep, or for the TTLs that stale reads show.
-    func isTimeDue(wallMilliseconds now: Int64) -> Bool {
-        let age = now - state.timeMilliseconds
-        let deadline = state.partition.pointee.earliestDeadlineMilliseconds
-        timedWaiters.removeAll(where: \.isClaimed)
-        if state.isClosed { return false }
-        if state.rows.awaitsAging(wallMilliseconds: now), age >= 1000 { return true }
-        return age >= 90 && (deadline <= now || !timedWaiters.isEmpty) || age >= 1000 && state.summary.volatileKeys > 0
+    func readClock(_ now: Moment) {
+        if faults.contains(.followsOwnClock) { clock = LogClock(after: 0, offsetMilliseconds: 0, now, PeerClocks()) }
+        clock.advance(to: now, runner.clocks)
+        runner.distrustsClock = abs(clock.unixMilliseconds - now.unixMilliseconds) > LogClock.stepMilliseconds
     }
 
-    /// Without an entry a batch runs at the last entry's time: no later owner may see a key that it found expired.
-    func beginBatch(mayWrite: Bool, wallMilliseconds now: Int64) {
-        hasEntry = mayWrite || now - state.timeMilliseconds >= Self.readTimeMillisecondsMax
+    var timeMilliseconds: Int64 { clock.timeMilliseconds }
+
+    /// How long an owner without requests needs no entry.
+    var restMilliseconds: Int64 {
+        timedWaiters.removeAll(where: \.isClaimed)
+        if state.isClosed { return .max }
+        let isDue =
+            !timedWaiters.isEmpty || !delivered.isEmpty || clock.offsetMilliseconds != state.offsetMilliseconds
+            || state.rows.awaitsAging(timeMilliseconds: clock.timeMilliseconds)
+        return isDue ? 0 : max(state.partition.pointee.nextExpiryMilliseconds, timeMilliseconds) - timeMilliseconds
+    }
+
+    /// Reads need an entry only to pass a deadline: no later owner may see a key that they have found expired.
+    func beginBatch(mayWrite: Bool) {
+        let now = clock.timeMilliseconds
+        let expires = state.partition.pointee.nextExpiryMilliseconds <= now && !faults.contains(.expiresWithoutEntry)
+        let hasStepped = exchange(&state.offsetMilliseconds, with: clock.offsetMilliseconds) != clock.offsetMilliseconds
+        hasEntry = mayWrite || hasStepped || expires && now - entryMilliseconds >= Self.readTimeMillisecondsMax
+        if hasEntry || !expires { state.timeMilliseconds = now }
+        if hasStepped {
+            runner.node.process.log(
+                3,
+                "a clock was set, and the time of strong keyspace \(state.definition.name) now differs from Unix time by "
+                    + "\(state.offsetMilliseconds / 1000) s. Its TTLs keep their lengths; check the clocks of all nodes"
+            )
+        }
         if hasEntry {
-            state.timeMilliseconds = faults.contains(.timeRunsBackwards) ? now : max(state.timeMilliseconds, now)
+            entryMilliseconds = now
+            for id in exchange(&delivered, with: []) where state.rows[id.slotKey]?.number == id.number {
+                keep([], for: id)
+            }
         }
         continueAtLogTime()
-        if faults.contains(.readsAtWallClock), !hasEntry { runner.context.pointee.nowMilliseconds = now }
+    }
+
+    func noteDelivered(_ id: RequestID) {
+        if state.rows[id.slotKey]?.outcome.count ?? 0 > RequestRows.smallOutcomeBytesMax { delivered.append(id) }
     }
 
     /// Prepares for work that needs no new time.
@@ -105,6 +139,7 @@ final class KeyspaceOwner {
             StrongReply.message($0.id, index: state.index, keyCount: keyCount, outcome: $0.outcome, details: $0.details)
         }
         answers.removeAll(keepingCapacity: true)
+        answerBytes = 0
         var proposal = Proposal(ballot: ballot, payload: payload, needsRound: needsRound, replies: replies)
         if !scope.publications.isEmpty {
             let bytes = HeldPublications.encoded(exchange(&scope.publications, with: []))
@@ -144,13 +179,15 @@ final class KeyspaceOwner {
         client.id = id
         client.sender = queued.sender
         let frameBytes = runner.frames.bytes.count
-        if let outcome = outcome(of: request, &client, failure: failure) {
+        switch run(request, &client, failure: failure) {
+        case .blocked(let waiter):
+            client.waiter = waiter
+            waiter.command.forEach { if CommandReach.waitsForTime($0, $1) { timedWaiters.append(waiter) } }
+            answers.append((id, notice(of: waiter), runner.takeDetails()))
+        case .finished(.needsScripts, _): answers.append((id, Outcome.needsScripts.encoded, RunDetails()))
+        case .finished(let outcome, let kept):
             let isOmitted = faults.contains(.omitsRowWithoutWrite) && runner.frames.bytes.count == frameBytes
-            if case .needsScripts = outcome {
-                answers.append((id, outcome.encoded, RunDetails()))
-            } else {
-                answer(id, outcome, leavesRow: request.mayWrite && !isOmitted, runner.takeDetails())
-            }
+            answer(id, outcome, leavesRow: request.mayWrite && !isOmitted, kept: kept, runner.takeDetails())
         }
         if client.watch != nil || client.waiter != nil { clients[id.slotKey] = client }
         collectServed()
@@ -172,28 +209,19 @@ final class KeyspaceOwner {
         return notice(of: waiter)
     }
 
-    /// Nil if the client is blocked.
-    private func outcome(of request: StrongRequest, _ client: inout Client, failure: CommandError?) -> Outcome? {
-        switch request.intent {
-        case .cancel, .release, .killScript, .killFunction, .probeScript, .subscribe, .resubscribe: return .cancelled
-        case .close:
+    private func run(_ request: StrongRequest, _ client: inout Client, failure: CommandError?) -> RequestExecutor.Result
+    {
+        if request.intent == .close {
             state.isClosed = true
-            return .done(replies: [5] + "+OK\r\n".utf8)
-        case .run: break
+            return .finished(.done(replies: [5] + "+OK\r\n".utf8))
         }
-        if let failure = state.isClosed ? .keyspaceNotOpen : failure { return .refused(failure.text) }
-        guard request.context.loadScripts(on: runner.node) else { return .needsScripts }
+        guard request.intent == .run else { return .finished(.cancelled) }
+        if let failure = state.isClosed ? .keyspaceNotOpen : failure { return .finished(.refused(failure.text)) }
+        guard request.context.loadScripts(on: runner.node) else { return .finished(.needsScripts) }
         noteEvents(request.events, of: client.id.node)
         scope.writes.writer = request.context.quietClient == 0 ? nil : (client.id.node, request.context.quietClient)
         defer { scope.writes.writer = nil }
-        switch runner.run(request, client.id, watch: &client.watch, ballot: ballot) {
-        case .finished(let outcome): return outcome
-        case .blocked(let waiter):
-            client.waiter = waiter
-            waiter.command.forEach { if CommandReach.waitsForTime($0, $1) { timedWaiters.append(waiter) } }
-            answers.append((client.id, notice(of: waiter), runner.takeDetails()))
-            return nil
-        }
+        return runner.run(request, client.id, watch: &client.watch, ballot: ballot)
     }
 
     /// A read that needs no quorum. It is still held until the state that it saw is committed.
@@ -209,10 +237,16 @@ final class KeyspaceOwner {
         runner.context.pointee.audience.events = runner.node.listeners.audience.events.union(originEvents)
     }
 
-    private func answer(_ id: RequestID, _ outcome: Outcome, leavesRow: Bool, _ details: RunDetails = RunDetails()) {
+    private func answer(
+        _ id: RequestID, _ outcome: Outcome, leavesRow: Bool, kept: Outcome? = nil, _ details: RunDetails = RunDetails()
+    ) {
         let bytes = outcome.encoded
         answers.append((id, bytes, details))
-        guard leavesRow else { return }
+        answerBytes += bytes.count
+        if leavesRow { keep(kept?.encoded ?? bytes, for: id) }
+    }
+
+    private func keep(_ bytes: [UInt8], for id: RequestID) {
         let row = RequestRows.Row(number: id.number, outcome: bytes, timeMilliseconds: state.timeMilliseconds)
         state.rows[id.slotKey] = row
         if !faults.contains(.omitsRows) { row.write(id.slotKey, to: &rows) }

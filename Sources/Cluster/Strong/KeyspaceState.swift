@@ -1,7 +1,8 @@
 /// The replicated state of a strong keyspace: one standalone partition, the rows of requests, and the log's time.
 ///
-///     entry    = version(1) time(8) isClosed(1) frames rows        frames are counted; rows run to the end
-///     snapshot = version(1) time(8) isClosed(1) index rows state   rows are counted; see `StateExport`
+///     entry    = head frames rows          frames are counted; rows run to the end
+///     snapshot = head index rows state     rows are counted; see `StateExport`
+///     head     = version(1) time(8) flags(1: is closed, has offset) [offset(8)]
 ///
 /// Every voter's partition writes as the same replica, so a follower applies an entry's frames as a standalone node
 /// replays its own log. Expiry depends on the log's time alone, never on a voter's clock.
@@ -17,13 +18,17 @@ import A2PeerWire
 public final class KeyspaceState {
     public let definition: KeyspaceDefinition
     public let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
-    /// The time of the last entry.
+    /// The time of the last entry. At the owner it may be later, as long as nothing expires in between.
     public internal(set) var timeMilliseconds: Int64 = 0
+    /// See `LogClock`.
+    public internal(set) var offsetMilliseconds: Int64 = 0
     /// The number of entries, not counting the protocol's own.
     public internal(set) var index = 0
     /// A2.KEYSPACE DROP has written the last entry.
     var isClosed = false
     var rows = RequestRows()
+    /// Numbers the watches on this copy, which may be served twice under one ballot.
+    var watchCount = 0
     private let node: Node?
     /// Set while a snapshot is being loaded.
     private var loader: StateLoader?
@@ -72,6 +77,7 @@ public final class KeyspaceState {
     /// Makes commands, replay and the sweep run at the log's time.
     func setClock(of context: UnsafeMutablePointer<ExecutionContext>) {
         context.pointee.nowMilliseconds = timeMilliseconds
+        context.pointee.clockOffsetMilliseconds = offsetMilliseconds
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: timeMilliseconds / 1000)
     }
 
@@ -91,18 +97,21 @@ public final class KeyspaceState {
     private func writeHead(to bytes: inout ByteBuffer) {
         bytes.append(Self.formatVersion)
         bytes.append(littleEndian: timeMilliseconds)
-        bytes.append(UInt8(isClosed ? 1 : 0))
+        bytes.append(UInt8(isClosed ? 1 : 0) | (offsetMilliseconds != 0 ? 2 : 0))
+        if offsetMilliseconds != 0 { bytes.append(littleEndian: offsetMilliseconds) }
     }
 
-    /// Checks the version, and returns the time and `isClosed`.
-    fileprivate static func readHead(_ reader: inout ByteReader, of what: String) throws(ReplayFailure) -> (Int64, Bool)
-    {
+    /// Checks the version, and returns the time, its offset and `isClosed`.
+    fileprivate static func readHead(_ reader: inout ByteReader, of what: String) throws(ReplayFailure) -> (
+        Int64, Int64, Bool
+    ) {
         let version = reader.byte()
         guard version == formatVersion else { throw .version(what, found: Int(version), spoken: Int(formatVersion)) }
         let timeMilliseconds = reader.littleEndian(Int64.self)
-        let isClosed = reader.byte() != 0
-        guard 0..<1 << 48 ~= timeMilliseconds else { throw .malformed(what) }
-        return (timeMilliseconds, isClosed)
+        let flags = reader.byte()
+        let offset = flags & 2 != 0 ? reader.littleEndian(Int64.self) : 0
+        guard 0..<1 << 48 ~= timeMilliseconds, offset.magnitude < 1 << 48 else { throw .malformed(what) }
+        return (timeMilliseconds, offset, flags & 1 != 0)
     }
 
     // MARK: Entries
@@ -120,6 +129,7 @@ public final class KeyspaceState {
     private func apply(_ payload: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         var entry = try KeyspaceEntry(payload)
         timeMilliseconds = entry.timeMilliseconds
+        offsetMilliseconds = entry.offsetMilliseconds
         isClosed = entry.isClosed
         guard rows.read(entry.rows, timeMilliseconds: timeMilliseconds) else { throw .malformed("an entry") }
         index += 1
@@ -148,6 +158,8 @@ public final class KeyspaceState {
     /// One slice of background work, which writes no frame. Returns whether more is ready.
     func maintain(_ context: UnsafeMutablePointer<ExecutionContext>, sweeps: Bool) -> Bool {
         let bucketsMax = 1024
+        // Until the sweep has passed a deadline, every read needs an entry.
+        partition.pointee.endSweepPause()
         let hasExpired = sweeps && partition.pointee.sweepExpired(bucketsMax: bucketsMax, &context.pointee)
         partition.pointee.settleWhatIsStable(&context.pointee)
         let moves = partition.pointee.moveTables(bucketsMax: bucketsMax)
@@ -205,11 +217,11 @@ public final class KeyspaceState {
         if walk.take() != nil { partition.pointee.causal.endWalk() }
     }
 
-    /// Each chunk is loaded as it arrives, so that the runner serves its other keyspaces in between.
+    /// Each chunk is loaded as it arrives, so that the thread serves other keyspaces in between.
     private func load(_ chunk: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         var reader = ByteReader(chunk)
         if loader == nil {
-            (timeMilliseconds, isClosed) = try Self.readHead(&reader, of: "a snapshot")
+            (timeMilliseconds, offsetMilliseconds, isClosed) = try Self.readHead(&reader, of: "a snapshot")
             index = reader.figure()
             guard rows.read(reader.lengthPrefixed(), timeMilliseconds: timeMilliseconds), reader.isValid else {
                 throw .malformed("a snapshot")
@@ -232,13 +244,14 @@ public final class KeyspaceState {
 /// The parts of an entry's payload.
 public struct KeyspaceEntry {
     public let timeMilliseconds: Int64
+    public let offsetMilliseconds: Int64
     public var frames: LoggedFrames
     fileprivate let isClosed: Bool
     fileprivate let rows: ByteView
 
     public init(_ payload: ByteView) throws(ReplayFailure) {
         var reader = ByteReader(payload)
-        (timeMilliseconds, isClosed) = try KeyspaceState.readHead(&reader, of: "an entry")
+        (timeMilliseconds, offsetMilliseconds, isClosed) = try KeyspaceState.readHead(&reader, of: "an entry")
         frames = LoggedFrames(.frames(reader.lengthPrefixed()))
         rows = reader.view(reader.remaining)
         guard reader.isValid else { throw .malformed("an entry") }

@@ -1,38 +1,91 @@
-/// The wall clock that an owner writes into entries.
+/// The time that an owner writes into entries, by which keys expire.
 ///
-/// The log's time never runs backwards, so one entry from a clock that has jumped ahead would expire keys at once and
-/// then freeze all TTLs. After such a jump the owner resigns, and continues on the monotonic clock for a while.
+/// It advances with the monotonic clock, and never falls. The median of the members' wall clocks steers it slowly, so one
+/// wrong clock has no effect. When that median is set, as that of a single node is, the offset to Unix time changes
+/// instead, and every TTL keeps its length.
+import A2Base
 import A2Membership
 
-struct LogClock {
-    /// The wall clock minus the monotonic one, before any jump.
-    private var offsetMilliseconds: Int64?
-    private var jumpedAtMilliseconds: Int64?
-    private(set) var unixMilliseconds: Int64 = 0
-    /// The clock is ahead, and was so from the start, so the right time is unknown.
-    private(set) var isUnusable = false
+/// The wall clocks of the other reachable members, as in `ConsensusEvent.clocks`.
+public struct PeerClocks: Sendable {
+    private let earliest: [Int64]
+    private let latest: [Int64]
 
-    private static let jumpMilliseconds: Int64 = 60_000
-    /// Long enough for another voter to take over. A single voter then follows its clock, as Redis does.
-    private static let distrustMilliseconds: Int64 = 10_000
+    /// Stamps have no room for a later time.
+    private static let validMilliseconds: ClosedRange<Int64> = 0...(1 << 42 - 1)
 
-    /// Returns true once for each jump. `isDisputed`: the node's peers have found its clock ahead.
-    mutating func advance(to now: Moment, isDisputed: Bool) -> Bool {
-        let offset = now.unixMilliseconds - now.monotonicMilliseconds
-        guard let trusted = offsetMilliseconds, offset - trusted >= Self.jumpMilliseconds,
-            now.monotonicMilliseconds - (jumpedAtMilliseconds ?? now.monotonicMilliseconds) < Self.distrustMilliseconds
-                || isDisputed
-        else {
-            offsetMilliseconds = offset
-            jumpedAtMilliseconds = nil
-            unixMilliseconds = now.unixMilliseconds
-            isUnusable = isDisputed
-            return false
-        }
-        unixMilliseconds = now.monotonicMilliseconds + trusted
-        isUnusable = false
-        guard jumpedAtMilliseconds == nil else { return false }
-        jumpedAtMilliseconds = now.monotonicMilliseconds
-        return true
+    public init(_ clocks: [ClosedRange<Int64>] = []) {
+        earliest = clocks.map(\.lowerBound).sorted()
+        latest = clocks.map(\.upperBound).sorted()
     }
+
+    var isEmpty: Bool { earliest.isEmpty }
+
+    /// The bounds of the median of these clocks and this node's. Of an even number, they span the two in the middle.
+    func medianUnixMilliseconds(at now: Moment) -> ClosedRange<Int64> {
+        func clock(atPlace place: Int, among others: [Int64]) -> Int64 {
+            var time = now.unixMilliseconds
+            if place > 0 { time = max(time, others[place - 1] + now.monotonicMilliseconds) }
+            if place < others.count { time = min(time, others[place] + now.monotonicMilliseconds) }
+            return Self.validMilliseconds.nearest(to: time)
+        }
+        return clock(
+            atPlace: earliest.count / 2, among: earliest)...clock(atPlace: (latest.count + 1) / 2, among: latest)
+    }
+}
+
+struct LogClock {
+    private(set) var timeMilliseconds: Int64
+    /// The log's time minus Unix time.
+    private(set) var offsetMilliseconds: Int64
+    /// The monotonic times of the last reading, of the last small correction, and of the last change of the offset.
+    private var readMilliseconds: Int64
+    private var steeredMilliseconds: Int64
+    private var steppedMilliseconds: Int64
+
+    /// A larger error shows that a clock was set. A smaller one is corrected by at most a twentieth of the elapsed time.
+    static let stepMilliseconds: Int64 = 1000
+    private static let steeringDivisor: Int64 = 20
+    /// A single clock that has been ahead for this long is believed, as after a suspension of its machine.
+    private static let distrustMilliseconds: Int64 = 600_000
+
+    /// `timeMilliseconds` is known to have been reached. The wall clocks add the time in which no voter ran.
+    init(after timeMilliseconds: Int64, offsetMilliseconds: Int64, _ now: Moment, _ peers: PeerClocks) {
+        self.timeMilliseconds = max(
+            timeMilliseconds, peers.medianUnixMilliseconds(at: now).lowerBound + offsetMilliseconds)
+        self.offsetMilliseconds = offsetMilliseconds
+        readMilliseconds = now.monotonicMilliseconds
+        steeredMilliseconds = now.monotonicMilliseconds
+        steppedMilliseconds = now.monotonicMilliseconds
+    }
+
+    var unixMilliseconds: Int64 { timeMilliseconds - offsetMilliseconds }
+
+    mutating func advance(to now: Moment, _ peers: PeerClocks) {
+        let steady = max(now.monotonicMilliseconds, readMilliseconds)
+        let elapsed = steady - exchange(&readMilliseconds, with: steady)
+        timeMilliseconds += elapsed
+        let median = peers.medianUnixMilliseconds(at: now)
+        // Between two clocks that disagree, the log's own time decides.
+        let isAgreed = median.upperBound - median.lowerBound < Self.stepMilliseconds
+        let error = median.nearest(to: isAgreed ? now.unixMilliseconds : unixMilliseconds) - unixMilliseconds
+        if abs(error) > Self.stepMilliseconds {
+            probe("the offset of a log's time changes")
+            offsetMilliseconds -= error
+            if abs(offsetMilliseconds) <= Self.stepMilliseconds { offsetMilliseconds = 0 }
+            steppedMilliseconds = steady
+        } else if case let allowed = (steady - steeredMilliseconds) / Self.steeringDivisor, allowed > 0 {
+            timeMilliseconds += (-min(allowed, elapsed)...allowed).nearest(to: error)
+            steeredMilliseconds = steady
+        }
+        if offsetMilliseconds < 0,
+            !peers.isEmpty && isAgreed || steady - steppedMilliseconds > Self.distrustMilliseconds
+        {
+            timeMilliseconds -= exchange(&offsetMilliseconds, with: 0)
+        }
+    }
+}
+
+extension ClosedRange {
+    fileprivate func nearest(to value: Bound) -> Bound { Swift.min(Swift.max(value, lowerBound), upperBound) }
 }

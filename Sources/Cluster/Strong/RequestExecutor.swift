@@ -8,9 +8,10 @@ import A2NodeState
 import A2RESP
 import A2Remote
 
-final class RequestExecutor {
+public final class RequestExecutor {
     enum Result {
-        case finished(Outcome)
+        /// `kept` is the answer to a retry, if that needs less: it ends with the last item that may have written.
+        case finished(Outcome, kept: Outcome? = nil)
         case blocked(Waiter)
     }
 
@@ -18,7 +19,10 @@ final class RequestExecutor {
     var executor: Executor<KeyspaceLocking>
     /// The frames written since the last entry.
     let frames = FrameBatch()
-    var faults = StrongFaults.injected
+    public var faults = StrongFaults.injected
+    public var clocks = PeerClocks()
+    /// This node's wall clock differs from that of the keyspace in use.
+    var distrustsClock = false
     private let client: ScratchClient
     private var body = BodyReader()
     private var replies = ByteBuffer()
@@ -26,17 +30,20 @@ final class RequestExecutor {
     private let restorer: SessionRestorer
     /// The version vector of the stored libraries, as last read.
     private var codeVersions = VersionVector()
-    /// Rises through the life of the process, because a keyspace may be served twice under one ballot.
-    private var watchCount = 0
+    private var state: KeyspaceState?
+    private let sliceTicks: UInt64
 
     /// A few kilobytes of commands can ask for gigabytes, from a client that reads none of them.
     private static let splitBytes = 4 << 20
+    /// The replies of reads before a write are logged with it. Beyond this, the write begins a new request.
+    private static let keptReadBytesMax = 32 << 10
+    private static let sliceMicroseconds = 20_000
 
-    init(node: Node, locking: KeyspaceLocking, statistics: LoopStatistics, random: SeededRandom) {
+    public init(node: Node, locking: KeyspaceLocking, statistics: LoopStatistics, random: SeededRandom) {
         self.node = node
         restorer = SessionRestorer(node)
         executor = Executor(node: node, locking: locking, statistics: statistics, random: random, batch: frames)
-        executor.longScripts = .inKeyspace(.script)
+        sliceTicks = node.statistics.tickRate.ticks(microseconds: Self.sliceMicroseconds)
         client = ScratchClient(limitedBy: node)
     }
 
@@ -45,7 +52,37 @@ final class RequestExecutor {
     func enter(_ state: KeyspaceState, _ scope: KeyspaceScope) {
         executor.partitions = PartitionArray(first: state.partition, strideBytes: 0)
         executor.keyspaces.scope = scope
+        executor.longScripts = .inKeyspace(scope.keyspace.id, .script)
         state.setClock(of: context)
+        self.state = state
+    }
+
+    /// Another thread may use the keyspace next.
+    func leave() {
+        invariant(frames.bytes.isEmpty, "frames of a keyspace are in no entry")
+        executor.partitions = node.partitions
+        executor.keyspaces.scope = nil
+        state = nil
+        distrustsClock = false
+    }
+
+    var ticks: UInt64 { executor.locking.ticks() }
+
+    /// A request and a batch end after a slice, so that the replies leave and the rest can be cancelled.
+    func hasUsedSlice(sinceTicks start: UInt64) -> Bool { ticks &- start > sliceTicks }
+
+    /// Whether one of its commands, outside scripts, needs the index of names.
+    func scansRange(_ request: StrongRequest) -> Bool {
+        var isFound = false
+        request.body.withView { bytes in
+            body.begin(bytes)
+            while !isFound, let item = body.nextItem() {
+                for _ in 0..<item.commandCount {
+                    body.withNextCommand { command, _ in isFound = isFound || command?.pointee.reach == .range }
+                }
+            }
+        }
+        return isFound
     }
 
     // MARK: Code
@@ -67,6 +104,7 @@ final class RequestExecutor {
         let reply = client.reply
         session.pointee = Session(id: id.slotKey, isAuthenticated: true)
         session.pointee.strong.isHosted = true
+        session.pointee.strong.distrustsClock = distrustsClock
         session.pointee.migration = request.migration
         if request.reportsReads { session.pointee.tracking = Tracking() }
         executor.monitoredCalls = request.context.reportsCalls ? [] : nil
@@ -78,22 +116,42 @@ final class RequestExecutor {
         defer { reply.pointee.removeAll(release: ReplyWriter.release) }
         var run = ItemRun(token: request.watch, ballot: ballot, mayWrite: request.mayWrite)
         executor.startTiming()
-        request.body.withView { bytes in
-            body.begin(bytes)
-            while run.waiter == nil, let item = body.nextItem() {
-                if item.flags.contains(.isTransaction) {
-                    runTransaction(count: item.commandCount, flags: item.flags, run: &run, watch: &watch)
-                } else {
-                    body.withNextCommand { runCommand($0, arguments: $1, flags: item.flags, run: &run, watch: &watch) }
-                }
-                collectReply()
-                if request.maySplit, replies.count >= Self.splitBytes { break }
-            }
-        }
+        let kept = request.body.withView { runItems($0, maySplit: request.maySplit, run: &run, watch: &watch) }
         if let waiter = run.waiter { return .blocked(waiter) }
         defer { replies.removeAll() }
         if reply.pointee.hasOverflowed { return .finished(.overflowed) }
-        return .finished(.done(replies: replies.array, watch: run.token))
+        let outcome = Outcome.done(replies: replies.array, watch: run.token)
+        guard request.mayWrite, request.maySplit, kept.byteCount < replies.count else { return .finished(outcome) }
+        return .finished(outcome, kept: .done(replies: replies.view.slice(0, kept.byteCount).array, watch: kept.token))
+    }
+
+    /// Returns the length of the replies and the watch after the last item that must not run again.
+    private func runItems(_ bytes: ByteView, maySplit: Bool, run: inout ItemRun, watch: inout WatchToken?)
+        -> (byteCount: Int, token: WatchToken?)
+    {
+        let start = maySplit ? ticks : 0
+        var kept = (byteCount: 0, token: run.token)
+        var readBytes = 0
+        body.begin(bytes)
+        while run.waiter == nil, let item = body.nextItem() {
+            let stopsAtWrite = maySplit && run.mayWrite && readBytes > Self.keptReadBytesMax
+            let before = replies.count
+            var isWrite = true
+            if !item.flags.contains(.isTransaction) {
+                body.withNextCommand { command, arguments in
+                    isWrite = command?.pointee.flags.mayWrite ?? true
+                    if isWrite, stopsAtWrite { return }
+                    runCommand(command, arguments: arguments, flags: item.flags, run: &run, watch: &watch)
+                }
+            } else if !stopsAtWrite {
+                runTransaction(count: item.commandCount, flags: item.flags, run: &run, watch: &watch)
+            }
+            if isWrite, stopsAtWrite { break }
+            collectReply(after: before)
+            if isWrite { kept = (replies.count, run.token) } else { readBytes += replies.count - before }
+            if maySplit, replies.count >= Self.splitBytes || hasUsedSlice(sinceTicks: start) { break }
+        }
+        return kept
     }
 
     /// Returns the script calls and read keys of the last request.
@@ -105,8 +163,10 @@ final class RequestExecutor {
         return details
     }
 
-    /// Frees the buffers that a large request has grown.
-    func shrinkBuffers() {
+    /// Call ten times a second. It also frees the buffers that a large request has grown.
+    public func tick() {
+        executor.publishCounters()
+        executor.lookAfterScripts()
         replies.shrink(to: 1 << 16)
         client.reply.pointee.buffer.shrink(to: 1 << 16)
         frames.bytes.shrink(to: 1 << 20)
@@ -120,7 +180,7 @@ final class RequestExecutor {
         var waiter: Waiter?
     }
 
-    private func collectReply() {
+    private func collectReply(after start: Int) {
         let reply = client.reply
         if reply.pointee.hasOverflowed { return }
         if reply.pointee.isContiguous {
@@ -128,6 +188,12 @@ final class RequestExecutor {
             reply.pointee.buffer.removeAll()
         } else {
             replies.appendCounted(reply.pointee.takeAll())
+        }
+        // The client would be disconnected for this reply, so no voter has to keep it.
+        if case let limit = node.cluster.keyspaces.replyBytesMax, limit > 0, replies.count - start > limit,
+            !client.session.pointee.address.isEmpty
+        {
+            reply.pointee.markOverflowed()
         }
         if replies.count > RequestMemory.bytesMin,
             replies.count > min(RequestMemory(node).temporaryBytesMax, BodyReader.bytesMax / 2)
@@ -155,11 +221,11 @@ final class RequestExecutor {
         if let refusal = refusal(command, run) { return executor.refuse(refusal, reply) }
         guard let command else { return }
         if command.pointee.reach == .watch {
-            guard let ballot = run.ballot else { return executor.refuse(.noQuorum, reply) }
+            guard let ballot = run.ballot, let state else { return executor.refuse(.noQuorum, reply) }
             if !flags.contains(.usesWatch) {
                 unwatch(session.pointee.id, &watch)
-                watchCount += 1
-                watch = WatchToken(ballot: ballot, counter: watchCount)
+                state.watchCount += 1
+                watch = WatchToken(ballot: ballot, counter: state.watchCount)
                 run.token = watch
             }
             // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.

@@ -24,13 +24,15 @@ struct RequestRows {
 
     /// Longer than an origin retries.
     static let keptMilliseconds: Int64 = 60_000
+    /// The origin of a larger outcome reports its delivery, which frees it.
+    static let smallOutcomeBytesMax = 1024
     /// A slot of the dictionary and the header of an array.
     private static let bytesPerRow = 96
 
     var footprintBytes: Int { outcomeBytes + rows.count * Self.bytesPerRow }
 
     /// Whether the outcomes take so much memory that the log's time should advance for `age`.
-    func awaitsAging(wallMilliseconds now: Int64) -> Bool {
+    func awaitsAging(timeMilliseconds now: Int64) -> Bool {
         outcomeBytes > 1 << 16 && now - agedMilliseconds >= Self.keptMilliseconds / 4
     }
 

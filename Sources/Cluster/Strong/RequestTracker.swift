@@ -85,11 +85,12 @@ final class RequestTracker {
 
     private func probeScript(of pending: Pending, now: Int64) {
         pending.probeMilliseconds = now + Self.probeMillisecondsMin
+        sendOnce(.probeScript, about: pending)
+    }
+
+    private func sendOnce(_ intent: StrongRequest.Intent, about pending: Pending) {
         guard let destination = destination(of: pending, routes[pending.request.keyspace]) else { return }
-        var probe = StrongRequest(keyspace: pending.request.keyspace, requestSlot: pending.request.requestSlot)
-        probe.number = pending.request.number
-        probe.intent = .probeScript
-        messages.append(AddressedMessage(node: destination, bytes: probe.encoded))
+        messages.append(AddressedMessage(node: destination, bytes: pending.request.followUp(intent).encoded))
     }
 
     private func noteOverdue(_ kind: ScriptKind?, of pending: Pending) {
@@ -131,7 +132,7 @@ final class RequestTracker {
         messages.append(AddressedMessage(node: destination, bytes: pending.request.encoded))
     }
 
-    /// Ends the wait of a blocking command. Only the owner can say whether it has been served meanwhile.
+    /// Ends the wait of a blocking or queued command. Only the owner can say whether it has run meanwhile.
     func cancel(requestSlot: Int, isTimeout: Bool, now: Int64) {
         guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.intent == .run else {
             return
@@ -140,6 +141,10 @@ final class RequestTracker {
             let reply = StrongReply(
                 requestSlot: pending.request.requestSlot, number: 0, index: 0, keyCount: 0, outcome: .cancelled)
             return finish(pending, .answered(reply))
+        }
+        if pending.request.allowsStaleState {
+            sendOnce(.withdraw, about: pending)
+            return finish(pending, .unanswered(sent: nil))
         }
         pending.request.intent = .cancel
         pending.request.body = []
@@ -184,7 +189,12 @@ final class RequestTracker {
             send(pending, now: now)
         case .busy(let kind): noteOverdue(kind, of: pending)
         case .forgotten: finish(pending, .unanswered(sent: pending.request))
-        case .done, .cancelled, .refused, .overflowed: finish(pending, .answered(reply))
+        case .done(let replies, _, _):
+            if pending.request.mayWrite, replies.count > RequestRows.smallOutcomeBytesMax {
+                sendOnce(.acknowledge, about: pending)
+            }
+            finish(pending, .answered(reply))
+        case .cancelled, .refused, .overflowed: finish(pending, .answered(reply))
         }
     }
 
@@ -215,6 +225,8 @@ final class RequestTracker {
         var next = Int64.max
         for case let pending? in pending {
             if now >= pending.giveUpMilliseconds ?? .max {
+                // It may be queued behind a slow script, and nobody waits for it any more.
+                if pending.sendCount > 0, pending.request.intent == .run { sendOnce(.withdraw, about: pending) }
                 finish(pending, .unanswered(sent: pending.sendCount > 0 ? pending.request : nil))
                 continue
             }

@@ -1,4 +1,5 @@
-/// Holds this node's copies of strong keyspaces, and runs their commands. One thread owns it.
+/// Holds this node's copy of one strong keyspace, and runs its commands. One thread uses it at a time, and lends it the
+/// `RequestExecutor` of that thread.
 ///
 /// The runner takes the protocol's events and the time, and yields the protocol's inputs. It touches no file and no
 /// socket.
@@ -10,88 +11,56 @@ import A2Membership
 import A2NodeState
 
 public final class Runner {
-    /// A committed entry or a snapshot does not continue the state. The voter has to stop.
-    public struct Failure: Error {
-        public let keyspace: KeyspaceID
-        public let reason: ReplayFailure
-    }
-
-    private let executor: RequestExecutor
-    /// Ascending by id.
-    private var keyspaces: [HostedKeyspace] = []
-    private var clock = LogClock()
+    public let id: KeyspaceID
+    /// Nil while this node holds no copy.
+    private var hosted: HostedKeyspace?
     private var outputs: [ConsensusInput] = []
-    private var nextTickMilliseconds: Int64 = 0
     /// Tests lower it, so that entries fall between the chunks of a small snapshot.
     public var snapshotBucketsMax = Int.max
 
-    public init(node: Node, locking: KeyspaceLocking, statistics: LoopStatistics, random: SeededRandom) {
-        executor = RequestExecutor(node: node, locking: locking, statistics: statistics, random: random)
-    }
+    public init(_ id: KeyspaceID) { self.id = id }
 
-    public var faults: StrongFaults {
-        get { executor.faults }
-        set { executor.faults = newValue }
-    }
-
-    public func state(of id: KeyspaceID) -> KeyspaceState? { hosted(id)?.state }
-
-    private func hosted(_ id: KeyspaceID) -> HostedKeyspace? { keyspaces.first { $0.id == id } }
+    public var state: KeyspaceState? { hosted?.state }
 
     /// The monotonic time at which `step` is due even without an event.
-    public var nextStepMilliseconds: Int64 { keyspaces.reduce(.max) { min($0, $1.nextStepMilliseconds) } }
+    public var nextStepMilliseconds: Int64 { hosted?.nextStepMilliseconds ?? .max }
 
     public func takeOutputs() -> [ConsensusInput] {
-        for keyspace in keyspaces where !keyspace.outputs.isEmpty { outputs += exchange(&keyspace.outputs, with: []) }
+        if let hosted { outputs += exchange(&hosted.outputs, with: []) }
         return exchange(&outputs, with: [])
     }
 
-    /// Requests are only queued, so that all which have arrived form one batch in the next `step`.
-    public func handle(_ event: ConsensusEvent, _ now: Moment) throws(Failure) {
+    /// Requests are only queued, so that all which have arrived form one batch in the next `step`. After a failure a
+    /// committed entry or a snapshot does not continue the state, and the voter has to stop.
+    public func handle(_ event: ConsensusEvent, _ now: Moment, with executor: RequestExecutor) throws(ReplayFailure) {
+        hosted?.runner = executor
         switch event {
-        case .runner(let id, let order):
-            do { try follow(order, id) } catch { throw Failure(keyspace: id, reason: error) }
+        case .runner(_, .close): replaceCopy(by: nil)
+        case .runner(_, .reset):
+            // The catalog forgets the definition of a keyspace whose `close` is already on its way.
+            let definition =
+                state?.definition ?? executor.node.cluster.keyspaces.contents.catalog[id]?.definition
+                ?? KeyspaceDefinition(name: "dropped", database: 0, prefix: [])
+            replaceCopy(by: HostedKeyspace(id, definition, executor))
+        case .runner(_, let order): try hosted?.follow(order, now, snapshotBucketsMax: snapshotBucketsMax)
         case .received(let bytes, let sender):
             guard let request = bytes.withView({ StrongRequest(decoding: $0) }) else { return }
-            hosted(request.keyspace)?.receive(
+            hosted?.receive(
                 QueuedRequest(request: request, sender: sender, arrivalMilliseconds: now.monotonicMilliseconds))
-        case .linkClosed(let sender): for keyspace in keyspaces { keyspace.forget(sender) }
+        case .linkClosed(let sender): hosted?.forget(sender)
         default: break
         }
     }
 
-    private func follow(_ order: RunnerOrder, _ id: KeyspaceID) throws(ReplayFailure) {
-        switch order {
-        case .close: remove(id)
-        case .reset:
-            // The catalog forgets the definition of a keyspace whose `close` is already on its way.
-            let definition =
-                remove(id) ?? executor.node.cluster.keyspaces.contents.catalog[id]?.definition
-                ?? KeyspaceDefinition(name: "dropped", database: 0, prefix: [])
-            keyspaces.insert(HostedKeyspace(id, definition, executor), at: keyspaces.count { $0.id < id })
-        default: try hosted(id)?.follow(order, snapshotBucketsMax: snapshotBucketsMax)
-        }
+    private func replaceCopy(by new: HostedKeyspace?) {
+        outputs = takeOutputs()
+        hosted = new
     }
 
-    @discardableResult
-    private func remove(_ id: KeyspaceID) -> KeyspaceDefinition? {
-        guard let index = keyspaces.firstIndex(where: { $0.id == id }) else { return nil }
-        let removed = keyspaces.remove(at: index)
-        outputs += removed.outputs
-        return removed.state.definition
-    }
-
-    public func step(_ now: Moment) {
-        if clock.advance(to: now, isDisputed: executor.node[gate: .clock] != nil) {
-            for keyspace in keyspaces where keyspace.owner != nil { keyspace.report(.resign) }
-        }
-        let trusted = Moment(unixMilliseconds: clock.unixMilliseconds, monotonicMilliseconds: now.monotonicMilliseconds)
+    public func step(_ now: Moment, with executor: RequestExecutor) {
+        hosted?.runner = executor
         executor.node.memory.refresh(&executor.context.pointee.access)
-        for keyspace in keyspaces { keyspace.step(trusted, isClockUsable: !clock.isUnusable) }
-        guard now.monotonicMilliseconds >= nextTickMilliseconds else { return }
-        nextTickMilliseconds = now.monotonicMilliseconds + 100
-        executor.executor.publishCounters()
-        executor.executor.lookAfterScripts()
-        executor.shrinkBuffers()
+        hosted?.step(now)
+        executor.leave()
     }
 }

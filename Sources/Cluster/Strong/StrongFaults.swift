@@ -15,12 +15,12 @@ public struct StrongFaults: OptionSet, Sendable {
     public static let timesOutAtOrigin = StrongFaults(rawValue: 1 << 3)
     /// An EXEC passes whose watch the owner does not know.
     public static let passesUnknownWatch = StrongFaults(rawValue: 1 << 4)
-    /// An entry's time is the wall clock, even if that is before the last entry's.
-    public static let timeRunsBackwards = StrongFaults(rawValue: 1 << 5)
+    /// An entry's time is the owner's wall clock.
+    public static let followsOwnClock = StrongFaults(rawValue: 1 << 5)
     /// A follower frees expired keys by its own clock.
     public static let sweepsByOwnClock = StrongFaults(rawValue: 1 << 6)
-    /// A batch without an entry runs at the wall clock.
-    public static let readsAtWallClock = StrongFaults(rawValue: 1 << 7)
+    /// A read finds a key expired although no entry has recorded that time.
+    public static let expiresWithoutEntry = StrongFaults(rawValue: 1 << 7)
     /// Messages and notifications are published before their batch is committed.
     public static let publishesEarly = StrongFaults(rawValue: 1 << 8)
     /// A node votes for a new keyspace before its pledge is on its disk.

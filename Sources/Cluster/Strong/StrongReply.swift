@@ -17,13 +17,15 @@ enum StrongMessageKind: UInt8 {
 
 /// The thread that handles a message.
 public enum ReceivingThread: Equatable {
-    case runner
+    case runner(KeyspaceID)
     case loop(Int)
 
     /// Nil for a message of a later version.
     public init?(_ bytes: [UInt8]) {
         switch bytes.first.flatMap(StrongMessageKind.init) {
-        case .request: self = .runner
+        case .request:
+            guard bytes.count > 8 else { return nil }
+            self = .runner(KeyspaceID(rawValue: bytes.withView { $0.word64(at: 1).littleEndian }))
         case .publications, .kill, .invalidations: self = .loop(0)
         case .reply:
             self = bytes.withView {
@@ -37,7 +39,8 @@ public enum ReceivingThread: Equatable {
 
 /// The result of a request. Rows store its encoding.
 enum Outcome {
-    /// `replies` has one counted RESP reply for each item. `restitution` undoes a pop for a client that has gone.
+    /// `replies` has one counted RESP reply for each of the first items, possibly for none. The origin sends the others
+    /// again. `restitution` undoes a pop for a client that has gone.
     case done(replies: [UInt8], watch: WatchToken? = nil, restitution: [[UInt8]] = [])
     /// Not final: the command waits. A retry has to use `body`, in which XREAD's `$` is resolved.
     case blocked(timeoutMilliseconds: Int64, body: [UInt8])

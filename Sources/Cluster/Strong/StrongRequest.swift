@@ -39,7 +39,7 @@ struct RequestSlot: Hashable {
 struct StrongRequest {
     enum Intent: UInt8 {
         case run
-        /// End the wait of the request with this number, or report its result if it has one.
+        /// End the wait of the request with this number, keep it from starting, or report its result if it has one.
         case cancel
         /// The client has disconnected: forget its watch.
         case release
@@ -53,6 +53,10 @@ struct StrongRequest {
         case subscribe
         /// The same without a request slot or a reply, from a node that may have missed invalidations.
         case resubscribe
+        /// The outcome of the request with this number has arrived. There is no reply.
+        case acknowledge
+        /// Drop the request with this number if it is still queued. There is no reply.
+        case withdraw
 
         var killedKind: ScriptKind? { self == .killScript ? .script : self == .killFunction ? .function : nil }
     }
@@ -67,7 +71,7 @@ struct StrongRequest {
     var allowsStaleState = false
     /// The origin is at its maxmemory, which applies to the commands that a script calls as to any other.
     var isOriginFull = false
-    /// The voter may stop after any item once the replies are large. The origin then sends the rest as a new request.
+    /// The voter may stop after any item once the replies are large or late. The origin then sends the rest as a new request.
     var maySplit = false
     /// The reply has to list the keys that are read, for a tracking client.
     var reportsReads = false
@@ -85,6 +89,14 @@ struct StrongRequest {
     init(keyspace: KeyspaceID, requestSlot: RequestSlot) {
         self.keyspace = keyspace
         self.requestSlot = requestSlot
+    }
+
+    /// A message about this request.
+    func followUp(_ intent: Intent) -> StrongRequest {
+        var message = StrongRequest(keyspace: keyspace, requestSlot: requestSlot)
+        message.number = number
+        message.intent = intent
+        return message
     }
 
     func firstScript(of kind: ScriptKind, startMilliseconds: Int64) -> LongScript? {
@@ -156,8 +168,7 @@ extension ByteBuffer {
     mutating func append(watch: WatchToken?) {
         guard let watch else { return append(UInt8(0)) }
         append(UInt8(1))
-        append(varint: watch.ballot.counter)
-        append(littleEndian: watch.ballot.voter.rawValue)
+        append(watch.ballot)
         append(varint: watch.counter)
     }
 }
@@ -166,7 +177,6 @@ extension ByteReader {
 
     mutating func watch() -> WatchToken? {
         if byte() == 0 { return nil }
-        let ballot = Ballot(counter: figure(), voter: VoterID(rawValue: littleEndian(UInt64.self)))
-        return WatchToken(ballot: ballot, counter: figure())
+        return WatchToken(ballot: ballot(), counter: figure())
     }
 }

@@ -52,6 +52,11 @@ public enum RawFile {
 
     public static func sync(_ file: Int32) -> Int32 { simulated?.sync(file) ?? a2_data_sync(file) }
 
+    /// Drops the clean pages of a range from the page cache, so that the next read comes from the device.
+    public static func dropCache(_ file: Int32, _ range: Range<Int>) {
+        if simulated == nil { _ = posix_fadvise(file, range.lowerBound, range.count, POSIX_FADV_DONTNEED) }
+    }
+
     /// Non-blocking: EWOULDBLOCK if the lock is held.
     public static func lock(_ file: Int32, exclusively: Bool) -> Int32 {
         simulated?.lock(file, exclusively: exclusively) ?? a2_file_lock(file, exclusively ? 1 : 0)

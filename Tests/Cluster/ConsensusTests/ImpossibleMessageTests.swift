@@ -186,10 +186,16 @@ private final class TestedVoter {
             .probe, .probeReply(peer.id, promised: current), .prepare(current), .refuse(promised: current),
             .promise(current, LogPromise(voter: peer.id, last: previous, configuration: log.configuration)),
             .fetch(current, previous: previous, commit: number()), .entries(current, previous: previous, items),
-            .handOver(current, commit: number()), .accept(accept), .accept(accept), .accepted(answer),
+            .handOver(last: accept.previous, successor: VoterID(rawValue: pick(1, 2))), .survey,
+            .entryRequest(after: number()),
+            .logEnd(promised: current, last: accept.previous),
+            .repair(current, previous: accept.previous, matched: number()), .accept(accept), .accept(accept),
+            .accepted(answer),
             .snapshotOffer(current, mark), .snapshotPiece(current, piece), .owner(report),
             .snapshotRequest(current, snapshotIndex: number(), offset: number()),
-            .application(Applicant(voter: peer, isDurable: true), isLeaving: pick(true, false)),
+            .application(
+                Application(
+                    applicant: Applicant(voter: peer, isDurable: true), isLeaving: pick(true, false), hasCopy: true)),
             .change(pick(.owner(peer.node), .voters([1, peer.node])), configurationIndex: number(), ticket: .max))
     }
 }

@@ -21,21 +21,26 @@ import Testing
 
     /// One of each kind, with numbers from `number`.
     private static func examples(_ number: () -> Int) -> [DirectMessage] {
-        let ballot = Ballot(counter: number(), voter: VoterID(rawValue: 2))
+        let ballot = Ballot(counter: max(number(), 1), voter: VoterID(rawValue: 2))
         let configuration = configuration(own: VoterID(rawValue: 1))
-        let position = LogPosition(index: number(), ballot: Ballot(counter: number(), voter: VoterID(rawValue: 2)))
+        let position = LogPosition(
+            index: number(), ballot: Ballot(counter: max(number(), 1), voter: VoterID(rawValue: 2)))
         let items = [
             LogItem(ballot: ballot, .barrier), LogItem(ballot: ballot, .payload([1, 2])),
             LogItem(ballot: ballot, .configuration(configuration)),
         ]
         let report = OwnerReport(
             ballot: ballot, service: 1, commit: number(), configuration: configuration, configurationIndex: number(),
-            voters: configuration.voters.map { .init(voter: $0, lagEntries: 4, isResponsive: true) }, summary: [9])
+            voters: configuration.voters.map { .init(voter: $0, lagEntries: 4, isResponsive: true) }, summary: [9],
+            learners: [.init(voter: configuration.voters[2], lagEntries: 1, isResponsive: false)], isIdle: true)
         let messages: [VotingMessage] = [
             .probe, .probeReply(ballot.voter, promised: ballot), .prepare(ballot),
             .promise(ballot, LogPromise(voter: ballot.voter, last: position, configuration: configuration)),
             .fetch(ballot, previous: position, commit: number()), .entries(ballot, previous: position, items),
-            .refuse(promised: ballot), .handOver(ballot, commit: number()),
+            .refuse(promised: ballot), .handOver(last: position, successor: ballot.voter), .survey,
+            .entryRequest(after: number()),
+            .logEnd(promised: ballot.passed(to: VoterID(rawValue: 3)), last: position),
+            .repair(ballot, previous: position, matched: number()),
             .accept(Accept(ballot: ballot, previous: position, items: items, commit: number(), round: number())),
             .accepted(
                 Accepted(
@@ -46,12 +51,17 @@ import Testing
             .snapshotRequest(ballot, snapshotIndex: number(), offset: number()),
             .snapshotPiece(
                 ballot, SnapshotPiece(snapshotIndex: number(), offset: number(), chunks: [[], [7]], nextOffset: nil)),
-            .owner(report), .application(Applicant(voter: configuration.voters[1], isDurable: true), isLeaving: true),
+            .owner(report),
+            .application(
+                Application(
+                    applicant: Applicant(voter: configuration.voters[1], isDurable: true), isLeaving: true,
+                    hasCopy: false)),
             .change(.owner(3), configurationIndex: number(), ticket: .max),
             .change(.voters([1, 2]), configurationIndex: 0, ticket: 1), .changeRefused(ticket: 2, reason: "why"),
         ]
         return [
-            .ping(sentMilliseconds: Int64(number())), .pong(sentMilliseconds: Int64(number())), .addressed([]),
+            .ping(sentMilliseconds: Int64(number())),
+            .pong(sentMilliseconds: Int64(number()), unixMilliseconds: Int64(number())), .addressed([]),
             .addressed([3]),
         ]
             + messages.map { .voting(keyspace, $0) }

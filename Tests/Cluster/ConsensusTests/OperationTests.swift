@@ -26,13 +26,83 @@ import Testing
         #expect(commits[0] == commits[1])
     }
 
-    @Test("A voter whose clock is ahead gives up its keyspace, and is not elected again") func clockAhead() throws {
-        let cluster = try ToyCluster(ToyCluster.plan([1, 1, 1]))
+    @Test("An idle keyspace sends no heartbeats, and still notices a lost owner", arguments: [false, true])
+    func idleness(isSilent: Bool) throws {
+        let cluster = try ToyCluster(ToyCluster.plan([2, 1, 1]))
+        cluster.world.run(milliseconds: 4000)
+        let before = cluster.world.machines.reduce(0) { $0 + $1.votingMessageCount }
+        cluster.world.run(milliseconds: 60_000)
+        #expect(cluster.world.machines.reduce(-before) { $0 + $1.votingMessageCount } < 100)
+        #expect(try cluster.status(at: 2).ballot.number == 1 && cluster.write(at: 2) < 50)
+        cluster.world.run(milliseconds: 4000)
+        if isSilent { cluster.world.isolate([1]) } else { cluster.world.machine(1).stop(.kill) }
+        #expect(try cluster.write(at: 2) < 2500)
+    }
+
+    @Test("An owner whose disk hangs hands over, even if it is pinned") func hungDisk() throws {
+        let cluster = try ToyCluster(ToyCluster.plan([3]))
         #expect(try cluster.change(.owner(1), at: 1) == "")
-        for node in [1, 2] as [UInt8] { cluster.world.machine(node).consensus?.setClockAhead(true) }
-        try cluster.wait { cluster.owner == 3 }
-        cluster.world.run(milliseconds: 3000)
-        #expect(cluster.owner == 3)
+        cluster.keepWriting(at: 2)
+        cluster.world.machine(1).hangDisk(microseconds: 10_000_000)
+        try cluster.wait(seconds: 3) { cluster.owner ?? 1 != 1 }
+        try cluster.wait { cluster.owner == 1 }
+        #expect(cluster.slowestMilliseconds < 100)
+    }
+
+    @Test("A deposed owner keeps its state if its last write is committed after all") func noReload() throws {
+        let cluster = try ToyCluster(ToyCluster.plan([2]))
+        cluster.world.machine(2).stop(.kill)
+        cluster.application.write(to: cluster.keyspace, at: cluster.world.machine(1)) {}
+        try cluster.wait { cluster.owner == nil }
+        cluster.world.machine(2).start()
+        try cluster.write(at: 1)
+        #expect(try cluster.status(at: 1).reloads == 0)
+    }
+
+    @Test(
+        "Every region has a copy, and the ownership follows the writers there",
+        arguments: [[1, 1], [3, 3], [1, 1, 1, 1], [3, 3, 3, 1]])
+    func everyRegion(regions: [Int]) throws {
+        let cluster = try ToyCluster(ToyCluster.plan(regions))
+        let last = UInt8(cluster.world.machines.count)
+        func regionsWithCopy() -> Set<Int> {
+            let commit = cluster.world.machine(1).status(cluster.keyspace)?.commit ?? 0
+            return Set(
+                cluster.world.machines.filter { $0.status(cluster.keyspace)?.applied ?? 0 >= commit - 2 }.map(\.region))
+        }
+        for _ in 0..<5 { #expect(try cluster.write(at: 1) < (regions.count == 2 ? 1 : 50)) }
+        try cluster.wait { regionsWithCopy().count == regions.count }
+        cluster.keepWriting(at: last, everyMilliseconds: 100)
+        try cluster.wait { cluster.owner.map { cluster.world.machine($0).region } == regions.count - 1 }
+        cluster.world.run(milliseconds: 12_000)
+        #expect(try cluster.write(at: last) < (regions.count == 2 ? 2 : 50) && regionsWithCopy().count == regions.count)
+    }
+
+    @Test("Votes and owners spread evenly, and then stay", arguments: [[6], [1, 1, 1]])
+    func balance(regions: [Int]) throws {
+        let cluster = try ToyCluster(ToyCluster.plan(regions), founders: Array(repeating: 1, count: 8))
+        func statuses() -> [KeyspaceStatus] { cluster.world.machine(2).consensus?.statuses ?? [] }
+        cluster.world.run(milliseconds: 90_000)
+        let settled = statuses()
+        for node in cluster.world.machines.map(\.node) {
+            #expect(settled.count { $0.voters.contains { $0.voter.node == node } } == 24 / cluster.world.machines.count)
+            #expect(settled.count { $0.owner == node } <= 8 / cluster.world.machines.count + 1)
+        }
+        cluster.world.run(milliseconds: 30_000)
+        #expect(statuses().map(\.commit) == settled.map(\.commit) && cluster.world.failures == [])
+    }
+
+    @Test("Under GLOBAL, RECOVER on any node of the remaining region has every write") func lostRegion() throws {
+        var plan = ToyCluster.plan([3, 3])
+        plan.scope = .global
+        let cluster = try ToyCluster(plan)
+        cluster.world.cut(1, 4)
+        for _ in 0..<10 { try cluster.write(at: 1) }
+        for node in UInt8(1)...3 { cluster.world.machine(node).loseDisk() }
+        let new = KeyspaceID(rawValue: 77)
+        cluster.world.machine(4).post(.recover(cluster.keyspace, as: new))
+        try cluster.wait { cluster.keyspace == new && cluster.owner == 4 }
+        #expect(cluster.application.entryCount(new) == 10)
     }
 
     @Test("Voters whose syncs outlast the election timeout still elect an owner") func slowDisks() throws {
@@ -127,17 +197,19 @@ import Testing
         try cluster.write(at: 1)
     }
 
-    @Test("Under LOCAL the owner survives another region, keeps the keyspace, and can remove that region")
+    @Test("Under LOCAL the owner survives another region, hands over without it, and can remove that region")
     func deadRegion() throws {
         var plan = ToyCluster.plan([3, 3, 3])
         plan.scope = .local
         let cluster = try ToyCluster(plan)
         for node in UInt8(7)...9 { cluster.world.machine(node).stop(.kill) }
-        cluster.world.machine(2).post(.change(cluster.keyspace, .owner(4), ticket: 99))
         cluster.world.run(milliseconds: 2000)
         #expect(try cluster.write(at: 1) < 1 && cluster.owner == 1 && cluster.status(at: 1).remainingTolerance == nil)
+        cluster.world.machine(1).post(.retire)
+        try cluster.wait(seconds: 1) { cluster.owner == 2 || cluster.owner == 3 }
+        cluster.world.machine(1).stop(.orderly)
+        try cluster.write(at: 2)
         #expect(try cluster.change(.voters([1, 2, 3, 4, 5, 6]), at: 2) == "")
-        try cluster.wait { cluster.owner == 4 }
     }
 
     @Test("A minority serves local reads, refuses changes, and does not disturb the owner on its return")
@@ -147,8 +219,11 @@ import Testing
         cluster.world.isolate([1])
         cluster.application.write(to: cluster.keyspace, at: cluster.world.machine(1)) {}
         cluster.world.run(milliseconds: 6000)
-        #expect(try cluster.status(at: 1).reloads == 1 && cluster.status(at: 1).owner == nil)
+        #expect(try cluster.status(at: 1).owner == nil)
         var hasRead = false
+        cluster.application.readLocally(cluster.keyspace, at: cluster.world.machine(1)) { hasRead = true }
+        // The first read starts the reload, and a real origin repeats it.
+        cluster.world.run(milliseconds: 500)
         cluster.application.readLocally(cluster.keyspace, at: cluster.world.machine(1)) { hasRead = true }
         try cluster.wait(seconds: 1) { hasRead }
         #expect(try cluster.change(.owner(1), at: 1).hasPrefix("NOQUORUM"))

@@ -33,13 +33,19 @@ import Testing
     @Test(
         "GLOBAL is refused exactly where one region could commit alone",
         arguments: [
-            ([1], nil, false), ([3], nil, false), ([3, 3], nil, false), ([3, 3], [1, 2, 4], false),
+            ([1], nil, false), ([3], nil, false), ([3, 3], [1, 2, 4], false),
             ([3, 1, 1], [1, 2, 3, 4, 5], false), ([3, 3], [1, 2, 4, 5], true), ([3, 1, 1], nil, true),
             ([3, 3, 3], nil, true),
         ] as [([Int], [UInt8]?, Bool)])
     func explicitGlobal(cluster: [Int], named: [UInt8]?, isKept: Bool) throws {
         #expect(((try? first(cluster, .global, named: named)) != nil) == isKept)
         #expect(try first(cluster, named: named).current.commitsAcrossRegions == isKept)
+    }
+
+    @Test("With two regions only GLOBAL waits for both", arguments: [[1, 1], [2, 1], [2, 2], [3, 3], [4, 1]])
+    func twoRegions(cluster: [Int]) throws {
+        #expect(try first(cluster).isCommitQuorum { $0.region == "r0" })
+        #expect(try first(cluster, .global).current.commitsAcrossRegions)
     }
 
     @Test("Every Q1 meets every Q2, in all layouts up to 4 × 4") func quorumsMeet() {
@@ -100,6 +106,6 @@ import Testing
             try Configuration.first(applicants: applicants, scope: .automatic, namedNodes: [1, 2], founder: 1)
         }
         let chosen = try Configuration.first(applicants: applicants, scope: .automatic, namedNodes: nil, founder: 1)
-        #expect(chosen.voters.map(\.node) == [2] && chosen.founder == 2)
+        #expect(chosen.voters.map(\.node) == [2] && chosen.homeNode == 2)
     }
 }

@@ -128,7 +128,7 @@ import Testing
         for index in 1200..<2000 { bytes[index] = 0 }
         disk.setBytes(bytes, of: path)
         let (voter, hasWarning) = try open(StrongStore(in: "/", on: disk, segmentBytes: 1 << 16), as: 2)
-        #expect(voter.id.rawValue == 2 && hasWarning)
+        #expect(voter.id.rawValue == 1 && voter.lostEnd?.index == 3 && hasWarning)
     }
 
     @Test("A last segment that is cut within a batch is damage, also after a crash") func truncation() throws {
@@ -143,7 +143,7 @@ import Testing
         try FileHandle(forWritingTo: URL(filePath: log + "/" + name)).truncate(atOffset: 900)
         let (voter, hasWarning) = try open(
             StrongStore(in: directory.path, on: SystemDisk(), segmentBytes: 1 << 16), as: 2)
-        #expect(voter.id.rawValue == 2 && hasWarning)
+        #expect(voter.id.rawValue == 1 && voter.lostEnd?.index == 3 && hasWarning)
     }
 
     @Test("A folder replays its snapshot and its committed entries, and can be removed") func replay() throws {
@@ -192,7 +192,7 @@ import Testing
     }
 
     @Test(
-        "A folder with any file damaged or missing is set aside unchanged, and the node is another voter",
+        "A folder with any file damaged or missing keeps what is readable, and knows what it lacks",
         arguments: ["voter", "checkpoint", "snapshot", "log"], [false, true])
     func damage(part: String, isMissing: Bool) throws {
         let directory = try TemporaryDirectory()
@@ -205,8 +205,15 @@ import Testing
         try FileManager.default.removeItem(atPath: "\(folder)/\(name)")
         if !isMissing { try bytes.write(to: URL(filePath: "\(folder)/\(name)")) }
         let (voter, hasWarning) = try open(StrongStore(in: directory.path, on: SystemDisk()), as: 2)
-        #expect(voter.id.rawValue == 2 && voter.outline.last == .start && hasWarning)
+        guard inner != nil else {
+            #expect(voter.id.rawValue == 1 && voter.lostEnd == nil)
+            return try checkContents(directory.path, on: SystemDisk())
+        }
+        // Without its newest segment, a voter cannot know all that it has promised.
+        #expect(voter.id.rawValue == (part == "log" && isMissing ? 2 : 1) && voter.promised == ballot && hasWarning)
+        #expect((voter.lostEnd ?? voter.outline.last).index == 40)
+        #expect(part == "log" ? voter.outline.last.index > 30 : voter.salvaged.last?.last.index == 40)
         #expect(
-            FileManager.default.contents(atPath: "\(folder).damaged.\(voter.id)/\(name)") == (isMissing ? nil : bytes))
+            FileManager.default.contents(atPath: "\(folder).damaged/\(name)") == (isMissing ? nil : bytes))
     }
 }

@@ -14,8 +14,8 @@ final class ToyCluster {
     /// The same round trip between all regions, and half a millisecond within one.
     static func plan(_ regions: [Int], roundTripMilliseconds: Int = 40) -> VotingPlan {
         var plan = VotingPlan(regions: regions)
-        plan.roundTripMicroseconds = (0..<3).map { from in
-            (0..<3).map { $0 == from ? 500 : roundTripMilliseconds * 1000 }
+        plan.roundTripMicroseconds = (0..<4).map { from in
+            (0..<4).map { $0 == from ? 500 : roundTripMilliseconds * 1000 }
         }
         plan.diskMicroseconds = 0
         plan.queueMicroseconds = 0

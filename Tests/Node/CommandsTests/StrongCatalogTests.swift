@@ -102,7 +102,7 @@ import Testing
         member.keeper.step(&member.harness.executor, adoptedGeneration: .max, mayWrite: true, now: 200)
         guard case .recover(_, let new)? = member.keeper.inputs.last else { return #expect(Bool(false)) }
         member.run()
-        member.keeper.handle(.recovered(new, nil), now: 400)
+        member.keeper.handle(.recovered(new, nil, loss: nil), now: 400)
         #expect(member.keeper.isDue(now: 400) && member.keeper.answers.last?.reply.hasPrefix("-ERR") == true)
     }
 

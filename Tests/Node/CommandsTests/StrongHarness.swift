@@ -23,12 +23,13 @@ final class StrongHarness {
     }
 
     final class Voter {
-        let runner: Runner
+        let runner = Runner(StrongHarness.id)
+        let executor: RequestExecutor
         /// The entries in its state.
         var applied = 0
         var clockOffsetMilliseconds: Int64 = 0
 
-        init(_ runner: Runner) { self.runner = runner }
+        init(_ executor: RequestExecutor) { self.executor = executor }
     }
 
     static let id = KeyspaceID(rawValue: 0x700)
@@ -44,7 +45,6 @@ final class StrongHarness {
     /// Sent without waiting for a commit.
     private(set) var unheld: [AddressedMessage] = []
     private(set) var snapshot: (chunks: [[UInt8]], firstIndex: Int, isComplete: Bool) = ([], 0, false)
-    private(set) var resignations = 0
     private(set) var owner = 0
     /// Answers the reads that any voter may.
     var reader = 0 { didSet { announceRoute() } }
@@ -70,8 +70,9 @@ final class StrongHarness {
         for number in 0..<count {
             let random = SeededRandom(seed: UInt64(number))
             let locking = KeyspaceLocking(base.locking)
-            voters.append(Voter(Runner(node: base.node, locking: locking, statistics: statistics, random: random)))
-            voters[number].runner.faults = faults
+            voters.append(
+                Voter(RequestExecutor(node: base.node, locking: locking, statistics: statistics, random: random)))
+            voters[number].executor.faults = faults
             try order(.reset, to: number)
             try order(.allowReads, to: number)
         }
@@ -88,7 +89,7 @@ final class StrongHarness {
 
     func order(_ order: RunnerOrder, to voter: Int) throws {
         if case .beginSnapshot = order { snapshot = ([], voters[voter].applied, false) }
-        try voters[voter].runner.handle(.runner(Self.id, order), now(at: voter))
+        try voters[voter].runner.handle(.runner(Self.id, order), now(at: voter), with: voters[voter].executor)
         collect(from: voter)
     }
 
@@ -127,7 +128,7 @@ final class StrongHarness {
     }
 
     func step(_ voter: Int) {
-        voters[voter].runner.step(now(at: voter))
+        voters[voter].runner.step(now(at: voter), with: voters[voter].executor)
         collect(from: voter)
     }
 
@@ -141,7 +142,6 @@ final class StrongHarness {
             case .runner(_, .snapshotChunk(let chunk, let isLast)):
                 snapshot.chunks.append(chunk)
                 snapshot.isComplete = isLast
-            case .runner(_, .resign): resignations += 1
             case .send(let message):
                 unheld.append(message)
                 replies.append(message)
@@ -152,9 +152,10 @@ final class StrongHarness {
 
     func deliverRequests() throws {
         let messages = exchange(&requests, with: [])
-        for message in messages where ReceivingThread(message.bytes) == .runner {
+        for message in messages where ReceivingThread(message.bytes) == .runner(Self.id) {
             let voter = Int(message.node) - 1
-            try voters[voter].runner.handle(.received(message.bytes, from: LinkEnd(node: 1)), now(at: voter))
+            try voters[voter].runner.handle(
+                .received(message.bytes, from: LinkEnd(node: 1)), now(at: voter), with: voters[voter].executor)
         }
         for voter in Set(messages.map { Int($0.node) - 1 }).filter(voters.indices.contains).sorted() { step(voter) }
     }

@@ -86,7 +86,7 @@ import Testing
     }
 
     @Test("An owner with a slow clock does not lengthen a TTL") func backwards() throws {
-        try check(without: .timeRunsBackwards, expecting: "+OK :100") { world, client, _ in
+        try check(without: .followsOwnClock, expecting: "+OK :100") { world, client, _ in
             _ = try world.run(client, "SET lock a PX 100")
             world.voters[1].clockOffsetMilliseconds = -500
             try world.makeOwner(1)
@@ -106,7 +106,7 @@ import Testing
     }
 
     @Test("A key that a read found expired does not return with the next owner") func readClock() throws {
-        try check(without: .readsAtWallClock, expecting: "true") { world, client, _ in
+        try check(without: .expiresWithoutEntry, expecting: "true") { world, client, _ in
             _ = try world.run(client, "SET lock a PX 5")
             world.pass(milliseconds: 8)
             let first = try world.run(client, "EXISTS lock")
@@ -184,13 +184,89 @@ import Testing
         #expect(try world.finish(client) == "$1 v")
     }
 
-    @Test("An owner whose clock jumps resigns, and expires nothing meanwhile") func clockJump() throws {
+    @Test("A single clock that is set changes no TTL, and absolute deadlines follow it", arguments: [86_400, -86_400])
+    func clockStep(seconds: Int64) throws {
+        let deadline = 1_800_000_101 + seconds
+        try check(without: .followsOwnClock, expecting: "+OK :30 :100 :\(deadline) :0 :69") { world, client, _ in
+            _ = try world.run(client, "SET lock a EX 30")
+            for voter in world.voters { voter.clockOffsetMilliseconds = 1000 * seconds }
+            let first = try world.run(client, "SET k v EXAT \(deadline);TTL lock;TTL k;EXPIRETIME k")
+            try world.makeOwner(1)
+            world.pass(milliseconds: 31_000)
+            return try first + " " + world.run(client, "EXISTS lock;TTL k")
+        }
+    }
+
+    @Test("Reads and idle time write an entry only when a key expires") func quietLog() throws {
         let world = try StrongHarness()
         let client = world.connect()
-        _ = try world.run(client, "SET lock a EX 30")
-        world.voters[0].clockOffsetMilliseconds = 3_600_000
-        #expect(try world.run(client, "SET k v;TTL lock") == "+OK :30")
-        #expect(world.resignations == 1)
+        let near = world.connect()
+        _ = try world.run(client, "SET k v EX 100")
+        _ = try world.run(near, "A2.READ NEAREST")
+        try world.catchUp(1)
+        world.reader = 1
+        for left in (1...99).reversed() {
+            world.pass(milliseconds: 1000)
+            world.step(0)
+            #expect(try [client, near].map { try world.run($0, "TTL k") } == [":\(left)", ":\(left)"])
+        }
+        #expect(world.log.count == 1)
+        world.pass(milliseconds: 1001)
+        #expect(try world.run(client, "GET k") == "$-1" && world.log.count == 2)
+    }
+
+    @Test("Large reads of a pipeline are not logged, and its retry gives replies that fit one order")
+    func pipelinedReads() throws {
+        let world = try StrongHarness()
+        let client = world.connect()
+        _ = try world.run(client, "SETRANGE page 99999 x")
+        world.start(client, "GET n;INCR n;GET page;INCR n;GET n;GET page;GET page;INCR n")
+        // The first two requests lose their replies.
+        for round in 1...8 where !world.requests.isEmpty {
+            try world.deliverRequests()
+            if round <= 2 {
+                world.replies = []
+                try world.makeOwner(round)
+                try world.deliverRequests()
+            }
+            world.deliverReplies()
+        }
+        let replies = try world.finish(client).split(separator: " ").filter { $0.utf8.count < 10 }
+        #expect(replies == ["$-1", ":1", "$100000", ":2", "$1", "2", "$100000", "$100000", ":3"])
+        #expect(world.log.dropFirst().joined().count < 1000)
+    }
+
+    @Test("The large reply of a write is freed on every voter once it is delivered") func deliveredReply() throws {
+        let world = try StrongHarness()
+        let client = world.connect()
+        _ = try world.run(client, "SETRANGE page 99999 x;GETDEL page")
+        world.pass(milliseconds: 200)
+        world.step(0)
+        try world.catchUp(1)
+        try world.order(.beginSnapshot, to: 1)
+        #expect(world.snapshot.chunks[0].count < 1000)
+    }
+
+    @Test("A queued request does not start once its client is expelled or has given up", arguments: [false, true])
+    func cancelledRequest(isExpelled: Bool) throws {
+        let world = try StrongHarness()
+        let client = world.connect()
+        world.start(client, "INCR n;INCR n")
+        if isExpelled { world.remoteSession.expel(1, now: world.steadyMilliseconds) }
+        world.pass(milliseconds: isExpelled ? 0 : 5000)
+        #expect(try world.finish(client).hasPrefix(isExpelled ? "-ERR" : "-UNCERTAIN"))
+        #expect(try world.run(world.connect(), "EXISTS n") == ":0")
+    }
+
+    @Test("The first range scan builds its index between other requests") func slicedIndex() throws {
+        let world = try StrongHarness()
+        let scanner = world.connect()
+        let other = world.connect()
+        _ = try world.run(other, "MSET" + (0..<20_000).map { " k\($0) v" }.joined())
+        #expect(try world.run(scanner, "A2.SCAN k19999 k2 LIMIT 5") == "")
+        #expect(try world.run(other, "SET k19999a v") == "+OK" && scanner.output == "")
+        for _ in 0..<200 { world.step(0) }
+        #expect(try world.finish(scanner).split(separator: " ").filter { $0.hasPrefix("k") } == ["k19999", "k19999a"])
     }
 
     @Test("A mutilated request or reply changes nothing that is not a valid command") func garbage() throws {

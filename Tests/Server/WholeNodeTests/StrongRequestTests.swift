@@ -99,11 +99,8 @@ extension SimulatedCluster {
         }
     }
 
-    @Test(
-        "A TTL never grows when the owner's clock steps back",
-        arguments: [StrongFaults.timeRunsBackwards, .readsAtWallClock])
-    func clockStepsBack(mutation: StrongFaults) {
-        simulate(layout, mutation: mutation, symptom: "the TTL grows") { cluster in
+    @Test("A TTL never grows when the owner's clock steps back") func clockStepsBack() {
+        simulate(layout, mutation: StrongFaults.followsOwnClock, symptom: "the TTL grows") { cluster in
             cluster.makeOwner(1)
             let client = cluster.client(1)
             for _ in 0..<5 {

@@ -94,7 +94,7 @@ public final class ToyApplication: VotingApplication {
         guard let process = processes[machine.node] else { return }
         switch event {
         case .prepared(let keyspace, let applicant): note(applicant, for: keyspace)
-        case .recovered(let keyspace, let configuration):
+        case .recovered(let keyspace, let configuration, _):
             guard let configuration else { return world.fail("nothing to recover") }
             for other in world.machines where other.isUp { keyspaces.forEach { other.post(.drop($0)) } }
             keyspaces = [keyspace]
@@ -109,7 +109,7 @@ public final class ToyApplication: VotingApplication {
             process.routes[keyspace] = route
             for call in process.calls where call.request.keyspace == keyspace { send(call.request, from: machine) }
         case .received(let bytes, let end): receive(ToyRequest(bytes), from: end.node, process)
-        case .linkClosed, .notice, .warning: break
+        case .linkClosed, .clocks, .notice, .warning: break
         }
     }
 
@@ -134,7 +134,8 @@ public final class ToyApplication: VotingApplication {
     // MARK: Requests
 
     private func think(_ machine: VotingMachine) {
-        machine.after(Int64(world.random.below(2 * world.plan.thinkMicroseconds))) { [unowned self] in
+        let lull = world.plan.hasLulls && world.now / 500_000 % 2 == 1 ? 500_000 - world.now % 500_000 : 0
+        machine.after(lull + Int64(world.random.below(2 * world.plan.thinkMicroseconds))) { [unowned self] in
             let keyspace = keyspaces[world.random.below(keyspaces.count)]
             let isLast = world.hasHadFaults
             let reads = !isLast && world.random.below(100) < world.plan.readPercent

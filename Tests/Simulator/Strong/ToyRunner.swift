@@ -148,7 +148,8 @@ final class ToyRunner {
                 node: node, bytes: ToyRequest(kind, keyspace, number: request.number, summary: state.summary).bytes)
         }
         guard let ballot else {
-            return request.kind == .localRead && allowsReads ? machine.post(.send(message(.reply))) : ()
+            guard request.kind == .localRead else { return }
+            return allowsReads ? machine.post(.send(message(.reply))) : report(.readWaits)
         }
         if isPaused { return waiting.append((request, node)) }
         var payload: [UInt8] = []

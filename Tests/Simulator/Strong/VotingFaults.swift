@@ -7,7 +7,7 @@ final class VotingFaults {
     private var plan: VotingPlan { world.plan }
     private var partitionCount = 0
     private var ticket: UInt64 = 1 << 40
-    private(set) var hasLostFolder = false
+    private(set) var damageCount = 0
 
     init(_ world: VotingWorld) { self.world = world }
 
@@ -31,6 +31,10 @@ final class VotingFaults {
 
     func tempt(_ moment: VotingPlan.Moment, _ machine: VotingMachine, oneIn: Int = 1) {
         guard world.hasFaults, world.random.below(100 * oneIn) < plan.malicePercent[moment] ?? 0 else { return }
+        if moment == .handedOver, chance(70) {
+            // The successor hears late, when another voter may have been elected.
+            return inject(pick([.pause, .hungDisk]), at: machine)
+        }
         let isCrash = moment == .promised || moment == .acknowledged
         // At once, a network partition also stops the messages of this very turn.
         if !isCrash, chance(50) { return inject(.networkPartition, at: machine) }
@@ -71,9 +75,19 @@ final class VotingFaults {
             nodes.shuffle(using: &world.random)
             change(.voters(chance(15) ? nil : Array(nodes.prefix(pick([1, 3, 3, 3, 5, 7])))), at: machine)
         case .changeOfOwner: change(.owner(chance(30) ? nil : pick(world.machines).node), at: machine)
-        case .lostFolder, .damagedFolder:
-            guard !hasLostFolder, world.machines.count > 2, machine.isUp else { return }
-            hasLostFolder = true
+        case .hungDisk: machine.hangDisk(microseconds: upTo(milliseconds: 800))
+        case .lostFolder, .damagedFolder, .decay:
+            // A loss of power may take the record of how far the log was synced, until the folder is open again.
+            guard damageCount < plan.damagesMax, world.machines.count > 2, machine.consensus?.statuses.isEmpty == false
+            else { return }
+            damageCount += 1
+            machine.disk.capacityBytes = .max
+            if fault == .decay {
+                machine.scrub()
+                damage(machine)
+                return machine.after(upTo(milliseconds: 300)) { machine.scrub() }
+            }
+            machine.stop(chance(50) ? .orderly : .kill)
             if fault == .lostFolder { machine.loseDisk() } else { damage(machine) }
             restart(machine, .kill)
         }
@@ -118,17 +132,16 @@ final class VotingFaults {
         world.after(upTo(milliseconds: 30)) { [unowned self] in if world.hasFaults { steal(thief) } }
     }
 
-    /// Not after a power loss, which may also take the record of how far the log was synced.
     private func damage(_ machine: VotingMachine) {
-        machine.disk.capacityBytes = .max
-        machine.stop(chance(50) ? .orderly : .kill)
-        let paths = machine.disk.paths.filter { !$0.hasSuffix("/next") }
+        let paths = machine.disk.paths.filter { !$0.hasSuffix("/next") && !$0.contains(".damaged") }
         let segments = paths.filter { $0.hasSuffix(".a2l") }
-        guard let path = chance(70) ? segments.last : paths.isEmpty ? nil : pick(paths),
+        guard let path = chance(50) ? segments.last : paths.isEmpty ? nil : pick(paths),
             var bytes = machine.disk.bytes(of: path), let last = bytes.lastIndex(where: { $0 != 0 })
         else { return }
         let offset = world.random.below(last + 1)
-        if chance(50) { bytes[offset] ^= 0x10 } else { for index in offset...last { bytes[index] = 0 } }
-        machine.disk.setBytes(chance(10) ? nil : bytes, of: path)
+        let end = min(last, offset + pick([8, 200, 1 << 20]))
+        if chance(50) { bytes[offset] ^= 0x10 } else { for index in offset...end { bytes[index] = 0 } }
+        world.trace("\(path) is damaged at byte \(offset)")
+        machine.disk.setBytes(chance(10) && !machine.isUp ? nil : bytes, of: path)
     }
 }

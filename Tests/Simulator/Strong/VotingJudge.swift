@@ -75,7 +75,8 @@ public final class VotingJudge {
         for keyspace in machine.keyspaces {
             if let log = machine.consensus?.inspect(keyspace) { observe(log, of: keyspace, at: machine) }
         }
-        for case (.voting(_, let message), _) in output.messages {
+        for case (.voting(_, let message), let node) in output.messages {
+            if case .handOver = message { world.faults.tempt(.handedOver, world.machine(node)) }
             if case .promise = message { world.faults.tempt(.promised, machine) }
             if case .accepted = message { world.faults.tempt(.acknowledged, machine, oneIn: 30) }
         }

@@ -18,6 +18,9 @@ public final class VotingMachine {
     private var store: StrongStore<SimDisk>?
     private var diskRequests: [DiskRequest] = []
     private var isDiskBusy = false
+    private var hungUntilMicroseconds: Int64 = 0
+    /// The messages about keyspaces that it has sent.
+    public private(set) var votingMessageCount = 0
     private var voterIDs: [KeyspaceID: VoterID] = [:]
     /// The time at which each FIFO queue delivers its last element.
     private var queueEnds = [Int64](repeating: 0, count: 4)
@@ -90,6 +93,7 @@ public final class VotingMachine {
         for (peer, defect) in output.rejections { world.fail("node \(node) rejects node \(peer): \(defect)") }
         for end in output.abandonedLinks { world.network.reset(self, world.machine(end.node), needsHandshake: true) }
         for (message, peer) in output.messages { world.network.send(message, from: self, to: peer) }
+        for case (.voting, _) in output.messages { votingMessageCount += 1 }
         if !output.events.isEmpty {
             enqueue(.fromVoting) { [unowned self] in
                 for event in output.events { world.deliver(event, at: self) }
@@ -118,9 +122,19 @@ public final class VotingMachine {
         wakeDisk(after: 0)
     }
 
+    public func hangDisk(microseconds: Int64) { hungUntilMicroseconds = world.now + microseconds }
+
+    /// This also syncs the marks of the logs.
+    public func scrub() {
+        store?.beginScrub()
+        try? store?.maintain(nil)
+        wakeDisk(after: 0)
+    }
+
     private func wakeDisk(after microseconds: Int64) {
         guard !exchange(&isDiskBusy, with: true) else { return }
-        after(microseconds + world.delay(world.plan.diskMicroseconds)) { [unowned self] in
+        after(max(microseconds, hungUntilMicroseconds - world.now) + world.delay(world.plan.diskMicroseconds)) {
+            [unowned self] in
             isDiskBusy = false
             do {
                 let replies = try store?.perform(exchange(&diskRequests, with: []), unixMilliseconds: 0) ?? []

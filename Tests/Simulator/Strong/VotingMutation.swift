@@ -6,6 +6,7 @@ public enum VotingMutation: String, CaseIterable, Sendable {
     case q1, promise, ack, resume, ownlog, longest, slotwise, barrier, blind, joint, overlap, oldvoters, wiped
     case dirty, noround, oldround, rollback, late, snapshot
     case quorumsFromHealth, noticeBeforeCommit, logCutAtDamage, snapshotServedEarly
+    case voteWithLostEntries, distantSuccessor, ballotKeptAfterHandOver
 
     /// The run has all rules; `leaveOut` removes this one.
     public func plan(seed: UInt64) -> VotingPlan {
@@ -13,6 +14,7 @@ public enum VotingMutation: String, CaseIterable, Sendable {
         plan.regions = self == .q1 ? [0, 0, 0, 1, 2] : [0, 1, 2]
         plan.namedNodes = self == .q1 ? [1, 2, 3, 4, 5] : nil
         plan.faults = [.networkPartition, .steal]
+        plan.hasLulls = false
         switch self {
         case .promise, .ack, .resume:
             plan.faults.append(.crash)
@@ -30,7 +32,15 @@ public enum VotingMutation: String, CaseIterable, Sendable {
             plan.malicePercent = [.changedVoters: 60]
             plan.addSpareNodes()
         case .wiped: plan.faults.append(.lostFolder)
-        case .logCutAtDamage: plan.faults.append(.damagedFolder)
+        case .logCutAtDamage, .voteWithLostEntries:
+            plan.faults.append(.damagedFolder)
+            plan.damagesMax = 20
+        case .distantSuccessor, .ballotKeptAfterHandOver:
+            plan.faults += [.changeOfOwner, .changeOfOwner]
+            plan.faultMilliseconds = 40
+            plan.lossPercent = 0
+            plan.stallPerMille = 30
+            plan.malicePercent = [.handedOver: 80]
         case .noround:
             plan.readPercent = 90
             plan.partitionMilliseconds = 300
@@ -81,6 +91,9 @@ public enum VotingMutation: String, CaseIterable, Sendable {
             case .quorumsFromHealth: .quorumsFromHealth
             case .noticeBeforeCommit: .noticesBeforeCommit
             case .snapshotServedEarly: .readsBeforeSnapshotEnd
+            case .voteWithLostEntries: .votesWithLostEntries
+            case .distantSuccessor: .succeedsUnderDistantBallot
+            case .ballotKeptAfterHandOver: .keepsBallotAfterHandOver
             case .wiped, .logCutAtDamage: []
             }
     }

@@ -24,16 +24,18 @@ public struct VotingPlan: Sendable {
     public enum Fault: CaseIterable, Sendable {
         /// Messages are lost between two sides, possibly in one direction only.
         case networkPartition
-        case linkReset, steal, crash, pause, orderlyRestart, fullDisk
+        case linkReset, steal, crash, pause, orderlyRestart, fullDisk, hungDisk
         /// The monotonic clock stops, as in a suspended virtual machine.
         case stoppedClock
         case wallClockJump, changeOfVoters, changeOfOwner
-        /// At most one of these two happens in a run.
-        case lostFolder, damagedFolder
+        /// Files are damaged between two processes, or under a running one.
+        case lostFolder, damagedFolder, decay
     }
 
     /// A step of the protocol at which a fault is more likely to do harm.
-    public enum Moment: CaseIterable, Sendable { case promised, acknowledged, tookOver, committed, changedVoters }
+    public enum Moment: CaseIterable, Sendable {
+        case promised, acknowledged, tookOver, committed, changedVoters, handedOver
+    }
 
     /// By node, from node 1 on.
     public var regions: [Int]
@@ -56,6 +58,10 @@ public struct VotingPlan: Sendable {
     public var queueMicroseconds = 300
     /// Between two regions. Nil for a random delay of 1 to 3 ms.
     public var roundTripMicroseconds: [[Int]]?
+    /// How often files may be lost or damaged. After the second time an entry may have no good copy.
+    public var damagesMax = 1
+    /// All clients pause now and then, so that the owner becomes idle.
+    public var hasLulls = false
     public var readPercent = 30
     public var thinkMicroseconds = 10_000
 
@@ -103,6 +109,8 @@ public struct VotingPlan: Sendable {
         thinkMicroseconds = pick(10_000, 40_000)
         faults = [.networkPartition] + Fault.allCases.filter { _ in pick(true, false) }
         for moment in Moment.allCases { malicePercent[moment] = pick(0, 0, 20, 50) }
+        damagesMax = pick(1, 1, 20)
+        hasLulls = pick(true, false, false)
         if faults.contains(.changeOfVoters) { addSpareNodes() }
     }
 

@@ -123,7 +123,8 @@ public final class VotingWorld {
         Invariants.observe(fail) { faults.end() }
         // After the loss of a folder, too few voters may remain.
         let mayStall =
-            faults.hasLostFolder && (plan.faults.contains(.changeOfVoters) || plan.namedNodes?.count ?? 3 < 3)
+            faults.damageCount > 1
+            || faults.damageCount > 0 && (plan.faults.contains(.changeOfVoters) || plan.namedNodes?.count ?? 3 < 3)
         if !run(milliseconds: mayStall ? 1000 : 60_000, until: { application.unfinished == nil }), !mayStall,
             failures.isEmpty
         {

@@ -11,6 +11,7 @@ enum DirectMessageKind: UInt8 {
     case probe = 16
     case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
     case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
+    case survey, logEnd, repair, entryRequest
 }
 
 private typealias Kind = DirectMessageKind
@@ -25,18 +26,17 @@ extension DirectMessage {
         case .ping(let milliseconds):
             out.append(Kind.ping.rawValue)
             out.append(varint: Int(milliseconds))
-        case .pong(let milliseconds):
+        case .pong(let milliseconds, let unixMilliseconds):
             out.append(Kind.pong.rawValue)
             out.append(varint: Int(milliseconds))
+            out.append(varint: Int(unixMilliseconds))
         case .addressed(let bytes):
             out.append(Kind.addressed.rawValue)
             out.append(bytes)
         case .voting(let keyspace, let message):
-            let kindOffset = out.count
-            out.append(UInt8(0))
+            out.append(message.kind.rawValue)
             out.append(littleEndian: keyspace.rawValue)
-            let kind = out.append(message)
-            out.patch(littleEndian: kind.rawValue, at: kindOffset)
+            out.append(message)
         }
     }
 
@@ -46,7 +46,8 @@ extension DirectMessage {
             switch Kind(rawValue: reader.byte()) {
             case nil: throw Malformed()
             case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
-            case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
+            case .pong:
+                .pong(sentMilliseconds: Int64(reader.boundedNumber()), unixMilliseconds: Int64(reader.boundedNumber()))
             case .addressed: .addressed(reader.view(reader.remaining).array)
             case let kind?: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
             }
@@ -54,68 +55,89 @@ extension DirectMessage {
     }
 }
 
+extension VotingMessage {
+    fileprivate var kind: Kind {
+        switch self {
+        case .probe: .probe
+        case .probeReply: .probeReply
+        case .prepare: .prepare
+        case .promise: .promise
+        case .fetch: .fetch
+        case .entries: .entries
+        case .refuse: .refuse
+        case .handOver: .handOver
+        case .accept: .accept
+        case .accepted: .accepted
+        case .snapshotOffer: .snapshotOffer
+        case .snapshotRequest: .snapshotRequest
+        case .snapshotPiece: .snapshotPiece
+        case .owner: .owner
+        case .application: .application
+        case .change: .change
+        case .changeRefused: .changeRefused
+        case .survey: .survey
+        case .logEnd: .logEnd
+        case .repair: .repair
+        case .entryRequest: .entryRequest
+        }
+    }
+}
+
 extension ByteBuffer {
-    fileprivate mutating func append(_ message: VotingMessage) -> Kind {
+    fileprivate mutating func append(_ message: VotingMessage) {
         switch message {
-        case .probe: return .probe
+        case .probe, .survey: break
+        case .logEnd(let promised, let last):
+            append(promised)
+            append(last)
+        case .entryRequest(let index): append(varint: index)
         case .probeReply(let voter, let promised):
             append(littleEndian: voter.rawValue)
             append(promised)
-            return .probeReply
         case .prepare(let ballot):
             append(ballot)
-            return .prepare
         case .promise(let ballot, let promise):
             append(ballot)
             append(littleEndian: promise.voter.rawValue)
             append(promise.last)
             append(promise.configuration)
-            return .promise
-        case .fetch(let ballot, let previous, let commit):
+        case .fetch(let ballot, let previous, let commit), .repair(let ballot, let previous, let commit):
             append(ballot)
             append(previous)
             append(varint: commit)
-            return .fetch
         case .entries(let ballot, let previous, let items):
             append(ballot)
             append(previous)
             append(items: items)
-            return .entries
         case .refuse(let promised):
             append(promised)
-            return .refuse
-        case .handOver(let ballot, let commit):
-            append(ballot)
-            append(varint: commit)
-            return .handOver
-        case .accept(let accept): return append(accept)
-        case .accepted(let answer): return append(answer)
+        case .handOver(let last, let successor):
+            append(last)
+            append(littleEndian: successor.rawValue)
+        case .accept(let accept): append(accept)
+        case .accepted(let answer): append(answer)
         case .snapshotOffer(let ballot, let mark):
             append(ballot)
             append(mark)
-            return .snapshotOffer
         case .snapshotRequest(let ballot, let index, let offset):
             append(ballot)
             append(varint: index)
             append(varint: offset)
-            return .snapshotRequest
         case .snapshotPiece(let ballot, let piece):
             append(ballot)
-            return append(piece)
-        case .owner(let report): return append(report)
-        case .application(let applicant, let isLeaving):
-            append(applicant)
-            append(flag: isLeaving)
-            return .application
+            append(piece)
+        case .owner(let report): append(report)
+        case .application(let application):
+            append(application.applicant)
+            append(flag: application.isLeaving)
+            append(flag: application.hasCopy)
         case .change(let change, let index, let ticket):
             append(change)
             append(varint: index)
             append(varint: ticket)
-            return .change
         case .changeRefused(let ticket, let reason):
             append(varint: ticket)
             append(counted: Array(reason.utf8))
-            return .changeRefused
         }
     }
 
@@ -124,46 +146,45 @@ extension ByteBuffer {
         for item in items { append(item) }
     }
 
-    private mutating func append(_ accept: Accept) -> Kind {
+    private mutating func append(_ accept: Accept) {
         append(accept.ballot)
         append(accept.previous)
         append(varint: accept.commit)
         append(varint: accept.round)
         append(items: accept.items)
-        return .accept
     }
 
-    private mutating func append(_ answer: Accepted) -> Kind {
+    private mutating func append(_ answer: Accepted) {
         append(answer.ballot)
         append(littleEndian: answer.voter.rawValue)
         append(flag: answer.fits)
         append(varint: answer.end)
         append(varint: answer.round)
         append(flag: answer.isReady)
-        return .accepted
     }
 
-    private mutating func append(_ piece: SnapshotPiece) -> Kind {
+    private mutating func append(_ piece: SnapshotPiece) {
         append(varint: piece.snapshotIndex)
         append(varint: piece.offset)
         append(varint: piece.nextOffset ?? 0)
         append(varint: piece.chunks.count)
         for chunk in piece.chunks { append(counted: chunk) }
-        return .snapshotPiece
     }
 
-    private mutating func append(_ report: OwnerReport) -> Kind {
+    private mutating func append(_ report: OwnerReport) {
         append(report.ballot)
         append(varint: report.service ?? 0)
         append(varint: report.commit)
         append(report.configuration)
         append(varint: report.configurationIndex)
-        for voter in report.voters {
+        append(flag: report.isIdle)
+        append(varint: report.learners.count)
+        for learner in report.learners { append(learner.voter) }
+        for voter in report.voters + report.learners {
             append(varint: voter.lagEntries)
             append(flag: voter.isResponsive)
         }
         append(counted: report.summary)
-        return .owner
     }
 
     private mutating func append(_ change: KeyspaceChange) {
@@ -187,7 +208,11 @@ extension ByteReader {
         case .fetch: .fetch(ballot(), previous: position(), commit: boundedNumber())
         case .entries: .entries(ballot(), previous: position(), list { $0.logItem() })
         case .refuse: .refuse(promised: ballot())
-        case .handOver: .handOver(ballot(), commit: boundedNumber())
+        case .handOver: .handOver(last: position(), successor: voterID())
+        case .survey: .survey
+        case .logEnd: .logEnd(promised: ballot(), last: position())
+        case .repair: .repair(ballot(), previous: position(), matched: boundedNumber())
+        case .entryRequest: .entryRequest(after: boundedNumber())
         case .accept: .accept(accept())
         case .accepted:
             .accepted(
@@ -198,7 +223,7 @@ extension ByteReader {
         case .snapshotRequest: .snapshotRequest(ballot(), snapshotIndex: boundedNumber(), offset: boundedNumber())
         case .snapshotPiece: .snapshotPiece(ballot(), snapshotPiece())
         case .owner: .owner(ownerReport())
-        case .application: .application(applicant(), isLeaving: flag())
+        case .application: .application(Application(applicant: applicant(), isLeaving: flag(), hasCopy: flag()))
         case .change: .change(change(), configurationIndex: boundedNumber(), ticket: varint())
         case .changeRefused: .changeRefused(ticket: varint(), reason: printableText())
         }
@@ -229,12 +254,16 @@ extension ByteReader {
         var report = OwnerReport(
             ballot: ballot(), service: nonZeroNumber(), commit: boundedNumber(), configuration: configuration(),
             configurationIndex: boundedNumber(), voters: [], summary: [])
-        for voter in report.configuration.voters {
-            report.voters.append(
-                KeyspaceStatus.VoterStatus(voter: voter, lagEntries: boundedNumber(), isResponsive: flag()))
-        }
+        report.isIdle = flag()
+        let learners = list { $0.voter() }
+        report.voters = report.configuration.voters.map { status(of: $0) }
+        report.learners = learners.map { status(of: $0) }
         report.summary = lengthPrefixed().array
         return report
+    }
+
+    private mutating func status(of voter: Voter) -> KeyspaceStatus.VoterStatus {
+        KeyspaceStatus.VoterStatus(voter: voter, lagEntries: boundedNumber(), isResponsive: flag())
     }
 
     private mutating func change() -> KeyspaceChange {

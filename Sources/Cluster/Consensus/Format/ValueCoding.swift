@@ -1,10 +1,10 @@
 /// The bytes of the protocol's values, in messages and in files.
 ///
-///     ballot          counter, voter(8)
+///     ballot          counter, voter(8); after a hand-over: 0, succession(8) counter, elected voter(8) voter(8)
 ///     position        index, ballot
 ///     voter           id(8) node(1) region
 ///     voter set       fz, zone count, then for each zone: voter count, voters
-///     configuration   scope(1) founder(1) pinned owner(1, 0 for none) named nodes, voter set, has next(1) [voter set]
+///     configuration   scope(1) home node(1) pinned owner(1, 0 for none) named nodes, voter set, has next(1) [voter set]
 ///     entry           ballot, kind(1: barrier, payload, configuration) [bytes or configuration]
 ///     snapshot mark   position, last index, configuration, byte count
 ///
@@ -21,11 +21,16 @@ extension ByteBuffer {
     }
 
     public mutating func append(_ ballot: Ballot) {
+        if ballot.succession > 0 {
+            append(varint: 0)
+            append(littleEndian: UInt64(ballot.succession))
+        }
         append(varint: ballot.counter)
+        if ballot.succession > 0 { append(littleEndian: ballot.elected.rawValue) }
         append(littleEndian: ballot.voter.rawValue)
     }
 
-    mutating func append(_ position: LogPosition) {
+    public mutating func append(_ position: LogPosition) {
         append(varint: position.index)
         append(position.ballot)
     }
@@ -51,7 +56,7 @@ extension ByteBuffer {
     }
 
     mutating func append(_ configuration: Configuration) {
-        append([configuration.scope.rawValue, configuration.founder, configuration.pinnedOwner ?? 0])
+        append([configuration.scope.rawValue, configuration.homeNode, configuration.pinnedOwner ?? 0])
         append(counted: configuration.namedNodes ?? [])
         append(configuration.current)
         append(flag: configuration.next != nil)
@@ -97,9 +102,16 @@ extension ByteReader {
 
     mutating func voterID() -> VoterID { VoterID(rawValue: littleEndian(UInt64.self)) }
 
-    public mutating func ballot() -> Ballot { Ballot(counter: boundedNumber(), voter: voterID()) }
+    public mutating func ballot() -> Ballot {
+        let head = Ballot(counter: boundedNumber(), voter: voterID())
+        guard head.counter == 0, head != .zero else { return head }
+        var ballot = Ballot(counter: boundedNumber(), voter: voterID())
+        if head.voter.rawValue < 1 << 60 { ballot.succession = Int(head.voter.rawValue) } else { fail() }
+        ballot.voter = voterID()
+        return ballot
+    }
 
-    mutating func position() -> LogPosition { LogPosition(index: boundedNumber(), ballot: ballot()) }
+    public mutating func position() -> LogPosition { LogPosition(index: boundedNumber(), ballot: ballot()) }
 
     /// Text that may be logged or shown to a client.
     mutating func printableText() -> String {

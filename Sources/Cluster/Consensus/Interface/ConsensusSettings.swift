@@ -24,6 +24,9 @@ public struct ConsensusSettings: Sendable {
     public var snapshotAfterBytes = 64 << 20
 
     public init() {}
+
+    /// An idle keyspace has one tick, and one report, in this interval.
+    var idleTickMilliseconds: Int64 { 10 * reportMilliseconds }
 }
 
 /// Fault injection for debug builds: each flag disables one rule, so that tests can show that it is needed.
@@ -67,4 +70,10 @@ public struct ConsensusFaults: OptionSet, Sendable {
     /// The owner's quorums leave out the voters that appear to be down.
     public static let quorumsFromHealth = ConsensusFaults(rawValue: 1 << 19)
     public static let noticesBeforeCommit = ConsensusFaults(rawValue: 1 << 20)
+    /// A voter takes part in elections although damage has shortened its log.
+    public static let votesWithLostEntries = ConsensusFaults(rawValue: 1 << 21)
+    /// A successor skips phase 1 under the ballot of a new election, below which another candidate's may lie.
+    public static let succeedsUnderDistantBallot = ConsensusFaults(rawValue: 1 << 22)
+    /// An owner keeps its ballot after it has named a successor.
+    public static let keepsBallotAfterHandOver = ConsensusFaults(rawValue: 1 << 23)
 }

@@ -3,7 +3,7 @@
 public enum DirectMessage: Equatable, Sendable {
     /// `sentMilliseconds` is the sender's clock, and comes back in the pong.
     case ping(sentMilliseconds: Int64)
-    case pong(sentMilliseconds: Int64)
+    case pong(sentMilliseconds: Int64, unixMilliseconds: Int64)
     /// A request or a reply, opaque to the protocol.
     case addressed([UInt8])
     case voting(KeyspaceID, VotingMessage)
@@ -22,8 +22,17 @@ public enum VotingMessage: Equatable, Sendable {
     case entries(Ballot, previous: LogPosition, [LogItem])
     /// The receiver's ballot is below the sender's promise.
     case refuse(promised: Ballot)
-    /// The receiver has the owner's whole log, and should start an election at once.
-    case handOver(Ballot, commit: Int)
+    /// The owner has given up the ballot of its last entry, which is committed, and `successor` holds the next one.
+    case handOver(last: LogPosition, successor: VoterID)
+
+    // Repairing a log while there is no owner.
+    /// Asks for `logEnd`. An idle owner resumes its heartbeats instead.
+    case survey
+    case logEnd(promised: Ballot, last: LogPosition)
+    /// As `fetch`, from a node that is no candidate.
+    case repair(Ballot, previous: LogPosition, matched: Int)
+    /// Asks the owner for an entry, because a damaged snapshot can only be replaced by a later one.
+    case entryRequest(after: Int)
 
     // Committing.
     case accept(Accept)
@@ -37,10 +46,16 @@ public enum VotingMessage: Equatable, Sendable {
     // Between the owner and every node.
     indirect case owner(OwnerReport)
     /// The answer to a report.
-    case application(Applicant, isLeaving: Bool)
+    case application(Application)
     /// The change applies only to the configuration at that index, so that a repeated request cannot undo a later one.
     case change(KeyspaceChange, configurationIndex: Int, ticket: UInt64)
     case changeRefused(ticket: UInt64, reason: String)
+}
+
+public struct Application: Equatable, Sendable {
+    public var applicant: Applicant
+    public var isLeaving: Bool
+    public var hasCopy: Bool
 }
 
 public struct LogPromise: Equatable, Sendable {
@@ -82,6 +97,12 @@ public struct OwnerReport: Equatable, Sendable {
     /// In the order of the configuration's voters.
     public var voters: [KeyspaceStatus.VoterStatus]
     public var summary: [UInt8]
+    /// The nodes that get the log without voting.
+    public var learners: [KeyspaceStatus.VoterStatus] = []
+    /// No heartbeats follow. Until the next report, the pings on this link stand for them.
+    public var isIdle = false
+
+    func hasCopy(on node: UInt8) -> Bool { (voters + learners).contains { $0.voter.node == node } }
 
     /// No change of voters is in progress.
     var isConfigurationFinal: Bool { configuration.next == nil && configurationIndex <= commit }

@@ -7,6 +7,8 @@ public enum LogChange: Equatable, Sendable {
     case commit(Int)
     /// The snapshot draft becomes the snapshot. The entries after its first index are kept or dropped.
     case snapshot(SnapshotMark, keepsLog: Bool)
+    /// The log no longer lacks what damage has taken.
+    case repaired
 }
 
 /// The recipient of data that is read from the disk.
@@ -17,7 +19,7 @@ public enum DiskReader: Equatable, Sendable {
 }
 
 public enum DiskOperation: Sendable {
-    /// Opens or creates the folder. One that is new, damaged or a copy gets `newVoter` as its id.
+    /// Opens or creates the folder. One that is new, is a copy or has lost its promises gets `newVoter` as its id.
     case open(newVoter: VoterID, label: [UInt8]?)
     case remove
     /// As `remove`, but a folder with entries is kept under another name.
@@ -52,6 +54,9 @@ public struct StoredVoter: Sendable {
     public var outline: LogOutline
     /// The size of a state from a backup. It belongs to no position in the log, so only a recovery can use it.
     public var restoredBytes: Int?
+    /// After damage: the position that the log had, and the readable entries beyond the first unreadable one.
+    public var lostEnd: LogPosition?
+    public var salvaged: [LogFragment] = []
 
     public init(id: VoterID, promised: Ballot, commit: Int, outline: LogOutline) {
         self.id = id
@@ -79,7 +84,7 @@ public struct SnapshotPiece: Equatable, Sendable {
 
 public enum DiskOutcome: Sendable {
     case opened(StoredVoter)
-    case copied(to: KeyspaceID)
+    case copied(to: KeyspaceID, failure: String?)
     /// This many more `write` requests are durable.
     case synced(writeCount: Int)
     /// The oldest request, and all after it, wait until the disk has room.
@@ -88,6 +93,8 @@ public enum DiskOutcome: Sendable {
     case snapshot(SnapshotPiece, DiskReader)
     /// Another node has asked for an offset of the snapshot that no piece has named.
     case noChunk(offset: Int, node: UInt8)
+    /// The snapshot or an entry cannot be read. There is no reader if the scrubber has found that.
+    case damaged(reason: String, DiskReader?)
     /// After a failure the draft is gone.
     case draftWritten(draft: Int, failure: String?)
     case warning(String)

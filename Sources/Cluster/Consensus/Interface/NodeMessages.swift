@@ -29,7 +29,7 @@ public enum ConsensusInput: Sendable {
     case open(KeyspaceID, first: Configuration, label: [UInt8])
     /// Forget the keyspace and delete its folder, whether it is open or not.
     case drop(KeyspaceID, keepsFolder: Bool = false)
-    /// Copy this node's whole log into a new keyspace whose only voter is this node, and answer `recovered`.
+    /// Copy the best log in reach into a new keyspace whose only voter is this node, and answer `recovered`.
     case recover(KeyspaceID, as: KeyspaceID)
     /// Forwarded to the owner, and answered with `changed`.
     case change(KeyspaceID, KeyspaceChange, ticket: UInt64)
@@ -46,7 +46,10 @@ public enum ConsensusEvent: Sendable {
     case runner(KeyspaceID, RunnerOrder)
     case prepared(KeyspaceID, Applicant)
     /// The first configuration of the new keyspace, or nil if this node has no copy of the old one.
-    case recovered(KeyspaceID, Configuration?)
+    /// `loss` says what damage has taken.
+    case recovered(KeyspaceID, Configuration?, loss: String?)
+    /// For each reachable node, the bounds of its wall clock minus this node's monotonic clock, in milliseconds.
+    case clocks([ClosedRange<Int64>])
     /// `failure` is a whole error reply without the dash, or nil after the change has taken effect.
     case changed(ticket: UInt64, failure: String?)
     case received([UInt8], from: LinkEnd)
@@ -63,19 +66,19 @@ public struct VoterRoute: Equatable, Sendable {
     public var owner: UInt8?
     /// Changes whenever requests that were sent to the owner may have been dropped, even if `owner` is the same.
     public var epoch = 0
-    /// A reachable voter of this region, or else `nearest`.
+    /// A reachable voter or learner of this region, or else `nearest`.
     public var local: UInt8?
-    /// The reachable voter with the lowest round trip, which may be this node.
+    /// The reachable copy with the lowest round trip, which may be this node.
     public var nearest: UInt8?
 
     public init() {}
 }
 
-/// One node's view of a keyspace. The owner sends its figures to all nodes twice a second.
+/// One node's view of a keyspace. A busy owner sends its figures to all nodes twice a second.
 public struct KeyspaceStatus: Equatable, Sendable {
     public enum Role: String, Sendable {
         case owner, candidate, follower
-        /// The node copies the log, in order to become a voter.
+        /// The node copies the log without voting: for a region that has no voter, or in order to become one.
         case learner
         /// The node holds no copy, and forwards all requests.
         case forwarder
@@ -101,6 +104,7 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var logBytes: Int
     public var configuration: Configuration
     public var voters: [VoterStatus]
+    public var learners: [VoterStatus]
     /// Counted on this node since its start.
     public var reloads: Int
     public var takeovers: Int
@@ -108,6 +112,14 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var summary: [UInt8]
     /// This node cannot write its log, so it does not count towards a commit.
     public var isDiskFull: Bool
+    public var isDiskStalled: Bool
+    /// Describes damage to this node's files that has not been repaired yet.
+    public var damage: String?
+
+    /// Whether the voters that answer are a commit quorum.
+    public var canCommit: Bool {
+        configuration.isCommitQuorum { voter in voters.contains { $0.voter.id == voter.id && $0.isResponsive } }
+    }
 
     /// The failures that the voters survive when all are up.
     public var tolerance: FailureTolerance { configuration.tolerance }

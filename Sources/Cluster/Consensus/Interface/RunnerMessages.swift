@@ -83,8 +83,8 @@ public enum RunnerReport: Sendable {
     case propose(Proposal)
     case stopped
     case snapshotChunk([UInt8], isLast: Bool)
-    /// Step down, for instance because the clock has jumped. A single voter ignores it.
-    case resign
+    /// A LOCAL or NEAREST read waits for `allowReads`.
+    case readWaits
     /// A few bytes, such as the number of keys, that every node then finds in `KeyspaceStatus.summary`.
     case summary([UInt8])
 }

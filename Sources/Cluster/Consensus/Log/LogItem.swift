@@ -42,6 +42,23 @@ public struct LogItem: Equatable, Sendable {
     public var byteCount: Int { 64 + (payload?.count ?? 0) }
 }
 
+/// Consecutive entries of some log. They continue every log that has `previous`.
+public struct LogFragment: Equatable, Sendable {
+    public var previous: LogPosition
+    public var items: [LogItem]
+
+    public init(previous: LogPosition, items: [LogItem]) {
+        self.previous = previous
+        self.items = items
+    }
+
+    public var last: LogPosition { position(afterCount: items.count) }
+
+    public func position(afterCount count: Int) -> LogPosition {
+        count == 0 ? previous : LogPosition(index: previous.index + count, ballot: items[count - 1].ballot)
+    }
+}
+
 /// Describes a snapshot, which was written while entries were applied.
 public struct SnapshotMark: Equatable, Sendable {
     /// The last entry before the walk began. Replay starts after it.

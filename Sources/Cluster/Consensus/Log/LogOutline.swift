@@ -31,7 +31,7 @@ public struct LogOutline: Sendable {
     /// Earlier entries are neither in memory nor on the disk.
     var firstAvailable: Int { min(cacheStart, snapshotIndex + 1) }
 
-    func position(at index: Int) -> LogPosition? {
+    public func position(at index: Int) -> LogPosition? {
         guard index <= last.index, let run = runs.last(where: { $0.index <= index }) else { return nil }
         return LogPosition(index: index, ballot: run.ballot)
     }

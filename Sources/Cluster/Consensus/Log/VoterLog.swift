@@ -20,10 +20,15 @@ final class VoterLog {
     private(set) var durablePromise: Ballot
     /// The oldest write is waiting for disk space.
     var isDiskFull = false
+    /// The position that the log had before damage cut it short. This voter may have acknowledged entries up to there,
+    /// so it takes no part in elections until its log is as good again.
+    private(set) var lostEnd: LogPosition?
 
     private var changes: [LogChange] = []
     /// The state after each write that has been requested and not yet synced.
     private var unsynced: [(lastIndex: Int, promised: Ballot)] = []
+    /// When the disk last finished a write, or got one while it had none.
+    private var diskProgressMilliseconds: Int64 = 0
     private var writtenCommit: Int
 
     init(_ keyspace: KeyspaceID, _ stored: StoredVoter, first: Configuration, _ context: ProtocolContext) {
@@ -32,6 +37,7 @@ final class VoterLog {
         id = stored.id
         restoredBytes = stored.restoredBytes
         outline = stored.outline
+        lostEnd = stored.lostEnd
         firstConfiguration = first
         configuration = first
         promised = stored.promised
@@ -44,6 +50,10 @@ final class VoterLog {
 
     var last: LogPosition { outline.last }
     var isSynced: Bool { changes.isEmpty && unsynced.isEmpty }
+    var isDiskStalled: Bool {
+        !unsynced.isEmpty && !isDiskFull
+            && context.now - diskProgressMilliseconds > 2 * context.settings.electionMilliseconds
+    }
     var isVoter: Bool { configuration.contains(id) }
     var isOnlyVoter: Bool { configuration.voters.allSatisfy { $0.id == id } }
     /// No change of voters is in progress.
@@ -92,6 +102,18 @@ final class VoterLog {
             index += 1
             if !agrees(through: LogPosition(index: index, ballot: item.ballot)) { put(item, at: index) }
         }
+    }
+
+    /// Continues the log with entries that come from no owner, unless they would replace committed ones. Returns
+    /// whether the log has changed.
+    func attach(_ fragment: LogFragment) -> Bool {
+        let count = fragment.items.count
+        guard fragment.previous.index <= last.index, fragment.last.ballot <= promised,
+            let shared = (0...count).last(where: { outline.contains(fragment.position(afterCount: $0)) }),
+            shared < count, fragment.previous.index + shared >= commit
+        else { return false }
+        merge(Array(fragment.items[shared...]), after: fragment.previous.index + shared)
+        return true
     }
 
     private func put(_ item: LogItem, at index: Int) {
@@ -156,8 +178,15 @@ final class VoterLog {
 
     /// Requests the write of this turn's changes.
     func flush() {
+        if let end = lostEnd, last >= end || context.faults.contains(.votesWithLostEntries) {
+            probe("a damaged log is whole again")
+            lostEnd = nil
+            changes.append(.repaired)
+            context.notice(keyspace, "the damaged log has been repaired")
+        }
         guard !changes.isEmpty else { return }
         noteCommit()
+        if unsynced.isEmpty { diskProgressMilliseconds = context.now }
         unsynced.append((last.index, promised))
         context.output.diskRequests.append(DiskRequest(keyspace, .write(exchange(&changes, with: []))))
     }
@@ -172,11 +201,12 @@ final class VoterLog {
         guard invariant(unsynced.indices.contains(writeCount - 1), "a sync of unrequested writes") else { return }
         (durableIndex, durablePromise) = unsynced[writeCount - 1]
         unsynced.removeFirst(writeCount)
+        diskProgressMilliseconds = context.now
         if isDiskFull { probe("a voter's full disk has room again") }
         isDiskFull = false
     }
 
-    func evict() { outline.evict(through: min(commit, durableIndex), keepingBytes: context.settings.cacheBytes) }
+    func evict(keepingBytes: Int) { outline.evict(through: min(commit, durableIndex), keepingBytes: keepingBytes) }
 
     /// Some entries from `first` on, which must be available. Nil if they are on the disk, which then sends them to
     /// `reader`.

@@ -17,9 +17,16 @@ public final class ConsensusNode {
     private let context: ProtocolContext
     /// Ascending by keyspace.
     private var participants: [Participant] = []
+    private var participantsByID: [KeyspaceID: Participant] = [:]
+    /// The participants that do not rest. The cost of a turn depends only on them.
+    private var active: [Participant] = []
+    private var reachableNodes: [UInt8] = []
+    private var unixMilliseconds: Int64 = 0
+    private var tickCount = 0
+    private var balanceDueMilliseconds = Int64.min
     private var openings: [KeyspaceID: Opening] = [:]
     private var labels: [KeyspaceID: [UInt8]] = [:]
-    private var recoveries: [KeyspaceID: Configuration] = [:]
+    private var recoveries: [KeyspaceID: (first: Configuration, loss: String?)] = [:]
     private var tickDueMilliseconds = Int64.min
     private var pingDueMilliseconds = Int64.min
     /// By node, when `noteProgress` last reached the participants.
@@ -35,7 +42,7 @@ public final class ConsensusNode {
         context = ProtocolContext(node: node, region: region, isDurable: isDurable, settings: settings, random: random)
     }
 
-    public var statuses: [KeyspaceStatus] { participants.map(\.status) }
+    public var statuses: [KeyspaceStatus] { participants.map { $0.restingStatus ?? $0.status } }
 
     /// Whether a keyspace would lose a voter or its owner if this node left the cluster.
     public var holdsVotes: Bool {
@@ -43,22 +50,35 @@ public final class ConsensusNode {
     }
 
     /// After `retire`: whether every keyspace that another voter can take over has been handed over.
-    public var hasRetired: Bool {
-        participants.allSatisfy { $0.tenure.map { !$0.handOver.isActive && $0.handOver.successors.isEmpty } ?? true }
-    }
+    public var hasRetired: Bool { participants.allSatisfy(\.hasRetired) }
 
     private func participant(_ keyspace: KeyspaceID) -> Participant? {
-        for participant in participants where participant.log.keyspace == keyspace {
-            participant.needsFlush = true
-            return participant
+        guard let participant = participantsByID[keyspace] else { return nil }
+        wake(participant)
+        return participant
+    }
+
+    private func wake(_ participant: Participant) {
+        participant.needsFlush = true
+        guard participant.restingStatus != nil else { return }
+        participant.restingStatus = nil
+        active.append(participant)
+    }
+
+    private func noteClusterChange() {
+        for participant in participants {
+            wake(participant)
+            participant.noteClusterChange()
         }
-        return nil
     }
 
     // MARK: Turns
 
     /// `nowMilliseconds` is monotonic and not negative.
-    public func begin(nowMilliseconds: Int64) { context.now = nowMilliseconds }
+    public func begin(nowMilliseconds: Int64, unixMilliseconds: Int64 = 0) {
+        context.now = nowMilliseconds
+        self.unixMilliseconds = max(unixMilliseconds, 0)
+    }
 
     /// An owner waits five times as long for a quorum before it steps down. Call within a turn.
     public func setElectionTimeout(milliseconds: Int64) {
@@ -67,9 +87,6 @@ public final class ConsensusNode {
         context.settings.quorumLossMilliseconds = 5 * milliseconds
         for participant in participants where !participant.log.isOnlyVoter { participant.postponeElection() }
     }
-
-    /// The log's time never runs backwards, so a node whose clock is ahead must not own a keyspace. It still votes.
-    public func setClockAhead(_ isAhead: Bool) { context.isClockAhead = isAhead }
 
     /// Returns the turn's effects, and the time at which the next turn is due without any input.
     public func finish() -> (output: ConsensusOutput, deadlineMilliseconds: Int64) {
@@ -81,22 +98,77 @@ public final class ConsensusNode {
         if now >= pingDueMilliseconds {
             pingDueMilliseconds = now + context.settings.reportMilliseconds
             for node in context.linkedNodes { context.send(.ping(sentMilliseconds: now), to: node) }
+            announceClocks()
         }
         let isTick = now >= tickDueMilliseconds
-        if isTick {
-            tickDueMilliseconds = now + context.settings.heartbeatMilliseconds
-            for participant in participants where participant.hasObsoleteCopy { discardCopy(participant) }
-        }
+        if isTick { tick() }
         var deadline = tickDueMilliseconds
-        for participant in participants {
-            if isTick { participant.tick() }
-            if isTick || participant.needsFlush || now >= participant.deadlineMilliseconds { participant.flush() }
+        active.removeAll { participant in
+            if isTick || participant.needsFlush || now >= participant.deadlineMilliseconds {
+                participant.flush()
+                #if DEBUG
+                    if Invariants.isObserved { participant.checkInvariants() }
+                #endif
+                if participant.mayRest {
+                    participant.restingStatus = participant.status
+                    return true
+                }
+            }
             deadline = min(deadline, participant.deadlineMilliseconds)
+            return false
         }
-        #if DEBUG
-            if Invariants.isObserved { for participant in participants { participant.checkInvariants() } }
-        #endif
         return (exchange(&context.output, with: ConsensusOutput()), deadline)
+    }
+
+    private func tick() {
+        let settings = context.settings
+        tickDueMilliseconds = context.now + settings.heartbeatMilliseconds
+        let reachable = context.linkedNodes.filter(context.isReachable)
+        if exchange(&reachableNodes, with: reachable) != reachable { noteClusterChange() }
+        if context.now >= balanceDueMilliseconds { balance() }
+        // The resting keyspaces take turns.
+        let period = Int(settings.idleTickMilliseconds / settings.heartbeatMilliseconds)
+        tickCount += 1
+        for participant in participants where participant.log.keyspace.rawValue % UInt64(period) == tickCount % period {
+            wake(participant)
+        }
+        for participant in active {
+            if participant.hasObsoleteCopy {
+                discardCopy(participant)
+            } else if participant.feed.phase == .unreadable, !participant.draft.awaitsChunk {
+                probe("a voter opens its damaged folder again")
+                participant.stepDown(because: "its files are damaged")
+                participant.log.flush()
+                reopen(participant)
+            } else {
+                participant.tick()
+                if participant.repair?.isExhausted == true, let new = participant.recovery.take() {
+                    recover(participant, as: new)
+                }
+            }
+        }
+    }
+
+    /// Each owner moves a few of its keyspaces. The interval is random, so that owners rarely act on the same figures.
+    private func balance() {
+        let interval = context.settings.trafficWindowMilliseconds
+        balanceDueMilliseconds = context.now + interval / 2 + Int64(context.random.below(Int(interval)))
+        context.load = KeyspaceLoad()
+        for each in participants { context.load.add(each.view.configuration, owner: each.view.latest?.node) }
+        guard openings.isEmpty, !context.isRetiring,
+            !participants.contains(where: { $0.tenure?.changes.isBalancing == true })
+        else { return }
+        var allowance = 2 + participants.count / 16
+        for participant in participants where allowance > 0 && participant.tenure?.balance() == true {
+            allowance -= 1
+            wake(participant)
+            participant.tenure?.noteActivity()
+        }
+    }
+
+    private func announceClocks() {
+        let links = context.linkedNodes.filter(context.isReachable).compactMap { context.links[Int($0)] }
+        context.output.events.append(.clocks(links.compactMap(\.clockMilliseconds)))
     }
 
     // MARK: The node
@@ -125,7 +197,12 @@ public final class ConsensusNode {
             labels[keyspace] = nil
             context.output.diskRequests.append(
                 DiskRequest(keyspace, keepsFolder && context.isDurable ? .setAside : .remove))
-        case .recover(let old, let new): recover(old, as: new)
+        case .recover(let old, let new):
+            guard let participant = participant(old) else { return refuseRecovery(as: new) }
+            participant.recovery = new
+            participant.repair = participant.repair ?? PeerRepair(participant.log, salvaged: [])
+            if case .probing = participant.role { participant.role = .follower }
+            tickDueMilliseconds = context.now
         case .change(let keyspace, let change, let ticket):
             guard let participant = participant(keyspace) else {
                 let failure = "TRYAGAIN this node has not opened the keyspace yet"
@@ -133,9 +210,10 @@ public final class ConsensusNode {
             }
             participant.view.add(change, ticket: ticket)
             participant.reviewChanges()
-        case .members(let members): context.members = members
+        case .members(let members): if exchange(&context.members, with: members) != members { noteClusterChange() }
         case .retire:
             context.isRetiring = true
+            noteClusterChange()
             tickDueMilliseconds = context.now
         }
     }
@@ -149,6 +227,9 @@ public final class ConsensusNode {
 
     private func close(_ participant: Participant) {
         participants.removeAll { $0 === participant }
+        active.removeAll { $0 === participant }
+        participantsByID[participant.log.keyspace] = nil
+        if let new = participant.recovery { refuseRecovery(as: new) }
         participant.view.failAll("ERR the keyspace has been dropped")
         if participant.feed.phase != .absent { participant.feed.order(.close) }
     }
@@ -156,25 +237,32 @@ public final class ConsensusNode {
     /// The node continues as another voter, because configurations in outdated logs still name the old id.
     private func discardCopy(_ participant: Participant) {
         probe("a former voter deletes its copy")
-        let log = participant.log
-        close(participant)
-        log.request(.remove)
-        open(log.keyspace) {
-            $0.first = log.firstConfiguration
-            $0.route = participant.view.route
-        }
-        context.notice(log.keyspace, "this node is no longer a voter, and has deleted its copy")
+        participant.log.request(.remove)
+        reopen(participant)
+        context.notice(participant.log.keyspace, "this node is no longer a voter, and has deleted its copy")
     }
 
-    private func recover(_ old: KeyspaceID, as new: KeyspaceID) {
+    private func reopen(_ participant: Participant) {
+        close(participant)
+        open(participant.log.keyspace) {
+            $0.first = participant.log.firstConfiguration
+            $0.route = participant.view.route
+        }
+    }
+
+    private func refuseRecovery(as new: KeyspaceID, loss: String? = nil) {
+        context.output.events.append(.recovered(new, nil, loss: loss))
+    }
+
+    private func recover(_ participant: Participant, as new: KeyspaceID) {
+        let log = participant.log
         // A snapshot from another node is no state until the entries that complete it have arrived.
-        guard let log = participant(old)?.log, log.last.index > 0 || log.restoredBytes != nil,
-            log.last.index >= log.outline.snapshot?.lastIndex ?? 0
-        else { return context.output.events.append(.recovered(new, nil)) }
+        guard log.last.index > 0 || log.restoredBytes != nil, log.last.index >= log.outline.snapshot?.lastIndex ?? 0
+        else { return refuseRecovery(as: new, loss: participant.loss) }
         let voter = context.applicant(context.newVoterID()).voter
         let configuration = Configuration(
             VoterSet(zones: [[voter]], zoneFailures: 0), scope: log.configuration.scope, founder: voter.node)
-        let ballot = Ballot(counter: log.promised.counter + 1, voter: voter.id)
+        let ballot = Ballot(counter: log.promised.number + 1, voter: voter.id)
         let index = log.last.index + 1
         var changes: [LogChange] = [.promise(ballot)]
         if index == 1, let byteCount = log.restoredBytes {
@@ -186,7 +274,7 @@ public final class ConsensusNode {
             changes += [.entry(LogItem(ballot: ballot, .configuration(configuration)), index: index), .commit(index)]
         }
         probe("a keyspace is recovered from one copy")
-        recoveries[new] = configuration
+        recoveries[new] = (configuration, participant.loss)
         log.request(.copy(to: new, newVoter: voter.id, changes: changes))
     }
 
@@ -196,7 +284,9 @@ public final class ConsensusNode {
         let keyspace = reply.keyspace
         switch reply.outcome {
         case .opened(let stored): noteOpened(keyspace, stored)
-        case .copied(let new): context.output.events.append(.recovered(new, recoveries.removeValue(forKey: new)))
+        case .copied(let new, let failure):
+            guard let (first, loss) = recoveries.removeValue(forKey: new) else { break }
+            context.output.events.append(.recovered(new, failure == nil ? first : nil, loss: failure ?? loss))
         case .warning(let text): context.warn(keyspace, text)
         case .full(let reason): context.warn(keyspace, "\(reason). This node does not vote until the disk has room")
         default: break
@@ -210,7 +300,10 @@ public final class ConsensusNode {
         openings[keyspace] = nil
         if opening.answersPrepare { context.output.events.append(.prepared(keyspace, context.applicant(stored.id))) }
         guard let first = opening.first else { return }
-        let participant = Participant(VoterLog(keyspace, stored, first: first, context), route: opening.route)
+        let participant = Participant(
+            VoterLog(keyspace, stored, first: first, context), salvaged: stored.salvaged, route: opening.route)
+        participantsByID[keyspace] = participant
+        active.append(participant)
         participants.insert(
             participant, at: participants.firstIndex { $0.log.keyspace > keyspace } ?? participants.count)
         // A recovery waits for the first route, and a keyspace whose voters are all lost would never get one.
@@ -226,7 +319,10 @@ public final class ConsensusNode {
         context.links[Int(end.node)] = ProtocolContext.Link(end: end, heardMilliseconds: context.now)
         context.linkedNodes = (context.linkedNodes + [end.node]).sorted()
         context.send(.ping(sentMilliseconds: context.now), to: end.node)
-        for participant in participants { participant.linkOpened(end.node) }
+        for participant in participants {
+            wake(participant)
+            participant.linkOpened(end.node)
+        }
     }
 
     public func linkClosed(_ node: UInt8) {
@@ -234,7 +330,8 @@ public final class ConsensusNode {
         context.linkedNodes.removeAll { $0 == node }
         context.output.messages.removeAll { $0.node == node }
         context.output.events.append(.linkClosed(link.end))
-        for participant in participants { participant.view.updateRoute(allowsReads: participant.feed.allowsReads) }
+        noteClusterChange()
+        for participant in participants { participant.view.updateRoute(participant.feed) }
     }
 
     public func receive(_ message: DirectMessage, from node: UInt8) {
@@ -243,8 +340,10 @@ public final class ConsensusNode {
         switch message {
         case .voting(let keyspace, let message): participant(keyspace)?.receive(message, from: node)
         case .addressed(let bytes): context.output.events.append(.received(bytes, from: link.end))
-        case .ping(let sent): context.send(.pong(sentMilliseconds: sent), to: node)
-        case .pong(let sent):
+        case .ping(let sent): context.send(.pong(sentMilliseconds: sent, unixMilliseconds: unixMilliseconds), to: node)
+        case .pong(let sent, let unix):
+            context.links[Int(node)]?.clockMilliseconds = unix - context.now...unix - min(sent, context.now)
+            if link.clockMilliseconds == nil { announceClocks() }
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
             let sample = min(max(context.now - sent, 0), Self.roundTripMillisecondsMax)
             let estimate = link.roundTripMilliseconds.map { min(sample, $0 + (sample - $0 + 7) / 8) }
@@ -258,7 +357,7 @@ public final class ConsensusNode {
         context.links[Int(node)]?.heardMilliseconds = context.now
         if let last = progressMilliseconds[node], context.now - last < context.settings.heartbeatMilliseconds { return }
         progressMilliseconds[node] = context.now
-        for participant in participants {
+        for participant in active {
             participant.noteProgress(from: node)
             participant.needsFlush = true
         }
@@ -271,13 +370,15 @@ public final class ConsensusNode {
 
     /// Starts an election without asking first. Any voter may do so at any time without harm to safety.
     public func steal(_ keyspace: KeyspaceID) {
-        guard let participant = participant(keyspace), participant.log.isVoter else { return }
+        guard let participant = participant(keyspace), participant.log.isVoter, participant.repair == nil else {
+            return
+        }
         participant.stand(above: .zero)
     }
 
     /// The log of a keyspace, for the simulator's checks.
     public func inspect(_ keyspace: KeyspaceID) -> LogInspection? {
-        participants.first { $0.log.keyspace == keyspace }.map { LogInspection(participant: $0) }
+        participantsByID[keyspace].map { LogInspection(participant: $0) }
     }
 }
 

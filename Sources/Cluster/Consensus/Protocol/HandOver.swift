@@ -1,4 +1,5 @@
-/// Moves the ownership to another voter without a reload: at a stop, at the operator's wish, or after the traffic.
+/// Moves the ownership to another voter without an election or a reload: at a stop, from a failing disk, at the
+/// operator's wish, after the traffic, or for balance.
 import A2Base
 
 /// Finds the region that sends most of a keyspace's requests.
@@ -15,14 +16,24 @@ struct TrafficMeter {
     /// The region that has dominated the last two windows.
     var dominantRegion: String? { leader.flatMap { $0.windowCount >= 2 ? $0.region : nil } }
 
+    /// Whether most of the latest requests, however few, have come from this node's region.
+    func isLocal(_ context: ProtocolContext) -> Bool {
+        leader?.region == context.region || 2 * requests(from: context.region, context) > requestsByNode.reduce(0, +)
+    }
+
+    private func requests(from region: String, _ context: ProtocolContext) -> Int {
+        context.members.reduce(0) { $0 + ($1.region == region ? requestsByNode[Int($1.node)] : 0) }
+    }
+
     mutating func count(_ replies: [AddressedMessage]) { for reply in replies { requestsByNode[Int(reply.node)] += 1 } }
 
     mutating func tick(_ context: ProtocolContext) {
         guard context.now - windowStartMilliseconds >= context.settings.trafficWindowMilliseconds else { return }
         let total = requestsByNode.reduce(0, +)
-        let region = context.members.map(\.region).first { region in
-            let requests = context.members.reduce(0) { $0 + ($1.region == region ? requestsByNode[Int($1.node)] : 0) }
-            return total >= Self.requestsMin && requests * 100 >= total * Self.percentMin
+        // The window of a quiet keyspace lasts until it has enough requests.
+        guard total >= Self.requestsMin else { return }
+        let region = context.members.map(\.region).first {
+            requests(from: $0, context) * 100 >= total * Self.percentMin
         }
         leader = region.map { ($0, $0 == leader?.region ? (leader?.windowCount ?? 0) + 1 : 1) }
         requestsByNode = [Int](repeating: 0, count: 256)
@@ -35,7 +46,6 @@ final class HandOver {
         /// No attempt is made before this time.
         case idle(untilMilliseconds: Int64)
         case draining(Voter, untilMilliseconds: Int64)
-        case sent(untilMilliseconds: Int64)
     }
 
     private let log: VoterLog
@@ -55,8 +65,6 @@ final class HandOver {
 
     var isActive: Bool { if case .idle = state { false } else { true } }
 
-    var isSent: Bool { if case .sent = state { true } else { false } }
-
     func tick() {
         traffic.tick(context)
         switch state {
@@ -64,8 +72,8 @@ final class HandOver {
             guard context.now >= until || context.isRetiring, ownership.isEstablished, log.isConfigurationFinal,
                 let target = target()
             else { return }
-            state = .draining(target, untilMilliseconds: context.now + context.patienceMilliseconds(log.configuration))
-        case .draining(_, let until), .sent(let until):
+            begin(to: target)
+        case .draining(_, let until):
             guard context.now >= until else { return }
             probe("a hand-over times out")
             state = .idle(untilMilliseconds: context.now + context.settings.quorumLossMilliseconds)
@@ -73,29 +81,50 @@ final class HandOver {
         }
     }
 
-    /// `hasStopped`: the runner will propose nothing more.
-    func advance(hasStopped: Bool) {
-        guard case .draining(let target, _) = state, hasStopped, ownership.isDrained,
-            ownership.follower(of: target)?.matched == log.last.index
-        else { return }
-        log.send(.handOver(ownership.ballot, commit: log.commit), to: target.node)
-        state = .sent(untilMilliseconds: context.now + context.patienceMilliseconds(log.configuration))
+    private func begin(to target: Voter) {
+        state = .draining(target, untilMilliseconds: context.now + context.patienceMilliseconds(log.configuration))
+    }
+
+    /// The target, once it has the whole log and no reply is held. Call when the runner will propose nothing more.
+    var readySuccessor: Voter? {
+        guard case .draining(let target, _) = state, ownership.isDrained, ownership.isResponsive(target),
+            let follower = ownership.follower(of: target), follower.matched == log.last.index, follower.isReady
+        else { return nil }
+        return target
     }
 
     /// The voters that could take over now, the nearest first.
     var successors: [Voter] {
-        // Without a Q1, the target's Prepare would depose this owner and elect none.
-        guard log.configuration.isTakeoverQuorum(ownership.isResponsive) else { return [] }
+        guard log.configuration.isCommitQuorum(ownership.isResponsive) else { return [] }
+        func distance(_ voter: Voter) -> (Int, Int64, UInt8) {
+            (voter.region == context.region ? 0 : 1, context.roundTripMilliseconds(voter.node), voter.node)
+        }
         return log.configuration.voters
             .filter { ownership.follower(of: $0)?.isReady == true && changes.isKeepingUp($0) }
-            .sorted {
-                (context.roundTripMilliseconds($0.node), $0.node) < (context.roundTripMilliseconds($1.node), $1.node)
-            }
+            .sorted { distance($0) < distance($1) }
     }
 
-    private func target() -> Voter? {
+    /// Begins to hand over if a voter owns at least two keyspaces fewer, and the clients lose nothing by it.
+    func balance() -> Bool {
+        let own = context.node
+        guard log.configuration.pinnedOwner == nil, case .idle(let until) = state, context.now >= until,
+            log.configuration.voters.contains(where: { context.load[$0.node].owned + 2 <= context.load[own].owned })
+        else { return false }
+        let mayLeaveRegion = log.configuration.current.commitsAcrossRegions && !traffic.isLocal(context)
+        let candidates = successors.filter { mayLeaveRegion || $0.region == context.region }
+        guard let target = candidates.min(by: { context.load[$0.node].owned < context.load[$1.node].owned }),
+            context.load[target.node].owned + 2 <= context.load[own].owned
+        else { return false }
+        probe("an owner hands over for balance")
+        context.load[own].owned -= 1
+        context.load[target.node].owned += 1
+        begin(to: target)
+        return true
+    }
+
+    func target() -> Voter? {
         let pinned = log.configuration.pinnedOwner
-        if !log.isVoter || context.isRetiring || log.isDiskFull {
+        if !log.isVoter || context.isRetiring || log.isDiskFull || log.isDiskStalled {
             let voters = successors
             return voters.first { $0.node == pinned } ?? voters.first
         }

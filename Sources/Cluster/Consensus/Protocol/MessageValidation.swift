@@ -9,14 +9,17 @@ extension VotingMessage {
     /// Why the message is impossible by itself; nil if it is not.
     var defect: String? {
         switch self {
-        case .probe, .application, .change, .changeRefused: nil
+        case .probe, .application, .change, .changeRefused, .survey, .entryRequest: nil
+        case .handOver(let last, _): last.ballot.defect(ofLogAt: last)
         case .probeReply(_, let promised): promised == .zero ? nil : promised.defect
-        case .prepare(let ballot), .refuse(let ballot), .handOver(let ballot, _), .snapshotRequest(let ballot, _, _):
+        case .prepare(let ballot), .refuse(let ballot), .snapshotRequest(let ballot, _, _):
             ballot.defect
         case .accepted(let answer): answer.ballot.defect
         case .owner(let report): report.ballot.defect
         case .promise(let ballot, let promise): ballot.defect(ofLogAt: promise.last)
-        case .fetch(let ballot, let previous, _): ballot.defect(ofLogAt: previous)
+        case .fetch(let ballot, let previous, _), .repair(let ballot, let previous, _),
+            .logEnd(let ballot, let previous):
+            ballot.defect(ofLogAt: previous)
         case .entries(let ballot, let previous, let items): ballot.defect(ofLogAt: previous, followedBy: items)
         case .accept(let accept): accept.ballot.defect(ofLogAt: accept.previous, followedBy: accept.items)
         case .snapshotOffer(let ballot, let mark):
@@ -30,7 +33,7 @@ extension VotingMessage {
 }
 
 extension Ballot {
-    fileprivate var defect: String? { (1...counterMax).contains(counter) ? nil : "the ballot \(self)" }
+    fileprivate var defect: String? { counter > 0 && number <= counterMax ? nil : "the ballot \(self)" }
 
     /// The ballots of a log ascend, and none is above the promise of its voter, which is this ballot.
     fileprivate func defect(ofLogAt position: LogPosition, followedBy items: [LogItem] = []) -> String? {

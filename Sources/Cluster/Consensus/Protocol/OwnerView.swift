@@ -19,6 +19,8 @@ final class OwnerView {
     private var context: ProtocolContext { log.context }
     /// The latest report of the highest ballot, which may be this node's own.
     private(set) var latest: (report: OwnerReport, node: UInt8, milliseconds: Int64)?
+    /// The link on which an idle owner has last reported, and when.
+    private var idleReport: (link: LinkEnd, milliseconds: Int64)?
     private(set) var route: VoterRoute
     private var service: Service?
     private var pending: [PendingChange] = []
@@ -33,8 +35,20 @@ final class OwnerView {
     var current: (report: OwnerReport, node: UInt8)? {
         guard let latest, latest.report.ballot >= log.promised else { return nil }
         let isAlive = context.isLinked(latest.node) && context.isRecent(latest.milliseconds, from: latest.node)
-        return isAlive || latest.node == context.node ? (latest.report, latest.node) : nil
+        return isAlive || hasIdleOwner || latest.node == context.node ? (latest.report, latest.node) : nil
     }
+
+    /// The owner sends no heartbeats, and its node is alive. A restart would have replaced the link.
+    var hasIdleOwner: Bool {
+        guard let (link, milliseconds) = idleReport, let latest, latest.report.ballot >= log.promised else {
+            return false
+        }
+        return context.links[Int(link.node)]?.end == link && context.isReachable(link.node)
+            && context.now - milliseconds < 3 * context.settings.idleTickMilliseconds
+    }
+
+    /// Ends the trust in an idle owner that is no longer known to be alive, and returns its node.
+    func takeLapsedOwner() -> UInt8? { hasIdleOwner ? nil : idleReport.take()?.link.node }
 
     /// A forwarder's log is empty, and a former voter's is out of date.
     var configuration: Configuration {
@@ -51,6 +65,7 @@ final class OwnerView {
         // A deposed owner that is isolated from the voters may still reach this node.
         if let latest, report.ballot < latest.report.ballot { return false }
         latest = (report, node, context.now)
+        idleReport = report.isIdle ? context.links[Int(node)].map { ($0.end, context.now) } : nil
         return true
     }
 
@@ -60,15 +75,18 @@ final class OwnerView {
 
     // MARK: The route
 
-    func updateRoute(allowsReads: Bool) {
+    func updateRoute(_ feed: RunnerFeed) {
         var found: Service?
         if let (report, node) = current, let number = report.service {
             found = Service(
                 link: context.links[Int(node)]?.end ?? LinkEnd(node: node), ballot: report.ballot, number: number)
         }
-        let readers = configuration.voters.filter {
-            $0.node == context.node ? $0.id == log.id && allowsReads : context.isReachable($0.node)
+        let copies = configuration.voters + (latest?.report.learners ?? []).filter(\.isResponsive).map(\.voter)
+        var readers = copies.filter {
+            $0.node == context.node ? $0.id == log.id && feed.allowsReads : context.isReachable($0.node)
         }
+        // A read then makes a former owner reload its state.
+        if readers.isEmpty { readers = copies.filter { $0.id == log.id } }
         var next = route
         next.owner = found?.link.node
         next.nearest = nearest(of: readers, was: route.nearest)

@@ -37,21 +37,28 @@ final class Ownership {
         let index: Int
         let round: Int
         let messages: [AddressedMessage]
+
+        var byteCount: Int { messages.reduce(0) { $0 + $1.bytes.count } }
     }
 
     let ballot: Ballot
     let barrierIndex: Int
     let sinceMilliseconds: Int64
+    private var resumedMilliseconds: Int64
     private let log: VoterLog
     private let context: ProtocolContext
     private(set) var followers: [FollowerProgress] = []
     private var held: [HeldMessages] = []
+    private(set) var heldBytes = 0
     private var round = 0
     private var wantsRound = true
     /// When the next round is due at the latest.
     private(set) var roundDueMilliseconds: Int64 = 0
 
-    /// An idle owner announces a commit after this long. A busy one does so with its next entries.
+    /// While no heartbeats are sent, the silence of the followers does not count.
+    private(set) var idleSinceMilliseconds: Int64?
+
+    /// A commit is announced after this long, unless the next entries do so sooner.
     private static let commitDelayMilliseconds: Int64 = 2
 
     init(_ log: VoterLog) {
@@ -59,6 +66,7 @@ final class Ownership {
         context = log.context
         ballot = log.promised
         sinceMilliseconds = context.now
+        resumedMilliseconds = context.now
         barrierIndex = log.last.index + 1
         followers = []
         invariant(log.durablePromise == ballot, "an owner's ballot is not durable")
@@ -82,12 +90,41 @@ final class Ownership {
     func isResponsive(_ voter: Voter) -> Bool {
         if voter.id == log.id { return true }
         guard let heard = follower(of: voter)?.heardMilliseconds, context.isLinked(voter.node) else { return false }
-        return context.now - heard < context.patienceMilliseconds(voter.node)
+        return (idleSinceMilliseconds ?? context.now) - heard < context.patienceMilliseconds(voter.node)
+    }
+
+    /// Whether heartbeats would tell nothing: each follower has the whole log, or is known to be down.
+    var isSettled: Bool {
+        func isCurrent(_ follower: FollowerProgress) -> Bool {
+            follower.matched == log.last.index && follower.sentCommit == log.commit && follower.isReady
+                && !follower.isProbing && !isSilent(follower) && context.isReachable(follower.node)
+        }
+        func isSilent(_ follower: FollowerProgress) -> Bool {
+            follower.heardMilliseconds ?? .min <= context.now - context.patienceMilliseconds(follower.node)
+        }
+        return isDrained && isQuorum(countsSelf: true, isCurrent)
+            && followers.allSatisfy { isCurrent($0) || isSilent($0) && !context.isReachable($0.node) }
+    }
+
+    func suspendHeartbeats() {
+        idleSinceMilliseconds = context.now
+        roundDueMilliseconds = .max
+    }
+
+    /// Returns how long they were suspended.
+    func resumeHeartbeats() -> Int64 {
+        guard let since = idleSinceMilliseconds.take() else { return 0 }
+        roundDueMilliseconds = context.now
+        for follower in followers where context.isReachable(follower.node) {
+            follower.heardMilliseconds = follower.heardMilliseconds.map { min($0, since) + context.now - since }
+        }
+        resumedMilliseconds = context.now
+        return context.now - since
     }
 
     var hasLostQuorum: Bool {
         let oldest = context.now - context.settings.quorumLossMilliseconds
-        return sinceMilliseconds < oldest && !isQuorum(countsSelf: true) { $0.heardMilliseconds ?? .min >= oldest }
+        return resumedMilliseconds < oldest && !isQuorum(countsSelf: true) { $0.heardMilliseconds ?? .min >= oldest }
     }
 
     /// Sends the log to the voters and to these nodes, and to no others.
@@ -131,6 +168,7 @@ final class Ownership {
         }
         held.append(
             HeldMessages(index: faults.contains(.repliesBeforeCommit) ? 0 : index, round: awaited, messages: messages))
+        heldBytes += held[held.count - 1].byteCount
     }
 
     /// Runs once at the end of a turn, so that one message to each follower covers all the turn's proposals.
@@ -190,6 +228,7 @@ final class Ownership {
         for follower in followers { consider(follower.round) }
         let commit = log.commit
         for batch in held where batch.index <= commit && batch.round <= answered {
+            heldBytes -= batch.byteCount
             for message in batch.messages {
                 announceCommit(of: batch.index, to: message.node)
                 context.deliver(message)
@@ -248,6 +287,12 @@ final class Ownership {
         if follower.next == first, !follower.isProbing { send(items, to: follower) }
     }
 
+    /// The next heartbeat tries again, until a new snapshot has replaced the damaged entries.
+    func noteUnreadable(for node: UInt8) {
+        guard let follower = follower(node), exchange(&follower.isReadingDisk, with: false) else { return }
+        startProbing(follower, after: follower.next - 1)
+    }
+
     /// Stops streaming until the follower confirms that its log fits at `index`.
     private func startProbing(_ follower: FollowerProgress, after index: Int) {
         round += 1
@@ -296,6 +341,8 @@ final class Ownership {
     }
 
     private func rewind(_ follower: FollowerProgress, to index: Int) {
+        // Damage can shorten a follower's log.
+        follower.matched = min(follower.matched, index)
         guard index + 1 < log.outline.firstAvailable, let mark = log.outline.snapshot else {
             startProbing(follower, after: index)
             return send([], to: follower)

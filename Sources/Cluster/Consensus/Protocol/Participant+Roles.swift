@@ -29,37 +29,57 @@ extension Participant {
     }
 
     func stand(above ballot: Ballot) {
-        promise(Ballot(counter: max(ballot, log.promised).counter + 1, voter: log.id))
+        promise(Ballot(counter: max(ballot, log.promised).number + 1, voter: log.id))
         role = .candidate(Candidacy(log))
     }
 
-    private func becomeOwner(after candidacy: Candidacy) {
+    /// A promise above the former owner's shows that an election has begun, or that this node has used the ballot.
+    func succeed(after last: LogPosition) {
+        guard log.promised == last.ballot, log.last == last, last.ballot.voter != log.id, log.isVoter else { return }
+        log.commit(through: last.index)
+        let isDistant = context.faults.contains(.succeedsUnderDistantBallot)
+        promise(isDistant ? Ballot(counter: last.ballot.number + 9, voter: log.id) : last.ballot.passed(to: log.id))
+        role = .successor
+    }
+
+    /// This does not wait for the disk, which may hang. No process resumes a ballot, so this one is given up for good.
+    private func handOver(to successor: Voter) {
+        probe("an owner has handed over")
+        log.send(.handOver(last: log.last, successor: successor.id), to: successor.node)
+        if context.faults.contains(.keepsBallotAfterHandOver) { return }
+        handOverCount += 1
+        context.notice(log.keyspace, "this node has handed over to node \(successor.node)")
+        endTenure()
+        role = .predecessor(of: successor)
+    }
+
+    private func becomeOwner() {
         // No other node's snapshot may replace the log of an owner.
         if draft.isReceiving { draft.abandon() }
-        for item in candidacy.olderSlots { log.append(item) }
+        for item in candidacy?.olderSlots ?? [] { log.append(item) }
         role = .owner(Tenure(log))
         if log.configuration.next != nil { probe("a new owner inherits a joint configuration") }
         if !log.isVoter { probe("a new owner is not a voter") }
         takeoverCount += 1
-        context.notice(log.keyspace, "this node is the owner, with ballot \(log.promised.counter)")
+        context.notice(log.keyspace, "this node is the owner, with ballot \(log.promised.number)")
     }
 
     /// Drops the held replies. Their origins send the requests again, to the next owner.
     func stepDown(because reason: String) {
+        if tenure != nil {
+            context.warn(
+                log.keyspace, "this node is no longer the owner: \(reason). If this repeats, check the network")
+        }
+        endTenure()
+    }
+
+    private func endTenure() {
         if let tenure {
-            if tenure.handOver.isSent {
-                probe("an owner has handed over")
-                handOverCount += 1
-                context.notice(log.keyspace, "this node has handed over to another voter")
-            } else {
-                context.warn(
-                    log.keyspace, "this node is no longer the owner: \(reason). If this repeats, check the network")
-            }
             feed.stop()
-            role = .follower
-            broadcast(report(of: tenure))
+            tenure.noteActivity()
+            broadcast(tenure.report(isServing: false))
             view.forgetOwnReport()
-            view.updateRoute(allowsReads: feed.allowsReads)
+            view.updateRoute(feed)
         }
         role = .follower
         postponeElection()
@@ -68,13 +88,14 @@ extension Participant {
     // MARK: The runner
 
     func take(_ report: RunnerReport) {
+        tenure?.noteActivity()
         switch report {
         case .loaded: feed.noteLoaded()
         case .applied(let index): feed.noteApplied(through: index)
         case .stopped: feed.noteStopped()
         case .propose(let proposal): take(proposal)
         case .snapshotChunk(let chunk, let isLast): draft.take(chunk, isLast: isLast)
-        case .resign: if tenure != nil, !log.isOnlyVoter { stepDown(because: "its clock has jumped") }
+        case .readWaits: if tenure == nil, !hearsOwner { feed.noteWaitingRead() }
         case .summary(let bytes): tenure?.summary = bytes
         }
     }
@@ -91,16 +112,46 @@ extension Participant {
         if proposal.needsRound { owner?.handOver.traffic.count(proposal.replies) }
     }
 
+    /// Appends an entry that changes nothing, unless the runner's state is past `index` already.
+    func appendEntry(after index: Int) {
+        guard let tenure, feed.isServing, feed.position.index <= index else { return }
+        tenure.noteActivity()
+        log.append(LogItem(ballot: log.promised, .barrier))
+        feed.noteProposed(log.last)
+    }
+
     // MARK: Turns
 
-    /// Runs once per heartbeat interval.
+    private var hasLocalWork: Bool {
+        !log.isSynced || !feed.isIdle || !draft.isIdle || view.hasPendingChanges || repair != nil
+    }
+
+    /// Whether nothing happens until an input arrives, or a node is lost or found.
+    var mayRest: Bool {
+        switch role {
+        case .owner(let tenure): tenure.isIdle && !hasLocalWork
+        case .follower: view.hasIdleOwner && !hasLocalWork
+        default: false
+        }
+    }
+
+    /// The members, the reachable nodes or this node's own intentions have changed.
+    func noteClusterChange() {
+        tenure?.noteActivity()
+        if view.hasIdleOwner, let owner = view.latest?.node { log.send(.survey, to: owner) }
+    }
+
+    /// Runs once per heartbeat interval, unless the keyspace rests.
     func tick() {
         switch role {
-        case .follower: break
+        case .follower: continueRepair { $0.tick() }
+        case .successor: break
+        case .predecessor(let successor):
+            log.send(.handOver(last: log.last, successor: successor.id), to: successor.node)
         case .probing: sendProbes()
         case .candidate(let candidacy):
             // Each attempt makes all voters sync, so on slow disks a fixed timeout would fail again and again.
-            let failedCount = max(candidacy.ballot.counter - log.last.ballot.counter - 1, 0)
+            let failedCount = max(candidacy.ballot.counter - log.last.ballot.number - 1, 0)
             let patience = context.patienceMilliseconds(log.configuration) << min(failedCount, 3)
             if context.now - candidacy.progressMilliseconds > patience, log.durablePromise == log.promised {
                 probe("an election times out")
@@ -109,25 +160,21 @@ extension Participant {
                 candidacy.tick()
             }
         case .owner(let tenure):
-            if tenure.ownership.hasLostQuorum {
+            if !tenure.isIdle, tenure.ownership.hasLostQuorum {
                 probe("an owner loses its quorum")
                 stepDown(because: "too few voters have answered")
                 break
             }
-            if context.isClockAhead, !log.isOnlyVoter {
-                probe("an owner steps down because of its clock")
-                stepDown(because: "its clock is ahead")
-                break
-            }
-            tenure.ownership.tick()
-            tenure.handOver.tick()
-            if !tenure.handOver.isActive { tenure.changes.tick() }
+            tenure.tick(mayRest: feed.isServing && !hasLocalWork && !context.isRetiring)
+        }
+        if draft.damage != nil, feed.position.index <= log.outline.snapshotIndex, let owner = view.current?.node {
+            sendOrReceive(.entryRequest(after: log.outline.snapshotIndex), to: owner)
         }
         draft.beginIfDue(isLogNeeded: tenure?.ownership.isFeedingFromDisk ?? false)
         // The record also marks the previous write as durable, so that damage to it is not taken for a torn write.
         if log.isSynced { log.noteCommit() }
         reviewChanges()
-        view.updateRoute(allowsReads: feed.allowsReads)
+        view.updateRoute(feed)
     }
 
     func reviewChanges() {
@@ -137,31 +184,46 @@ extension Participant {
     func linkOpened(_ node: UInt8) {
         sendProbes()
         guard let tenure else { return }
+        tenure.noteActivity()
         tenure.ownership.linkOpened(node)
-        log.send(.owner(report(of: tenure)), to: node)
+        log.send(.owner(tenure.report(isServing: feed.isServing)), to: node)
     }
 
     /// When `flush` has work to do without any new input.
     var deadlineMilliseconds: Int64 {
         switch role {
-        case .follower, .probing: electionMilliseconds
-        case .candidate: .max
+        case .follower, .probing, .predecessor: electionMilliseconds
+        case .candidate, .successor: .max
         case .owner(let tenure): tenure.ownership.roundDueMilliseconds
         }
+    }
+
+    private func checkElectionTimer() {
+        if let owner = view.takeLapsedOwner() {
+            postponeElection()
+            // The silence of its link has used up the timeout already.
+            if context.isLinked(owner), !context.isReachable(owner) {
+                electionMilliseconds -= context.settings.electionMilliseconds
+            }
+        }
+        guard tenure == nil, context.now >= deadlineMilliseconds else { return }
+        if view.hasIdleOwner || repair != nil { return postponeElection() }
+        // A node that cannot start an election now tries again soon.
+        electionMilliseconds = context.now + (log.isOnlyVoter ? 5 : context.settings.heartbeatMilliseconds)
+        role = .follower
+        askForSupport()
     }
 
     /// Ends a turn: acts on everything that has happened in it.
     func flush() {
         needsFlush = false
         let allowedReads = feed.allowsReads
-        if tenure == nil, candidacy == nil, context.now >= electionMilliseconds {
-            // A node that cannot start an election now tries again soon.
-            electionMilliseconds = context.now + (log.isOnlyVoter ? 5 : context.settings.heartbeatMilliseconds)
-            askForSupport()
-        }
+        if log.lostEnd == nil, recovery == nil { repair = nil }
+        checkElectionTimer()
+        if case .successor = role, log.isSynced { becomeOwner() }
         if let candidacy {
             candidacy.startIfDurable()
-            if candidacy.hasWon { becomeOwner(after: candidacy) }
+            if candidacy.hasWon { becomeOwner() }
         }
         if let tenure {
             tenure.ownership.flush()
@@ -174,52 +236,55 @@ extension Participant {
         feed.advance(mayReset: !draft.awaitsChunk)
         if let tenure { serve(tenure) }
         log.flush()
-        log.evict()
+        log.evict(keepingBytes: mayRest ? 0 : context.settings.cacheBytes)
         sendOwedAnswers()
-        if feed.allowsReads != allowedReads { view.updateRoute(allowsReads: feed.allowsReads) }
+        if feed.allowsReads != allowedReads { view.updateRoute(feed) }
     }
 
     private func serve(_ tenure: Tenure) {
         let ballot = tenure.ownership.ballot
         if tenure.handOver.isActive {
             feed.stop()
-            tenure.handOver.advance(hasStopped: feed.canServe(ballot))
+            if feed.canServe(ballot), let successor = tenure.handOver.readySuccessor { return handOver(to: successor) }
         } else if tenure.ownership.isEstablished, feed.canServe(ballot) {
             tenure.serviceCount += 1
             feed.serve(ballot)
         }
         let uncommitted = log.outline.cachedBytes(after: min(log.commit, log.durableIndex))
-        feed.pause(uncommitted > context.settings.uncommittedBytes)
+        feed.pause(uncommitted + tenure.ownership.heldBytes > context.settings.uncommittedBytes)
         let state = (feed.isServing ? tenure.serviceCount : nil, log.configurationIndex, log.isConfigurationFinal)
         guard context.now >= tenure.reportDueMilliseconds || tenure.reported.map({ $0 != state }) ?? true else {
             return
         }
         tenure.reported = state
-        tenure.reportDueMilliseconds = context.now + context.settings.reportMilliseconds
-        let report = report(of: tenure)
+        tenure.reportDueMilliseconds = tenure.isIdle ? .max : context.now + context.settings.reportMilliseconds
+        let report = tenure.report(isServing: feed.isServing)
         broadcast(report)
         _ = view.take(report, from: context.node)
-        view.updateRoute(allowsReads: feed.allowsReads)
+        view.updateRoute(feed)
     }
 
     private func broadcast(_ report: OwnerReport) {
         for node in context.linkedNodes { log.send(.owner(report), to: node) }
     }
 
-    private func report(of tenure: Tenure) -> OwnerReport {
-        let ownership = tenure.ownership
-        let voters = log.configuration.voters.map { voter in
-            let matched = voter.id == log.id ? log.durableIndex : ownership.follower(of: voter)?.matched ?? 0
-            return KeyspaceStatus.VoterStatus(
-                voter: voter, lagEntries: max(log.commit - matched, 0), isResponsive: ownership.isResponsive(voter))
+    // MARK: Status
+
+    /// Whether an orderly stop has nothing more to wait for.
+    var hasRetired: Bool {
+        switch role {
+        case .successor, .predecessor: return false
+        case .owner(let tenure):
+            if !context.isDurable, tenure.changes.hasHeir { return false }
+            return !tenure.handOver.isActive && tenure.handOver.successors.isEmpty
+        default: return context.isDurable || !holdsVote || view.current == nil
         }
-        return OwnerReport(
-            ballot: ownership.ballot, service: feed.isServing ? tenure.serviceCount : nil, commit: log.commit,
-            configuration: log.configuration, configurationIndex: log.configurationIndex, voters: voters,
-            summary: tenure.summary)
     }
 
-    // MARK: Status
+    /// Describes the entries that damage has taken.
+    var loss: String? {
+        log.lostEnd.map { "the log is unreadable from entry \(log.last.index + 1) on, and had \($0.index) entries" }
+    }
 
     /// Whether the keyspace would lose a voter or its owner if this node left the cluster.
     var holdsVote: Bool {
@@ -229,15 +294,16 @@ extension Participant {
 
     /// Whether this node has a copy that no voter needs, and that nothing is using.
     var hasObsoleteCopy: Bool {
-        guard log.last.index > 0, case .follower = role, let (report, _) = view.current, report.isConfigurationFinal,
-            !report.configuration.contains(log.id), report.commit >= log.last.index
+        guard log.last.index > 0 || log.lostEnd != nil, case .follower = role, let (report, _) = view.current,
+            report.isConfigurationFinal,
+            !report.hasCopy(on: context.node), report.commit >= log.last.index
         else { return false }
         return context.now - acceptMilliseconds > context.settings.retentionMilliseconds && log.isSynced
             && feed.isIdle && feed.isReady && !draft.awaitsChunk && !view.hasPendingChanges
     }
 
     var status: KeyspaceStatus {
-        let report = tenure.map(report(of:)) ?? view.current?.report
+        let report = tenure?.report(isServing: feed.isServing) ?? view.current?.report
         let configuration = report?.configuration ?? view.configuration
         var voters =
             report?.voters
@@ -246,10 +312,10 @@ extension Participant {
                 return KeyspaceStatus.VoterStatus(voter: $0, lagEntries: 0, isResponsive: isUp)
             }
         // A voter with a full disk still answers heartbeats, so only it knows that it cannot vote.
-        if log.isDiskFull, let own = voters.firstIndex(where: { $0.voter.id == log.id }) {
+        if log.isDiskFull || log.lostEnd != nil, let own = voters.firstIndex(where: { $0.voter.id == log.id }) {
             voters[own].isResponsive = false
         }
-        let isLearner = log.last.index > 0 && context.isRecent(acceptMilliseconds, from: context.node)
+        let isLearner = log.last.index > 0 && report?.hasCopy(on: context.node) != false
         let passive: KeyspaceStatus.Role =
             configuration.contains(log.id) ? .follower : isLearner ? .learner : .forwarder
         return KeyspaceStatus(
@@ -257,8 +323,9 @@ extension Participant {
             owner: view.current.flatMap { $0.report.service == nil ? nil : $0.node },
             ballot: report?.ballot ?? log.promised, commit: max(report?.commit ?? 0, log.commit),
             applied: feed.position.index, snapshotIndex: log.outline.snapshotIndex, logBytes: log.outline.byteCount,
-            configuration: configuration, voters: voters, reloads: feed.reloadCount, takeovers: takeoverCount,
+            configuration: configuration, voters: voters, learners: report?.learners ?? [], reloads: feed.reloadCount,
+            takeovers: takeoverCount,
             handOvers: handOverCount, summary: tenure?.summary ?? view.latest?.report.summary ?? [],
-            isDiskFull: log.isDiskFull)
+            isDiskFull: log.isDiskFull, isDiskStalled: log.isDiskStalled, damage: loss ?? draft.damage)
     }
 }

@@ -1,31 +1,17 @@
 /// One node's part in one keyspace: its role, the acceptor's side of W-Paxos, and the dispatch to the other parts.
 import A2Base
 
-/// The state of a node while it owns a keyspace.
-final class Tenure {
-    let ownership: Ownership
-    let changes: VoterChanges
-    let handOver: HandOver
-    var serviceCount = 0
-    var summary: [UInt8] = []
-    /// The last report, and when the next is due.
-    var reported: (service: Int?, configurationIndex: Int, isFinal: Bool)?
-    var reportDueMilliseconds = Int64.min
-
-    init(_ log: VoterLog) {
-        ownership = Ownership(log)
-        changes = VoterChanges(log, ownership)
-        handOver = HandOver(log, ownership, changes)
-    }
-}
-
 final class Participant {
     enum Role {
         case follower
         /// The voters that would support an election, and the highest ballot that they have promised.
         case probing(supporters: [VoterID], highest: Ballot)
         case candidate(Candidacy)
+        /// The owner has named this node as its successor, and the new ballot is not durable yet.
+        case successor
         case owner(Tenure)
+        /// This node has named a successor, which has not been heard as the owner yet.
+        case predecessor(of: Voter)
     }
 
     /// The answer that this node owes to the holder of its promise.
@@ -56,15 +42,22 @@ final class Participant {
     var handOverCount = 0
     /// Something has happened since the last `flush`.
     var needsFlush = true
+    var repair: PeerRepair?
+    /// The keyspace as which A2.KEYSPACE RECOVER continues this one, once the repair is exhausted.
+    var recovery: KeyspaceID?
+    /// Set while the node's turns pass this keyspace over.
+    var restingStatus: KeyspaceStatus?
 
-    init(_ log: VoterLog, route: VoterRoute) {
+    init(_ log: VoterLog, salvaged: [LogFragment], route: VoterRoute) {
         self.log = log
         context = log.context
         acceptMilliseconds = log.context.now
         feed = RunnerFeed(log)
         draft = SnapshotDraft(log, feed)
         view = OwnerView(log, route: route)
-        let isFounder = log.promised == .zero && log.configuration.founder == context.node
+        if log.lostEnd != nil { repair = PeerRepair(log, salvaged: salvaged) }
+        for node in context.linkedNodes { log.send(.survey, to: node) }
+        let isFounder = log.promised == .zero && log.configuration.homeNode == context.node
         if isFounder || log.isOnlyVoter { electionMilliseconds = context.now } else { postponeElection() }
         if context.faults.contains(.resumesBallot), log.promised.voter == log.id { role = .owner(Tenure(log)) }
     }
@@ -73,7 +66,21 @@ final class Participant {
     var candidacy: Candidacy? { if case .candidate(let candidacy) = role { candidacy } else { nil } }
 
     /// Whether this node could become the owner now.
-    var isReady: Bool { feed.isReady && !context.isRetiring && !log.isDiskFull && !context.isClockAhead }
+    var isReady: Bool { feed.isReady && !context.isRetiring && !log.isDiskFull && repair == nil }
+
+    /// Whether an owner or a candidate has been heard within the election timeout.
+    var hearsOwner: Bool {
+        let idleOwner = view.hasIdleOwner ? view.latest.flatMap { context.links[Int($0.node)] } : nil
+        let heard = idleOwner?.heardMilliseconds ?? contactMilliseconds
+        return heard.map { context.now - $0 < context.settings.electionMilliseconds } ?? false
+    }
+
+    /// Runs a step of the repair, unless an owner's stream does that work.
+    func continueRepair(_ step: (PeerRepair) -> Void) {
+        guard let repair, case .follower = role, !hearsOwner else { return }
+        acknowledgement = nil
+        step(repair)
+    }
 
     func postponeElection() {
         let patience = context.patienceMilliseconds(log.configuration)
@@ -82,7 +89,10 @@ final class Participant {
 
     /// An owner or a candidate with the promised ballot, or a higher one, is alive.
     private func noteContact() {
-        if case .probing = role { role = .follower }
+        switch role {
+        case .probing, .predecessor: role = .follower
+        default: break
+        }
         guard contactMilliseconds != context.now else { return }
         contactMilliseconds = context.now
         postponeElection()
@@ -137,22 +147,37 @@ final class Participant {
         case .fetch(let ballot, let previous, let commit):
             if observe(ballot, from: node) { answerFetch(after: previous, or: commit, to: node) }
         case .entries(let ballot, let previous, let items):
-            if ballot == log.promised { candidacy?.take(items, after: previous, from: node) }
+            guard ballot == log.promised else { return }
+            candidacy?.take(items, after: previous, from: node)
+            continueRepair { $0.take(LogFragment(previous: previous, items: items), from: node) }
         case .refuse(let promised): if promised > log.promised { promise(promised) }
-        case .handOver(let ballot, let commit):
-            guard observe(ballot, from: node), log.isVoter, isReady else { return }
-            log.commit(through: min(commit, acknowledgement?.matched ?? 0))
-            stand(above: ballot)
+        case .handOver(let last, let successor): if successor == log.id { succeed(after: last) }
+        case .survey:
+            tenure?.noteActivity()
+            if tenure == nil, log.last.index > 0 { log.send(.logEnd(promised: log.promised, last: log.last), to: node) }
+        case .logEnd(let promised, let last):
+            continueRepair {
+                if promised > log.promised { promise(promised) }
+                $0.noteLog(endingAt: last, on: node)
+            }
+        case .repair(let ballot, let previous, let matched):
+            // Both nodes need the same promise, under which neither log is replaced by a worse one.
+            if ballot > log.promised { promise(ballot) }
+            guard ballot == log.promised, tenure == nil, log.last > previous else { return }
+            answerFetch(after: previous, or: matched, to: node)
+        case .entryRequest(let index): appendEntry(after: index)
         case .snapshotOffer(let ballot, let mark): if isSource(node, ballot) { takeOffer(mark, from: node) }
         case .snapshotRequest(let ballot, let index, let offset):
             guard ballot == log.promised, log.outline.snapshot?.first.index == index else { return }
             log.request(.readSnapshot(offset: offset, bytesMax: 4 * context.settings.messageBytes, .peer(node, ballot)))
         case .snapshotPiece(let ballot, let piece):
-            if isSource(node, ballot), draft.take(piece, from: node) { candidacy?.noteProgress() }
+            guard isSource(node, ballot), draft.take(piece, from: node) else { return }
+            candidacy?.noteProgress()
+            repair?.noteProgress(from: node)
         case .owner(let report): take(report, from: node)
-        case .application(let applicant, let isLeaving):
-            tenure?.changes.note(applicant, isLeaving: isLeaving)
+        case .application(let application): if let tenure, tenure.changes.note(application) { tenure.noteActivity() }
         case .change(let change, let index, let ticket):
+            tenure?.noteActivity()
             guard index == log.configurationIndex, let reason = tenure?.changes.take(change) else { return }
             sendOrReceive(.changeRefused(ticket: ticket, reason: reason), to: node)
         case .changeRefused(let ticket, let reason): view.finish(ticket: ticket, failure: "ERR \(reason)")
@@ -169,8 +194,8 @@ final class Participant {
         case .snapshotOffer(let ballot, let mark) where isSource(node, ballot):
             conflict(of: [], after: mark.first, under: ballot)
         case .accepted(let answer) where answer.ballot == log.promised: tenure?.ownership.contradiction(in: answer)
-        case .application(let applicant, _) where applicant.voter.node != node:
-            "an application of node \(applicant.voter.node)"
+        case .application(let application) where application.applicant.voter.node != node:
+            "an application of node \(application.applicant.voter.node)"
         default: nil
         }
     }
@@ -195,6 +220,7 @@ final class Participant {
     func noteProgress(from node: UInt8) {
         view.noteProgress(from: node)
         draft.noteProgress(from: node)
+        repair?.noteProgress(from: node)
         if let follower = tenure?.ownership.follower(node), follower.heardMilliseconds != nil {
             follower.heardMilliseconds = context.now
         }
@@ -205,16 +231,28 @@ final class Participant {
     }
 
     private func take(_ report: OwnerReport, from node: UInt8) {
+        let wasIdle = view.hasIdleOwner
         guard view.take(report, from: node) else { return }
         // A former voter gets no heartbeats, and its log may not show that it has been removed.
-        if report.ballot >= log.promised, tenure == nil, !report.configuration.contains(log.id) { noteContact() }
-        log.send(.application(context.applicant(log.id), isLeaving: context.isLeaving), to: node)
-        view.updateRoute(allowsReads: feed.allowsReads)
+        if report.ballot >= log.promised, tenure == nil,
+            wasIdle || report.isIdle || !report.configuration.contains(log.id)
+        {
+            noteContact()
+        }
+        if report.hasCopy(on: context.node) {
+            acceptMilliseconds = context.now
+            if report.isIdle, log.commit < report.commit { log.send(.survey, to: node) }
+        }
+        if report.ballot < log.promised, report.isIdle { log.send(.survey, to: node) }
+        let application = Application(
+            applicant: context.applicant(log.id), isLeaving: context.isLeaving, hasCopy: log.last.index > 0)
+        log.send(.application(application), to: node)
+        view.updateRoute(feed)
     }
 
     private func answerProbe(from node: UInt8) {
-        let hearsOwner = contactMilliseconds.map { context.now - $0 < context.settings.electionMilliseconds } ?? false
-        guard tenure == nil, candidacy == nil, !hearsOwner else { return }
+        tenure?.noteActivity()
+        guard tenure == nil, candidacy == nil, !hearsOwner, log.lostEnd == nil else { return }
         log.send(.probeReply(log.id, promised: log.promised), to: node)
     }
 
@@ -239,13 +277,16 @@ final class Participant {
     }
 
     private func sendAccepted(fits: Bool, end: Int, round: Int, to node: UInt8) {
-        let answer = Accepted(ballot: log.promised, voter: log.id, fits: fits, end: end, round: round, isReady: isReady)
+        let answer = Accepted(
+            ballot: log.promised, voter: log.id, fits: fits, end: end, round: round,
+            isReady: isReady && !log.isDiskStalled)
         log.send(.accepted(answer), to: node)
     }
 
     /// Sends the answers whose contents are durable.
     func sendOwedAnswers() {
-        if let node = promiseRecipient, log.isSynced || context.faults.contains(.promiseBeforeSync) {
+        if let node = promiseRecipient, log.lostEnd == nil, log.isSynced || context.faults.contains(.promiseBeforeSync)
+        {
             promiseRecipient = nil
             invariant(log.durablePromise == log.promised, "a promise is sent before it is durable")
             let promise = LogPromise(voter: log.id, last: log.last, configuration: log.configuration)
@@ -303,7 +344,7 @@ final class Participant {
         case .entries(let items, let first, .peer(let node, let ballot)):
             guard ballot == log.promised else { return }
             if let tenure { return tenure.ownership.noteRead(items, first: first, for: node) }
-            if ballot.voter != log.id { sendEntries(items, first: first, to: node) }
+            sendEntries(items, first: first, to: node)
         case .snapshot(let piece, .peer(let node, let ballot)):
             if ballot == log.promised { log.send(.snapshotPiece(ballot, piece), to: node) }
         case .draftWritten(let number, let failure):
@@ -311,6 +352,13 @@ final class Participant {
             // The acknowledgement was about the log that the snapshot has replaced.
             acknowledgement = nil
             candidacy?.fetch()
+            continueRepair { $0.fetch() }
+        case .damaged(let reason, let reader):
+            if draft.damage == nil { context.warn(log.keyspace, "\(reason). This node repairs it; check its disk") }
+            draft.damage = reason
+            tenure?.noteActivity()
+            if reader == .runner { feed.noteUnreadable() }
+            if case .peer(let node, _) = reader { tenure?.ownership.noteUnreadable(for: node) }
         case .noChunk(let offset, let node):
             context.reject("the snapshot offset \(offset), at which no chunk begins", from: node, in: log.keyspace)
         case .opened, .copied, .warning: break

@@ -17,6 +17,8 @@ final class ProtocolContext {
         let end: LinkEnd
         var heardMilliseconds: Int64
         var roundTripMilliseconds: Int64?
+        /// See `ConsensusEvent.clocks`.
+        var clockMilliseconds: ClosedRange<Int64>?
     }
 
     let node: UInt8
@@ -34,8 +36,7 @@ final class ProtocolContext {
     /// Empty until they are known.
     var members: [ClusterMember] = []
     var isRetiring = false
-    /// The node's peers have found its wall clock ahead.
-    var isClockAhead = false
+    var load = KeyspaceLoad()
 
     #if DEBUG
         var faults = ConsensusFaults.injected
@@ -51,7 +52,8 @@ final class ProtocolContext {
         self.random = random
     }
 
-    var isLeaving: Bool { members.contains { $0.node == node && $0.isLeaving } }
+    /// A node without a disk forgets its promises when it stops, so it has to give up its votes first.
+    var isLeaving: Bool { isRetiring && !isDurable || members.contains { $0.node == node && $0.isLeaving } }
 
     func isLinked(_ node: UInt8) -> Bool { links[Int(node)] != nil }
 

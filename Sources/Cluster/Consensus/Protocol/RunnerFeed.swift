@@ -16,6 +16,8 @@ final class RunnerFeed {
         case stopping(Ballot)
         /// The state may be ahead of the commit.
         case stopped(Ballot)
+        /// The files from which the state is built are damaged.
+        case unreadable
     }
 
     private let log: VoterLog
@@ -44,7 +46,13 @@ final class RunnerFeed {
     var isServing: Bool { if case .serving = phase { true } else { false } }
 
     /// Whether the runner could serve soon after an election.
-    var isReady: Bool { !needsReload && (phase == .absent || phase == .following && position.index >= loadTarget) }
+    var isReady: Bool {
+        switch phase {
+        case .absent, .stopped: !needsReload
+        case .following: !needsReload && position.index >= loadTarget
+        case .loading, .serving, .stopping, .unreadable: false
+        }
+    }
 
     /// Whether the state is that of an entry, rather than a partly replayed snapshot.
     var isConsistent: Bool {
@@ -104,6 +112,14 @@ final class RunnerFeed {
 
     func noteStopped() { if case .stopping(let ballot) = phase { phase = .stopped(ballot) } }
 
+    func noteUnreadable() {
+        awaitedCount -= 1
+        phase = .unreadable
+    }
+
+    /// For a node that is not the owner.
+    func noteWaitingRead() { if case .stopped = phase, position.index > log.commit { needsReload = true } }
+
     func noteLoaded() { awaitedCount -= 1 }
 
     func noteApplied(through index: Int) {
@@ -131,6 +147,8 @@ final class RunnerFeed {
     /// Decides whether a former owner can keep its state. `owned` is the ballot that this node owns now.
     func judgeStoppedState(owned: Ballot?) {
         guard case .stopped(let ballot) = phase, ballot != owned else { return }
+        // The next owner may still commit the last entries, which spares the reload.
+        if position.index > log.commit, log.outline.contains(position), !needsReload { return }
         phase = .following
         guard position.index > log.commit || !log.outline.contains(position) else { return }
         probe("a deposed owner reloads its state")
@@ -152,7 +170,7 @@ final class RunnerFeed {
                 reloadCount += 1
                 reset()
             }
-        case .serving, .stopping, .stopped: return
+        case .serving, .stopping, .stopped, .unreadable: return
         }
         if case .loading(let offset) = phase { load(from: offset) }
         if phase == .following { follow() }

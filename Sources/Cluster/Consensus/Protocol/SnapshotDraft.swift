@@ -35,11 +35,15 @@ final class SnapshotDraft {
     /// The runner owes a chunk, possibly of an abandoned walk.
     private(set) var awaitsChunk = false
     private var retryMilliseconds: Int64 = .min
+    /// Why the snapshot or an entry after it cannot be read. A snapshot of the state in memory replaces both.
+    var damage: String?
 
     init(_ log: VoterLog, _ feed: RunnerFeed) {
         self.log = log
         self.feed = feed
     }
+
+    var isIdle: Bool { if case .none = state { damage == nil && !awaitsChunk } else { false } }
 
     var isReceiving: Bool { if case .receiving = state { true } else { false } }
 
@@ -61,6 +65,7 @@ final class SnapshotDraft {
     }
 
     private func finish() {
+        if damage.take() != nil { context.notice(log.keyspace, "a new snapshot has replaced the damaged files") }
         state = .none
         number += 1
     }
@@ -95,7 +100,8 @@ final class SnapshotDraft {
         {
             abandon()
         }
-        let threshold = max(context.settings.snapshotAfterBytes, log.outline.snapshot?.byteCount ?? 0)
+        let threshold =
+            damage != nil ? 0 : max(context.settings.snapshotAfterBytes, log.outline.snapshot?.byteCount ?? 0)
         guard case .none = state, !awaitsChunk, context.now >= retryMilliseconds, feed.isConsistent,
             log.outline.byteCount >= (isLogNeeded ? 4 : 1) * threshold, feed.position.index > log.outline.snapshotIndex,
             feed.isServing || feed.position.index + 1 >= log.outline.cacheStart

@@ -1,20 +1,18 @@
 /// The owner's changes of the configuration: joint consensus for the voters, and the operator's settings.
 ///
 /// New voters first catch up as learners. A joint entry then names the old and the new voters, and once it is committed
-/// a second entry names the new ones alone. Silence never removes a voter.
+/// a second entry names the new ones alone. Silence never removes a voter. A region without a voter has a learner for good.
 import A2Base
 
 final class VoterChanges {
-    private struct Application {
-        let applicant: Applicant
-        let isLeaving: Bool
-        let milliseconds: Int64
-    }
-
     private let log: VoterLog
     private let ownership: Ownership
     private var context: ProtocolContext { log.context }
-    private var applications: [UInt8: Application] = [:]
+    private var applications: [UInt8: (application: Application, milliseconds: Int64)] = [:]
+    /// A vote that is to move to a node which has fewer.
+    private var move: (from: UInt8, to: UInt8)?
+    /// No other voters are wanted.
+    private(set) var isSettled = false
     /// The operator's voters that are not in the log yet. The requesting node repeats them until they are.
     private var request: (namedNodes: [UInt8]?, untilMilliseconds: Int64)?
     /// The commit index at the previous tick. A node that has reached it is keeping up.
@@ -25,9 +23,33 @@ final class VoterChanges {
         self.ownership = ownership
     }
 
-    func note(_ applicant: Applicant, isLeaving: Bool) {
-        applications[applicant.voter.node] = Application(
-            applicant: applicant, isLeaving: isLeaving, milliseconds: context.now)
+    /// Returns whether it is news.
+    func note(_ application: Application) -> Bool {
+        let node = application.applicant.voter.node
+        let wasPresent = isPresent(node)
+        return applications.updateValue((application, now), forKey: node)?.application != application || !wasPresent
+    }
+
+    /// An idle owner rarely asks for applications, so they do not age meanwhile.
+    private var now: Int64 { ownership.idleSinceMilliseconds ?? context.now }
+
+    func discount(idleMilliseconds: Int64) {
+        for index in applications.values.indices { applications.values[index].milliseconds += idleMilliseconds }
+    }
+
+    private func isPresent(_ node: UInt8) -> Bool {
+        applications[node].map { context.isRecent($0.milliseconds + context.now - now, from: node) } ?? false
+    }
+
+    /// The other nodes that could take a copy now.
+    private var candidates: [Application] {
+        context.members.compactMap { isPresent($0.node) ? applications[$0.node]?.application : nil }
+            .filter { !$0.isLeaving }
+    }
+
+    /// Whether this node could pass its vote on.
+    var hasHeir: Bool {
+        context.linkedNodes.contains { context.isReachable($0) && applications[$0]?.application.isLeaving != true }
     }
 
     /// Returns the reason for a refusal.
@@ -45,7 +67,7 @@ final class VoterChanges {
             // A new owner has not heard from the other nodes yet.
             guard !context.isRecent(ownership.sinceMilliseconds, from: context.node) || hasHeardAll else { return nil }
             do {
-                _ = try choice(scope: configuration.scope).voters(named: nodes)
+                _ = try choice(scope: configuration.scope, home: nil).voters(named: nodes)
             } catch { return error.message }
             request = (nodes.map { Set($0).sorted() }, context.now + 4 * context.settings.reportMilliseconds)
         }
@@ -82,18 +104,27 @@ final class VoterChanges {
         return configuration
     }
 
-    func tick() {
+    /// `dominantRegion` sends most of the requests.
+    func tick(dominantRegion: String?) {
         defer { earlierCommit = log.commit }
         if let until = request?.untilMilliseconds, context.now > until { request = nil }
+        if let (from, to) = move, !isPresent(to) || !log.configuration.voters.contains(where: { $0.node == from }) {
+            move = nil
+        }
+        isSettled = context.members.isEmpty
         guard mayChange, !context.members.isEmpty else { return }
         var configuration = log.configuration
         if let request { configuration.namedNodes = request.namedNodes }
-        guard let wanted = wanted(configuration), wanted != configuration.current else {
-            ownership.replicate(toLearners: [])
+        let home = homeRegion(dominantRegion: dominantRegion)
+        guard let wanted = wanted(configuration, home: home), wanted != configuration.current else {
+            move = nil
+            isSettled = true
+            ownership.replicate(toLearners: learners(beside: configuration.current))
             if configuration != log.configuration { append(configuration) }
             return
         }
-        ownership.replicate(toLearners: wanted.voters.map(\.node))
+        configuration.homeNode = (wanted.voters.first { $0.region == home } ?? wanted.voters[0]).node
+        ownership.replicate(toLearners: wanted.voters.map(\.node) + learners(beside: wanted))
         // A joint configuration that cannot commit would stop the keyspace.
         guard wanted.voters.allSatisfy({ configuration.contains($0.id) || isKeepingUp($0) }),
             wanted.isCommitQuorum(isKeepingUp)
@@ -101,6 +132,51 @@ final class VoterChanges {
         probe("a change of voters begins")
         configuration.next = wanted
         append(context.faults.contains(.changesVotersAtOnce) ? finished(configuration, with: wanted) : configuration)
+    }
+
+    private func homeRegion(dominantRegion: String?) -> String? {
+        let configuration = log.configuration
+        let node = configuration.pinnedOwner ?? configuration.homeNode
+        let present = configuration.voters.first { $0.node == node }?.region
+        return configuration.pinnedOwner == nil ? dominantRegion ?? present : present
+    }
+
+    /// One node of each region that has no voter. A node that has a copy keeps it, and the others take turns.
+    private func learners(beside set: VoterSet) -> [UInt8] {
+        func rank(_ application: Application) -> (Int, Int, Int, UInt64) {
+            let node = application.applicant.voter.node
+            var order = SeededRandom(seed: log.keyspace.rawValue ^ UInt64(node))
+            return (
+                application.applicant.isDurable ? 0 : 1, application.hasCopy ? 0 : 1,
+                ownership.follower(node) != nil ? 0 : 1, order.next()
+            )
+        }
+        var regions = Set(set.voters.map(\.region))
+        return candidates.filter { !regions.contains($0.applicant.voter.region) }.sorted { rank($0) < rank($1) }
+            .map(\.applicant.voter).filter { regions.insert($0.region).inserted }.map(\.node)
+    }
+
+    var isBalancing: Bool { move != nil }
+
+    /// Begins to move a vote within its region, if a node there has at least two fewer.
+    func balance() -> Bool {
+        let configuration = log.configuration
+        let voters = configuration.voters
+        guard configuration.namedNodes == nil, voters.count < context.members.count else { return false }
+        let others = candidates.map(\.applicant).filter { $0.isDurable == context.isDurable }.map(\.voter)
+        var largestGap = 1
+        for voter in voters where voter.node != configuration.pinnedOwner {
+            for other in others where other.region == voter.region && !configuration.contains(other.id) {
+                let gap = context.load[voter.node].votes - context.load[other.node].votes
+                if gap > largestGap { move = (voter.node, other.node) }
+                largestGap = max(largestGap, gap)
+            }
+        }
+        guard let (from, to) = move else { return false }
+        probe("a vote moves for balance")
+        context.load[from].votes -= 1
+        context.load[to].votes += 1
+        return true
     }
 
     func isKeepingUp(_ voter: Voter) -> Bool {
@@ -114,12 +190,12 @@ final class VoterChanges {
         invariant(configuration.mayFollow(log.configuration), "the voters change without a joint configuration")
         if configuration.namedNodes == request?.namedNodes { request = nil }
         log.append(LogItem(ballot: ownership.ballot, .configuration(configuration)))
-        ownership.replicate(toLearners: [])
+        ownership.replicate(toLearners: learners(beside: configuration.next ?? configuration.current))
     }
 
     /// Nil to keep the present voters.
-    private func wanted(_ configuration: Configuration) -> VoterSet? {
-        let choice = choice(scope: configuration.scope)
+    private func wanted(_ configuration: Configuration, home: String?) -> VoterSet? {
+        let choice = choice(scope: configuration.scope, home: home)
         let available = choice.applicants.map(\.voter)
         // A named node that has left is left out. Under LOCAL or GLOBAL, too few nodes may remain for that layout.
         func choose(_ choice: VoterChoice) -> VoterSet? {
@@ -127,7 +203,7 @@ final class VoterChanges {
             return try? choice.voters(named: nodes.isEmpty ? nil : nodes)
         }
         if let set = choose(choice) { return set }
-        guard let fallback = choose(self.choice(scope: .automatic)) else { return nil }
+        guard let fallback = choose(self.choice(scope: .automatic, home: home)) else { return nil }
         probe("too few nodes remain for a commit scope")
         if !configuration.voters.allSatisfy(available.contains) { return fallback }
         // More voters are better, unless they would end the commits in two regions that GLOBAL has promised.
@@ -135,19 +211,19 @@ final class VoterChanges {
         return fallback.voters.count > configuration.voters.count ? fallback : nil
     }
 
-    private func choice(scope: CommitScope) -> VoterChoice {
+    private func choice(scope: CommitScope, home: String?) -> VoterChoice {
         let voters = log.configuration.voters
         let applicants = context.members.compactMap { member -> Applicant? in
-            if member.node == context.node { return member.isLeaving ? nil : context.applicant(log.id) }
+            if member.node == context.node { return context.isLeaving ? nil : context.applicant(log.id) }
             let voter = voters.first { $0.node == member.node }
-            guard let application = applications[member.node] else {
+            guard let application = applications[member.node]?.application else {
                 return voter.map { Applicant(voter: $0, isDurable: true) }
             }
-            let isPresent = voter != nil || context.isRecent(application.milliseconds, from: member.node)
-            return isPresent && !application.isLeaving ? application.applicant : nil
+            return (voter != nil || isPresent(member.node)) && !application.isLeaving ? application.applicant : nil
         }
-        let nodes = voters.map(\.node)
+        let nodes = voters.map { $0.node == move?.from ? move?.to ?? $0.node : $0.node }
         let first = [log.configuration.pinnedOwner ?? context.node].filter(nodes.contains)
-        return VoterChoice(applicants: applicants, scope: scope, preferred: first + nodes)
+        return VoterChoice(
+            applicants: applicants, scope: scope, preferred: first + nodes, homeRegion: home, load: context.load)
     }
 }

@@ -22,22 +22,41 @@ public struct VoterID: Hashable, Comparable, Sendable, CustomStringConvertible {
     public static func < (left: VoterID, right: VoterID) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// One attempt of one voter to own a keyspace.
+/// One attempt of one voter to own a keyspace: by an election, or as the successor of an owner.
+///
+/// Ballots are ordered by their election first. So no ballot lies between an owner's and its successor's, and the
+/// successor needs no phase 1 to know every entry that may have been committed.
 public struct Ballot: Hashable, Comparable, Sendable, CustomStringConvertible {
     public let counter: Int
-    public let voter: VoterID
+    /// The candidate of the election, and the number of hand-overs since then.
+    let elected: VoterID
+    var succession = 0
+    /// The holder of this ballot.
+    public internal(set) var voter: VoterID
 
     public static let zero = Ballot(counter: 0, voter: VoterID(rawValue: 0))
 
     public init(counter: Int, voter: VoterID) {
         self.counter = counter
         self.voter = voter
+        elected = voter
     }
 
-    public var description: String { "\(counter).\(voter)" }
+    /// Counts elections and hand-overs, for people.
+    public var number: Int { counter + succession }
+
+    public var description: String { succession == 0 ? "\(counter).\(voter)" : "\(counter)+\(succession).\(voter)" }
+
+    func passed(to successor: VoterID) -> Ballot {
+        var next = self
+        next.succession += 1
+        next.voter = successor
+        return next
+    }
 
     public static func < (left: Ballot, right: Ballot) -> Bool {
-        (left.counter, left.voter) < (right.counter, right.voter)
+        (left.counter, left.elected, left.succession, left.voter)
+            < (right.counter, right.elected, right.succession, right.voter)
     }
 }
 

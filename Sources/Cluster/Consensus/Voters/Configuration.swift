@@ -20,7 +20,7 @@ public struct Voter: Hashable, Sendable {
 }
 
 public enum CommitScope: UInt8, Sendable {
-    /// As `global` with voters in three regions. Otherwise a commit waits for a majority, which may be in one region.
+    /// As `global` with three regions. With two, one region commits and the other is sent a copy.
     case automatic
     /// A commit waits only for the owner's region.
     case local
@@ -81,14 +81,15 @@ public struct Configuration: Equatable, Sendable {
     public var namedNodes: [UInt8]?
     /// The node that the operator named as owner. Nil for AUTO.
     public var pinnedOwner: UInt8?
-    /// The node that starts an election at once in a new keyspace. The others wait for the election timeout.
-    public var founder: UInt8
+    /// A voter in the region of the keyspace's clients, around which AUTO arranges the voters. In a new keyspace it
+    /// starts an election at once.
+    public var homeNode: UInt8
 
     public init(_ voters: VoterSet, scope: CommitScope, namedNodes: [UInt8]? = nil, founder: UInt8) {
         current = voters
         self.scope = scope
         self.namedNodes = namedNodes
-        self.founder = founder
+        homeNode = founder
     }
 
     /// The voters of both sets, each once.

@@ -24,6 +24,9 @@ struct VoterChoice {
     let scope: CommitScope
     /// The nodes to choose where there is a choice, the most wanted first.
     let preferred: [UInt8]
+    /// This region gets voters first.
+    let homeRegion: String?
+    let load: KeyspaceLoad
 
     /// Chooses automatically if `nodes` is nil.
     func voters(named nodes: [UInt8]?) throws(VoterChoiceError) -> VoterSet {
@@ -35,7 +38,8 @@ struct VoterChoice {
         guard scope != .global || set.commitsAcrossRegions else {
             throw VoterChoiceError(
                 message: "COMMIT GLOBAL needs every commit in two regions, but one region would have a quorum: add a "
-                    + "third region, name as many VOTERS in each of two regions, or create the keyspace without COMMIT")
+                    + "node in a second region, name as many VOTERS in each of two regions, or create the keyspace without COMMIT"
+            )
         }
         return set
     }
@@ -50,9 +54,18 @@ struct VoterChoice {
             guard !full.isEmpty else { throw Self.noFullRegion }
             return Self.layout(full, zoneFailures: 0)
         }
-        if full.count >= 3 { return Self.layout(full, zoneFailures: 1) }
+        if full.count >= 3 {
+            let smallHome = regions[0].count < 3 ? [[regions[0][0]]] : []
+            return Self.layout(Array((smallHome + full).prefix(Self.regionsMax)), zoneFailures: 1)
+        }
         if regions.count >= 3 { return Self.layout(regions.prefix(3).map { [$0[0]] }, zoneFailures: 1) }
-        return Self.layout([Array(voters.prefix(3))], zoneFailures: 0)
+        if regions.count == 2, scope == .global {
+            let count = min(regions[0].count, regions[1].count, 3)
+            return Self.layout([regions.flatMap { $0.prefix(count) }], zoneFailures: 0)
+        }
+        // With one voter in each of two regions, every commit would wait for both.
+        let count = regions.count == 2 && voters.count == 2 ? 1 : 3
+        return Self.layout([Array(voters.prefix(count))], zoneFailures: 0)
     }
 
     private func named(_ nodes: [UInt8]) throws(VoterChoiceError) -> VoterSet {
@@ -83,7 +96,10 @@ struct VoterChoice {
         message: "COMMIT LOCAL needs a region with three voters: add nodes with the same --region, or omit COMMIT")
 
     private func ranked(_ applicants: [Applicant]) -> [Voter] {
-        func rank(_ voter: Voter) -> (Int, UInt8) { (preferred.firstIndex(of: voter.node) ?? .max, voter.node) }
+        func rank(_ voter: Voter) -> (Int, Int, Int, UInt8) {
+            let place = preferred.firstIndex(of: voter.node) ?? .max
+            return (voter.region == homeRegion ? 0 : 1, place, load[voter.node].votes, voter.node)
+        }
         return applicants.map(\.voter).sorted { rank($0) < rank($1) }
     }
 
@@ -108,15 +124,24 @@ struct VoterChoice {
 }
 
 extension Configuration {
-    /// The configuration of a new keyspace. The founder becomes the first owner if it is a voter.
+    /// The configuration of a new keyspace. The first owner is in the founder's region if a voter is, and is the
+    /// founder unless another node has less to do.
     public static func first(
-        applicants: [Applicant], scope: CommitScope, namedNodes: [UInt8]?, founder: UInt8
+        applicants: [Applicant], scope: CommitScope, namedNodes: [UInt8]?, founder: UInt8,
+        load: KeyspaceLoad = KeyspaceLoad()
     ) throws(VoterChoiceError) -> Configuration {
-        let choice = VoterChoice(applicants: applicants, scope: scope, preferred: [founder])
+        let home = applicants.first { $0.voter.node == founder }?.voter.region
+        let isBusier = applicants.contains {
+            $0.voter.region == home && load[$0.voter.node].votes < load[founder].votes
+        }
+        let choice = VoterChoice(
+            applicants: applicants, scope: scope, preferred: isBusier ? [] : [founder], homeRegion: home, load: load)
         let set = try choice.voters(named: namedNodes)
-        let nodes = set.voters.map(\.node)
+        func rank(_ voter: Voter) -> (Int, Int, Int) {
+            (voter.region == home ? 0 : 1, load[voter.node].owned, voter.node == founder ? 0 : 1)
+        }
         return Configuration(
             set, scope: scope, namedNodes: namedNodes.map { Set($0).sorted() },
-            founder: nodes.contains(founder) ? founder : nodes[0])
+            founder: set.voters.min { rank($0) < rank($1) }?.node ?? founder)
     }
 }

@@ -96,7 +96,9 @@ public final class RemoteBatch {
     public internal(set) var interruption: RemoteClient.Interruption?
     /// The command that undoes its blocking pop.
     public var restitution: [[UInt8]] = []
-    private(set) var startMilliseconds: Int64 = 0
+    public private(set) var startMilliseconds: Int64 = 0
+    /// Its replies are passed on after each round, which also shows whether the client is still there.
+    public var isSlow = false
     /// Since when it has been refused without any of it running.
     var refusedSinceMilliseconds: Int64?
     /// The batch has one command, which may wait for an event: a blocking command or WAIT.

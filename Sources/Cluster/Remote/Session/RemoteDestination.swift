@@ -29,6 +29,10 @@ open class RemoteDestination {
     /// Ends the round of a blocking command early. Its piece becomes pending only once it is known not to have run.
     open func cancelWait(of client: RemoteClient, now: Int64) {}
 
+    /// The connection is closing during a round, so commands that are still queued need not start. `isExpelled`: this
+    /// node closes it.
+    open func abandon(_ client: RemoteClient, isExpelled: Bool, now: Int64) {}
+
     /// `RemoteClient.broadcast` has changed. Returns the targets that have to confirm it if it `isAwaited`. Otherwise
     /// the client's whole cache is invalidated once they know.
     open func subscribe(_ client: RemoteClient, isAwaited: Bool) -> [RemoteBatch.Target] { [] }

@@ -185,14 +185,22 @@ public final class RemoteSession {
     /// Call when the client may have lost rights. It could otherwise keep them for as long as it reads no reply.
     public func revoke(_ id: UInt64) { clients[id]?.batch?.isRevoked = true }
 
+    /// This node closes the connection, as for a deleted user.
+    public func expel(_ id: UInt64, now: Int64) {
+        revoke(id)
+        guard let client = clients[id], case .inRound(let destination) = client.stage else { return }
+        destination.abandon(client, isExpelled: true, now: now)
+    }
+
     /// The client has disconnected. The writes of its batch still run, unless they may block, or have been waiting
-    /// for the client to read.
+    /// for the client to read or behind slow commands.
     public func forget(_ id: UInt64, now: Int64) {
         guard !clients.isEmpty, let client = clients[id] else { return }
         client.address = nil
         if case .backpressured = client.stage { revoke(id) }
-        guard case .inRound = client.stage else { return advance(client, now: now) }
+        guard case .inRound(let destination) = client.stage else { return advance(client, now: now) }
         unblock(id, .timeout, now: now)
+        destination.abandon(client, isExpelled: false, now: now)
     }
 
     /// Continues the batches whose rounds have ended, and returns the consequences for the clients.
@@ -233,7 +241,9 @@ public final class RemoteSession {
             client.batch = nil
             return post(.completed(batch, output: batch.takeOutput(&random)), to: client)
         }
-        if batch.hasLargeReplies, let output = batch.takeOutput(before: next, &random), client.address != nil {
+        if batch.hasLargeReplies || batch.isSlow, let output = batch.takeOutput(before: next, &random),
+            client.address != nil
+        {
             client.stage = .backpressured
             return post(.progressed(output: output), to: client)
         }

@@ -51,6 +51,9 @@ extension Partition {
     /// No key here expires earlier, unless a sweep is under way.
     public var earliestDeadlineMilliseconds: Int64 { mutating get { deadlines.earliestMilliseconds } }
 
+    /// No key or field here expires earlier.
+    public var nextExpiryMilliseconds: Int64 { mutating get { sweep.isUnderWay ? 0 : deadlines.earliestMilliseconds } }
+
     /// Call while no sweep is under way. A partition without deadlines needs no index.
     mutating func resizeDeadlineIndex() {
         let count = deadlines.earliestMilliseconds == .max ? 0 : keyCount

@@ -44,6 +44,9 @@ public struct ExecutionContext: ~Copyable {
     /// For the one frame that is merged next.
     public var stagedFrame: StagedFrame?
 
+    /// How far the times above are ahead of Unix time. It is 0 except in a strong keyspace whose clocks were set.
+    public var clockOffsetMilliseconds: Int64 = 0
+
     /// Scratch buffer for rendering a value that is stored in another form.
     var text = ByteBuffer(capacity: 64)
     /// The name of a key that is being deleted.

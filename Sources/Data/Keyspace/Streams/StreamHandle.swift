@@ -21,7 +21,9 @@ public struct StreamHandle {
     /// The first id of the current time. It is never before a fence that this node has promised, which ORDERED readers rely on.
     public var currentID: StreamID {
         let promised = cells.key.isStandalone ? 0 : cells.key.partition.pointee.momentMilliseconds
-        return StreamID(UInt64(max(cells.key.context.pointee.wallMilliseconds, promised)), 0)
+        let context = cells.key.context
+        return StreamID(
+            UInt64(max(context.pointee.wallMilliseconds &- context.pointee.clockOffsetMilliseconds, promised)), 0)
     }
 
     // MARK: cells

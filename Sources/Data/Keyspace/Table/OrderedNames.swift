@@ -14,6 +14,8 @@ public final class OrderedNames {
     private(set) var count = 0
     private var nameBytes = 0
     private var nextLeafToPrune = 0
+    /// The position in the table from which names are still missing.
+    fileprivate var unreadPosition: UInt64? = 0
 
     private static let leafNamesMax = 256
     /// An array's header, the allocator's overhead, and the place in a leaf.
@@ -21,19 +23,7 @@ public final class OrderedNames {
 
     fileprivate var footprintBytes: Int { nameBytes + count * Self.bytesPerName }
 
-    fileprivate init(database: Int, names: [Name]) {
-        self.database = database
-        var sorted: [Name] = []
-        for name in names.sorted(by: Self.precedes) where name != sorted.last { sorted.append(name) }
-        count = sorted.count
-        nameBytes = sorted.reduce(0) { $0 + $1.count }
-        let step = Self.leafNamesMax / 2
-        leaves = stride(from: 0, to: count, by: step).map { Array(sorted[$0..<min($0 + step, sorted.count)]) }
-    }
-
-    private static func precedes(_ left: Name, _ right: Name) -> Bool {
-        left.withView { left in right.withView { left < $0 } }
-    }
+    fileprivate init(database: Int) { self.database = database }
 
     private static func countBefore(_ count: Int, _ isBefore: (Int) -> Bool) -> Int {
         var low = 0
@@ -114,15 +104,20 @@ extension Partition {
     /// Not part of `usedBytes`, which every write under maxmemory computes.
     public var orderedNamesBytes: Int { mutating get { names?.footprintBytes ?? 0 } }
 
-    /// The index is built by the first call, so that only a partition with range scans pays for it.
-    public mutating func orderedNames(database: Int) -> OrderedNames {
-        if let names, names.database == database { return names }
-        var found: [OrderedNames.Name] = []
-        var position: UInt64? = 0
-        while let at = position { position = tables[database].visit(at) { found.append($0.entry.key.array) } }
-        let built = OrderedNames(database: database, names: found)
+    public var hasOrderedNames: Bool { mutating get { names.map { $0.unreadPosition == nil } ?? false } }
+
+    /// The index is built on demand, so that only a partition with range scans pays for it. With `bucketsMax` this is one
+    /// slice of that work, and the result may be incomplete.
+    public mutating func orderedNames(database: Int, bucketsMax: Int = .max) -> OrderedNames {
+        if let names, names.database == database, names.unreadPosition == nil { return names }
         // The rollback of a FLUSHDB would restore keys that this index lacks.
-        if draftedFlushes.first == Chain.end { names = built }
+        let isKept = draftedFlushes.first == Chain.end
+        let built = names.flatMap { isKept && $0.database == database ? $0 : nil } ?? OrderedNames(database: database)
+        for _ in 0..<bucketsMax {
+            guard let position = built.unreadPosition else { break }
+            built.unreadPosition = tables[database].visit(position) { built.insert($0.entry.key) }
+        }
+        if isKept { names = built }
         return built
     }
 

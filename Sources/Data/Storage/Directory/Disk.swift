@@ -59,11 +59,16 @@ public protocol Disk {
     /// Returns whether the lock was acquired. Closing the file releases it.
     func lock(_ file: DiskFile, _ lock: DiskLock, path: String) throws(StorageError) -> Bool
 
+    /// Makes the next read of a range test the device rather than the page cache.
+    func dropCache(_ file: DiskFile, _ range: Range<Int>)
+
     /// The whole file, as it is now.
     func contents(of path: String) throws(StorageError) -> FileContents
 }
 
 extension Disk {
+    public func dropCache(_ file: DiskFile, _ range: Range<Int>) {}
+
     /// Writes all of `bytes`, retrying after short writes.
     @inline(__always)
     func writeAll(_ bytes: ByteView, to file: DiskFile, at offset: Int, path: String) throws(StorageError) {
@@ -102,16 +107,22 @@ extension Disk {
     /// Replaces a file atomically and durably: writes a temporary file, syncs it, renames it and syncs the directory.
     /// A temporary file that exists is overwritten, so that space allocated for it in advance is used.
     func replace(_ path: String, in directory: String, with bytes: ByteView) throws(StorageError) {
+        try replace(path) { _ in bytes }
+        try syncDirectory(directory)
+    }
+
+    /// The same without the sync of the directory. `contents` gets the new file's `home`.
+    func replace(_ path: String, with contents: (UInt64) -> ByteView) throws(StorageError) {
         let beside = path + FileNames.besideSuffix
         let file = try open(beside, for: .writingOrCreating, permissions: FileNames.filePermissions)
         do {
             defer { close(file) }
+            let bytes = contents(home(file))
             if !bytes.isEmpty { try writeAll(bytes, to: file, at: 0, path: beside) }
             if try length(file, path: beside) > bytes.count { try truncate(file, to: bytes.count, path: beside) }
             try sync(file, path: beside)
         }
         try rename(beside, to: path)
-        try syncDirectory(directory)
     }
 
     func copy(of path: String) throws(StorageError) -> FileContents {

@@ -61,6 +61,12 @@ public struct StorageError: Error, Equatable, Sendable {
     /// Whether what is on disk is at fault, rather than the system or the caller.
     public var isCorruption: Bool { kind == .damaged || kind == .missing || kind == .foreign }
 
+    /// For a file that a running node has written: it is corrupt or gone, or the device cannot read it.
+    public var isUnreadable: Bool { isCorruption || errno == Self.noEntry || errno == Self.inputOutput }
+
+    /// For damage that the node deals with by itself.
+    public var withoutAdvice: String { StorageError(kind, path, at: offset, reason).description }
+
     public static let noEntry: Int32 = 2
     public static let inputOutput: Int32 = 5
     public static let exists: Int32 = 17

@@ -89,6 +89,8 @@ public struct SystemDisk: Disk, Sendable {
         return true
     }
 
+    public func dropCache(_ file: DiskFile, _ range: Range<Int>) { RawFile.dropCache(file.number, range) }
+
     public func contents(of path: String) throws(StorageError) -> FileContents {
         let file = try open(path, for: .reading, permissions: 0)
         defer { close(file) }

@@ -180,3 +180,17 @@ public struct LogBatches: Sequence, IteratorProtocol {
         return batch
     }
 }
+
+extension LogBatch {
+    /// The batch at the start of `bytes`, if it is whole and both its checksums match. It has no file offset.
+    init?(verifying bytes: ByteView, segment: UInt64, segmentCRC: UInt32) {
+        guard let header = LogBatchHeader.decode(bytes, segmentCRC: segmentCRC),
+            header.length <= bytes.count - LogBatchHeader.byteCount,
+            case let content = bytes.slice(LogBatchHeader.byteCount, header.length),
+            checksum(content) == header.contentCRC
+        else { return nil }
+        self.init(header: header, segment: segment, fileOffset: 0, content: content)
+    }
+
+    var fileBytes: Int { LogBatchHeader.byteCount + header.length }
+}

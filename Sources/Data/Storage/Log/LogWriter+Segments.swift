@@ -41,7 +41,8 @@ extension LogWriter {
         }
     }
 
-    mutating func moveOn(forBatchBytes bytes: Int) throws(StorageError) {
+    /// Begins the next segment.
+    public mutating func moveOn(forBatchBytes bytes: Int) throws(StorageError) {
         let length = max(segmentBytes, LogSegmentHeader.byteCount + bytes)
         if case .full(let error) = try prepareNext(length: length) { throw error }
         try sync()

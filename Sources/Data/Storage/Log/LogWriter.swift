@@ -44,7 +44,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
 
     let disk: D
     let directory: String
-    let segmentBytes: Int
+    var segmentBytes: Int
     /// For an owner that syncs after every batch. The first write to allocated space makes a sync update the file
     /// system's journal too. Over pre-written zeros, the sync writes only the batch.
     public var writesAhead = false

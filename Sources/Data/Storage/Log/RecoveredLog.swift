@@ -83,7 +83,7 @@ extension LogWriter {
             segments: log.older.map { Segment(number: $0.number, position: $0.position) }
                 + log.segments.map { Segment(number: $0.segment.number, position: $0.segment.header.position) })
         if let last = log.segments.last { try writer.reopen(last, log) }
-        writer.syncMark = try SyncMark(in: path, on: disk)
+        writer.syncMark = try SyncMark(FileNames.join(path, FileNames.syncMark), on: disk)
         try disk.syncDirectory(path)
         // The first segment ever, or the first after a repair.
         if log.isEmpty || log.next != log.end {

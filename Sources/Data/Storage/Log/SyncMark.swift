@@ -1,6 +1,6 @@
 /// Records how far a log has been synced, in a file beside its segments.
 ///
-///     synced   position(8) home(8) crc(4)
+///     synced   position(8) home(8) [note] crc(4)
 ///
 /// The segments alone cannot show that their last batches are damaged: that looks like a write which a crash has
 /// interrupted. The mark is written after each sync and before its acknowledgement, so it survives the process. It is
@@ -17,28 +17,33 @@ final class SyncMark<D: Disk> {
     private var bytes = ByteBuffer(capacity: 32)
     private var isSynced = true
 
-    private static var byteCount: Int { 20 }
+    private static var headBytes: Int { 16 }
 
     /// 0 if there is no valid mark.
     static func read(in directory: String, on disk: D) throws(StorageError) -> UInt64 {
-        let path = FileNames.join(directory, FileNames.syncMark)
+        try read(FileNames.join(directory, FileNames.syncMark), noteBytes: 0, on: disk)?.position ?? 0
+    }
+
+    static func read(_ path: String, noteBytes: Int, on disk: D) throws(StorageError) -> (
+        position: UInt64, note: [UInt8]
+    )? {
         let file: DiskFile
         do { file = try disk.open(path, for: .reading, permissions: 0) } catch {
             guard error.errno == StorageError.noEntry else { throw error }
-            return 0
+            return nil
         }
         defer { disk.close(file) }
-        var bytes = ByteBuffer(capacity: byteCount)
-        try disk.readAll(file, at: 0, count: byteCount, into: &bytes, path: path)
-        guard bytes.count == byteCount, checksum(bytes.view.slice(0, 16)) == bytes.view.word32(at: 16).littleEndian,
+        let end = headBytes + noteBytes
+        var bytes = ByteBuffer(capacity: end + 4)
+        try disk.readAll(file, at: 0, count: end + 4, into: &bytes, path: path)
+        guard bytes.count == end + 4, checksum(bytes.view.slice(0, end)) == bytes.view.word32(at: end).littleEndian,
             bytes.view.word64(at: 8).littleEndian == disk.home(file)
-        else { return 0 }
-        return bytes.view.word64(at: 0).littleEndian
+        else { return nil }
+        return (bytes.view.word64(at: 0).littleEndian, bytes.view.slice(headBytes, noteBytes).array)
     }
 
     /// The caller syncs the directory.
-    init(in directory: String, on disk: D) throws(StorageError) {
-        let path = FileNames.join(directory, FileNames.syncMark)
+    init(_ path: String, on disk: D) throws(StorageError) {
         let file = try disk.open(path, for: .writingOrCreating, permissions: FileNames.filePermissions)
         self.disk = disk
         self.path = path
@@ -49,10 +54,11 @@ final class SyncMark<D: Disk> {
     deinit { disk.close(file) }
 
     /// The log must be synced up to `end`. On a full disk the older mark stays.
-    func advance(to end: UInt64) throws(StorageError) {
+    func advance(to end: UInt64, note: ByteView = .empty) throws(StorageError) {
         bytes.removeAll()
         bytes.append(littleEndian: end)
         bytes.append(littleEndian: home)
+        bytes.append(note)
         bytes.append(littleEndian: checksum(bytes.view))
         isSynced = false
         do { try disk.writeAll(bytes.view, to: file, at: 0, path: path) } catch { if !error.isFull { throw error } }

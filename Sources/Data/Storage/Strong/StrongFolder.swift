@@ -38,15 +38,11 @@ public struct StrongFolder<D: Disk> {
     public static func writeRestored(
         _ keyspace: KeyspaceID, label: [UInt8], chunks: [[UInt8]], in directory: String, on disk: D
     ) throws(StorageError) {
-        var out = ByteBuffer()
-        StrongSnapshotFile.appendPreamble(to: &out)
-        for chunk in chunks { StrongSnapshotFile.append(chunk, to: &out) }
         var checkpoint = StrongCheckpoint()
         checkpoint.label = label
-        checkpoint.restoredBytes = out.count
         let store = StrongStore(in: directory, on: disk)
         try store.create(StrongPaths(keyspace, in: directory), VoterID(rawValue: 0)) { (target) throws(StorageError) in
-            try disk.replace(target.restored, in: target.folder, with: out.view)
+            checkpoint.restoredBytes = try StrongSnapshotFile.write(chunks, to: target.restored, on: disk)
             try checkpoint.write(target, on: disk)
         }
     }
@@ -103,12 +99,13 @@ public struct StrongFolder<D: Disk> {
         commit = checkpoint.commit
         outline = LogOutline(after: checkpoint.snapshot?.mark)
         let directory = DataDirectory(folder: paths.folder, on: disk)
+        let durable = max(checkpoint.durable, try VoteSummary.readMark(paths, on: disk)?.position ?? 0)
         let files: LogFiles
         do { files = try LogFiles(directory, from: checkpoint.logStart, mayChange: mayChange) } catch {
             throw error.missingIfAbsent
         }
         let scans = files.segments.map { $0.scan(faults: faults) }
-        log = try files.assemble(scans, in: directory, durable: checkpoint.durable, owner: nil, faults)
+        log = try files.assemble(scans, in: directory, durable: durable, owner: nil, faults)
         guard log.segments.last?.segment.number ?? 0 >= checkpoint.lastSegment else {
             throw StorageError(.missing, paths.segment(checkpoint.lastSegment), "missing")
         }
@@ -125,24 +122,20 @@ public struct StrongFolder<D: Disk> {
         for record in batch.entries {
             defer { position += UInt64(LogEntry.headBytes(length: record.length) + record.length) }
             guard position >= checkpoint.logStart else { continue }
-            var reader = ByteReader(record.content)
-            switch StrongRecordKind(rawValue: record.kind) {
-            case .promise: promised = max(promised, reader.ballot())
-            case .commit:
+            switch StrongRecord(kind: record.kind, content: record.content) {
+            case .promise(let ballot): promised = max(promised, ballot)
+            case .commit(let index):
                 // Not the checkpoint's commit, which is later: entries below it may still be replaced during the replay.
-                let index = reader.boundedNumber()
                 commit = max(commit, index)
                 outline.evict(through: index, keepingBytes: 0)
-            case .entry:
-                let index = reader.boundedNumber()
-                let item = reader.logItem()
+            case .entry(let item, let index):
                 guard outline.admits(index) else { throw malformed(batch) }
                 outline.put(item, at: index)
                 places.removeLast(places.count - (index - outline.snapshotIndex - 1))
                 places.append(EntryPlace(segment: batch.segment, batch: range, position: position))
-            case nil: reader.fail()
+            case .predecessor, .summary: break
+            case nil: throw malformed(batch)
             }
-            guard reader.isValid, reader.isAtEnd else { throw malformed(batch) }
         }
     }
 
@@ -154,16 +147,7 @@ public struct StrongFolder<D: Disk> {
     func forEachChunk(_ body: ([UInt8]) -> Void) throws(StorageError) {
         guard let fileBytes = checkpoint.snapshot?.fileBytes ?? restoredBytes else { return }
         let path = checkpoint.snapshot.map { paths.snapshot($0.number) } ?? paths.restored
-        let file: DiskFile
-        do { file = try disk.open(path, for: .reading, permissions: 0) } catch { throw error.missingIfAbsent }
-        defer { disk.close(file) }
-        var next: Int? = 0
-        while let offset = next {
-            let piece = try StrongSnapshotFile.read(
-                file, path: path, fileBytes: fileBytes, offset: offset, bytesMax: 1 << 20, on: disk)
-            piece.chunks.forEach(body)
-            next = piece.nextOffset
-        }
+        try StrongSnapshotFile.forEachChunk(of: path, fileBytes: fileBytes, on: disk, body)
     }
 
     /// The orders that build the committed state in a runner.

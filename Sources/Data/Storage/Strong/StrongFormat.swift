@@ -2,10 +2,15 @@
 ///
 ///     voter        preamble(16) voter id(8) home(8) crc(4)
 ///     checkpoint   preamble(16) promise, commit, log start, durable, last segment, label, restored length,
-///                  snapshot number [snapshot mark, file length], crc(4)
+///                  snapshot number [snapshot mark, file length], [lost end], crc(4)
+///     NAME.copy    a second copy of each of these two
 ///     earlier-N-T  the checkpoint of snapshot N, replaced at Unix time T; kept with its log for undo
 ///     log/         a `SyncMark`, and segments as in `LogFormat`, whose entries are records:
 ///                  promise: ballot   entry: index, entry   commit: index
+///                  predecessor: position, before an entry that may begin a ballot
+///                  summary: promise, last position, at the end of each batch
+///     log/summary  a second `SyncMark`, with the summary of the last synced batch as its note
+///     salvaged     during a repair, the entries beyond the damage: a snapshot whose chunks are a position and entries
 ///     snapshot/    preamble(16), then chunks: length(8) crc(4) bytes
 ///     restored     a state from a backup, in the format of a snapshot
 ///
@@ -29,10 +34,14 @@ struct StrongPaths {
     var voter: String { FileNames.join(folder, "voter") }
     var checkpoint: String { FileNames.join(folder, "checkpoint") }
     var restored: String { FileNames.join(folder, "restored") }
+    var salvaged: String { FileNames.join(folder, "salvaged") }
+    var summary: String { FileNames.join(log, "summary") }
     var log: String { FileNames.join(folder, FileNames.log) }
     var snapshots: String { FileNames.join(folder, FileNames.snapshot) }
     /// A folder has this name while it is created or removed.
     var unfinished: StrongPaths { StrongPaths(folder: folder + FileNames.besideSuffix) }
+    /// The replacement of a damaged folder, until that is set aside.
+    var rebuilt: StrongPaths { StrongPaths(folder: folder + ".rebuilt") }
 
     func earlier(_ checkpoint: EarlierCheckpoint) -> String { FileNames.join(folder, checkpoint.name) }
     func snapshot(_ number: UInt64) -> String { FileNames.join(snapshots, FileNames.snapshot(number)) }
@@ -41,26 +50,108 @@ struct StrongPaths {
 
 enum StrongRecordKind: Int {
     case promise = 1
-    case entry, commit
+    case entry, commit, predecessor, summary
+}
+
+enum StrongRecord {
+    case promise(Ballot)
+    case entry(LogItem, index: Int)
+    case commit(Int)
+    case predecessor(LogPosition)
+    case summary(VoteSummary)
+
+    /// Nil if it is malformed.
+    init?(kind: Int, content: ByteView) {
+        var reader = ByteReader(content)
+        switch StrongRecordKind(rawValue: kind) {
+        case .promise: self = .promise(reader.ballot())
+        case .entry:
+            let index = reader.boundedNumber()
+            self = .entry(reader.logItem(), index: index)
+        case .commit: self = .commit(reader.boundedNumber())
+        case .predecessor: self = .predecessor(reader.position())
+        case .summary: self = .summary(VoteSummary(promised: reader.ballot(), last: reader.position()))
+        case nil: return nil
+        }
+        guard reader.isValid, reader.isAtEnd else { return nil }
+    }
+}
+
+/// All that other voters rely on. A voter that still knows it can get the entries back from them.
+struct VoteSummary {
+    var promised: Ballot
+    var last: LogPosition
+
+    /// The note of the mark is padded to this length.
+    static let noteBytes = 80
+
+    static func readMark<D: Disk>(_ paths: StrongPaths, on disk: D) throws(StorageError) -> (
+        position: UInt64, summary: VoteSummary
+    )? {
+        guard let (position, note) = try SyncMark.read(paths.summary, noteBytes: noteBytes, on: disk) else {
+            return nil
+        }
+        return note.withView {
+            var reader = ByteReader($0)
+            return (position, VoteSummary(promised: reader.ballot(), last: reader.position()))
+        }
+    }
 }
 
 private let formatVersion: UInt32 = 1
 
-extension Disk {
-    /// The bytes between a small file's preamble and its checksum.
-    fileprivate func readChecked(_ path: String, _ magic: StaticString, what: StaticString) throws(StorageError)
-        -> [UInt8]
-    {
-        let contents: FileContents
-        do { contents = try copy(of: path) } catch { throw error.missingIfAbsent }
-        defer { withExtendedLifetime(contents) {} }
-        let bytes = contents.view
-        try Preamble.check(bytes, magic, version: formatVersion, what: what, path: path, advice: [])
-        let end = bytes.count - 4
-        guard end >= Preamble.byteCount, checksum(bytes.slice(0, end)) == bytes.word32(at: end).littleEndian else {
-            throw StorageError(.damaged, path, "checksum mismatch")
+/// A small file that is kept twice. After a crash either copy may be the older one, so both versions stay valid until
+/// a write has returned.
+struct MirroredFile {
+    let path: String
+    let magic: StaticString
+    let what: StaticString
+
+    private var mirror: String { path + ".copy" }
+
+    /// The bytes between the preamble and the checksum of the first readable copy, and that copy's home.
+    func read(on disk: some Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
+        do { return try read(path, on: disk) } catch {
+            guard error.isUnreadable, let second = try? read(mirror, on: disk) else { throw error.missingIfAbsent }
+            probe("a voter reads the second copy of a file")
+            return second
         }
-        return bytes.slice(Preamble.byteCount, end - Preamble.byteCount).array
+    }
+
+    /// Whether both copies are readable, and begin with the same `count` bytes.
+    func isWhole(comparing count: Int = .max, on disk: some Disk) -> Bool {
+        let copies = [path, mirror].compactMap { try? read($0, on: disk).bytes.prefix(count) }
+        return copies.count == 2 && copies[0] == copies[1]
+    }
+
+    private func read(_ path: String, on disk: some Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
+        let file = try disk.open(path, for: .reading, permissions: 0)
+        defer { disk.close(file) }
+        var buffer = ByteBuffer()
+        try disk.readAll(file, at: 0, count: try disk.length(file, path: path), into: &buffer, path: path)
+        // The next reader is the scrubber.
+        disk.dropCache(file, 0..<1 << 20)
+        try Preamble.check(buffer.view, magic, version: formatVersion, what: what, path: path, advice: [])
+        let end = buffer.count - 4
+        guard end >= Preamble.byteCount, checksum(buffer.view.slice(0, end)) == buffer.view.word32(at: end).littleEndian
+        else { throw StorageError(.damaged, path, "checksum mismatch") }
+        return (buffer.view.slice(Preamble.byteCount, end - Preamble.byteCount).array, disk.home(file))
+    }
+
+    func write(isMirrored: Bool = true, on disk: some Disk, _ fill: (inout ByteBuffer, _ home: UInt64) -> Void)
+        throws(StorageError)
+    {
+        var out = ByteBuffer()
+        for copy in isMirrored ? [mirror, path] : [path] {
+            try disk.replace(copy) { home in
+                Preamble.append(magic, version: formatVersion, to: &out)
+                fill(&out, home)
+                out.append(littleEndian: checksum(out.view))
+                return out.view
+            }
+            out.removeAll()
+        }
+        try disk.syncDirectory(FileNames.parent(of: path))
     }
 }
 
@@ -72,30 +163,26 @@ extension StorageError {
 /// The file's own home is part of its contents, so a copy of the folder can be distinguished from the original. The id
 /// 0 marks a folder that was made from a backup.
 enum VoterFile {
-    private static let magic: StaticString = "a2 vote\n"
+    private static func file(_ paths: StrongPaths) -> MirroredFile {
+        MirroredFile(path: paths.voter, magic: "a2 vote\n", what: "a voter file")
+    }
+
+    static func isWhole(_ paths: StrongPaths, on disk: some Disk) -> Bool {
+        file(paths).isWhole(comparing: 8, on: disk)
+    }
 
     static func read(_ paths: StrongPaths, on disk: some Disk) throws(StorageError) -> (id: VoterID, isCopy: Bool) {
-        let bytes = try disk.readChecked(paths.voter, magic, what: "a voter file")
+        let (bytes, actualHome) = try file(paths).read(on: disk)
         guard bytes.count == 16 else { throw StorageError(.damaged, paths.voter, "a wrong length") }
-        let file = try disk.open(paths.voter, for: .reading, permissions: 0)
-        defer { disk.close(file) }
         let (id, home) = bytes.withView { ($0.word64(at: 0).littleEndian, $0.word64(at: 8).littleEndian) }
-        return (VoterID(rawValue: id), id == 0 || home != disk.home(file))
+        return (VoterID(rawValue: id), id == 0 || home != actualHome)
     }
 
     static func write(_ id: VoterID, _ paths: StrongPaths, on disk: some Disk) throws(StorageError) {
-        let beside = paths.voter + FileNames.besideSuffix
-        let file = try disk.open(beside, for: .replacing, permissions: FileNames.filePermissions)
-        defer { disk.close(file) }
-        var out = ByteBuffer()
-        Preamble.append(magic, version: formatVersion, to: &out)
-        out.append(littleEndian: id.rawValue)
-        out.append(littleEndian: disk.home(file))
-        out.append(littleEndian: checksum(out.view))
-        try disk.writeAll(out.view, to: file, at: 0, path: beside)
-        try disk.sync(file, path: beside)
-        try disk.rename(beside, to: paths.voter)
-        try disk.syncDirectory(paths.folder)
+        try file(paths).write(on: disk) { out, home in
+            out.append(littleEndian: id.rawValue)
+            out.append(littleEndian: home)
+        }
     }
 }
 
@@ -112,13 +199,17 @@ struct StrongCheckpoint {
     /// The length of the restored file; 0 if there is none.
     var restoredBytes = 0
     var snapshot: (number: UInt64, mark: SnapshotMark, fileBytes: Int)?
+    /// See `StoredVoter.lostEnd`.
+    var lostEnd: LogPosition?
 
-    private static let magic: StaticString = "a2 ckpt\n"
+    static func file(_ path: String) -> MirroredFile {
+        MirroredFile(path: path, magic: "a2 ckpt\n", what: "a checkpoint")
+    }
 
     init() {}
 
     init(_ path: String, on disk: some Disk) throws(StorageError) {
-        let isValid = try disk.readChecked(path, Self.magic, what: "a checkpoint").withView { bytes in
+        let isValid = try Self.file(path).read(on: disk).bytes.withView { bytes in
             var reader = ByteReader(bytes)
             promised = reader.ballot()
             commit = reader.boundedNumber()
@@ -129,14 +220,18 @@ struct StrongCheckpoint {
             restoredBytes = reader.boundedNumber()
             let number = UInt64(reader.boundedNumber())
             if number > 0 { snapshot = (number, reader.snapshotMark(), reader.boundedNumber()) }
+            if !reader.isAtEnd { lostEnd = reader.position() }
             return reader.isValid && reader.isAtEnd
         }
         guard isValid else { throw StorageError(.damaged, path, "malformed contents") }
     }
 
     func write(_ paths: StrongPaths, as earlier: EarlierCheckpoint? = nil, on disk: some Disk) throws(StorageError) {
-        var out = ByteBuffer()
-        Preamble.append(Self.magic, version: formatVersion, to: &out)
+        try Self.file(earlier.map(paths.earlier) ?? paths.checkpoint)
+            .write(isMirrored: earlier == nil, on: disk) { out, _ in encode(to: &out) }
+    }
+
+    private func encode(to out: inout ByteBuffer) {
         out.append(promised)
         for number in [UInt64(commit), logStart, durable, lastSegment] { out.append(varint: number) }
         out.append(counted: label)
@@ -146,8 +241,7 @@ struct StrongCheckpoint {
             out.append(snapshot.mark)
             out.append(varint: snapshot.fileBytes)
         }
-        out.append(littleEndian: checksum(out.view))
-        try disk.replace(earlier.map(paths.earlier) ?? paths.checkpoint, in: paths.folder, with: out.view)
+        if let lostEnd { out.append(lostEnd) }
     }
 }
 
@@ -161,6 +255,34 @@ enum StrongSnapshotFile {
         out.append(littleEndian: UInt64(chunk.count))
         out.append(littleEndian: chunk.withView { checksum($0, continuing: UInt32(truncatingIfNeeded: ~$0.count)) })
         out.append(chunk)
+    }
+
+    /// Writes a whole file, and returns its length.
+    @discardableResult
+    static func write(_ chunks: some Sequence<[UInt8]>, to path: String, on disk: some Disk) throws(StorageError) -> Int
+    {
+        var out = ByteBuffer()
+        appendPreamble(to: &out)
+        for chunk in chunks { append(chunk, to: &out) }
+        try disk.replace(path, in: FileNames.parent(of: path), with: out.view)
+        return out.count
+    }
+
+    /// Passes each chunk to `body`, after verifying it.
+    static func forEachChunk(of path: String, fileBytes: Int?, on disk: some Disk, _ body: ([UInt8]) -> Void)
+        throws(StorageError)
+    {
+        let file: DiskFile
+        do { file = try disk.open(path, for: .reading, permissions: 0) } catch { throw error.missingIfAbsent }
+        defer { disk.close(file) }
+        let length = try disk.length(file, path: path)
+        var next: Int? = 0
+        while let offset = next {
+            let piece = try read(
+                file, path: path, fileBytes: fileBytes ?? length, offset: offset, bytesMax: 1, on: disk)
+            piece.chunks.forEach(body)
+            next = piece.nextOffset
+        }
     }
 
     /// At least one chunk from `offset` on, verified, and the offset of the next. Offset 0 is the first chunk.

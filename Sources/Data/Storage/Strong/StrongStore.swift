@@ -1,8 +1,7 @@
 /// Serves the protocol's disk requests for all strong keyspaces of a node, with one sync per keyspace and call.
 ///
-/// A voter never cuts a damaged log back, because it would then deny promises and entries that others rely on. It sets
-/// the folder aside and returns as another voter. A full disk delays a keyspace's requests. Any other failure is final,
-/// and the caller ends the process.
+/// A damaged folder is set aside, and rebuilt from its readable parts: see `FolderSalvage`. A full disk delays a
+/// keyspace's requests. Any other failure of a write is final, and the caller ends the process.
 import A2Base
 import A2Consensus
 
@@ -15,6 +14,7 @@ public final class StrongStore<D: Disk> {
         var changeCount = 0
         var unsyncedWriteCount = 0
         var isFull = false
+        var scrubCursor: StrongWriter<D>.ScrubCursor?
 
         init(_ keyspace: KeyspaceID) { self.keyspace = keyspace }
     }
@@ -24,6 +24,9 @@ public final class StrongStore<D: Disk> {
     private let segmentBytes: Int
     private let faults: StorageFaults
     private var slots: [Slot] = []
+    private var slotsByID: [KeyspaceID: Slot] = [:]
+    /// The slots that have work left.
+    private var busySlots: [Slot] = []
     private var replies: [DiskReply] = []
     private var retention: SnapshotRetention?
 
@@ -36,12 +39,16 @@ public final class StrongStore<D: Disk> {
     }
 
     /// Requests are waiting for disk space: call `perform` again later.
-    public var isWaiting: Bool { slots.contains(where: \.isFull) }
+    public var isWaiting: Bool { !busySlots.isEmpty }
 
-    public func perform(_ requests: [DiskRequest], unixMilliseconds: Int64) throws(StorageError) -> [DiskReply] {
+    /// `deliver` gets each keyspace's replies as soon as they exist. Those that it has not got are returned.
+    public func perform(_ requests: [DiskRequest], unixMilliseconds: Int64, deliver: (([DiskReply]) -> Void)? = nil)
+        throws(StorageError) -> [DiskReply]
+    {
         for request in requests {
-            let slot = slots.first { $0.keyspace == request.keyspace } ?? Slot(request.keyspace)
-            if !slots.contains(where: { $0 === slot }) { slots.append(slot) }
+            let slot = slotsByID[request.keyspace] ?? Slot(request.keyspace)
+            if slotsByID.updateValue(slot, forKey: slot.keyspace) == nil { slots.append(slot) }
+            if slot.operations.isEmpty, !slot.isFull { busySlots.append(slot) }
             // Removal must not wait for writes that need the space which it frees.
             if case .remove = request.operation, slot.isFull {
                 probe("a keyspace is removed from a full disk")
@@ -50,7 +57,7 @@ public final class StrongStore<D: Disk> {
             }
             slot.operations.append(request.operation)
         }
-        for slot in slots where !slot.operations.isEmpty || slot.isFull {
+        for slot in exchange(&busySlots, with: []) {
             slot.writer?.unixMilliseconds = unixMilliseconds
             do {
                 try work(slot)
@@ -58,10 +65,41 @@ public final class StrongStore<D: Disk> {
             } catch {
                 guard error.isFull else { throw error }
                 if !exchange(&slot.isFull, with: true) { reply(slot, .full(reason: error.description)) }
+                busySlots.append(slot)
+            }
+            if slot.writer == nil, !slot.isFull {
+                slots.removeAll { $0 === slot }
+                slotsByID[slot.keyspace] = nil
+            }
+            if let deliver, !replies.isEmpty { deliver(exchange(&replies, with: [])) }
+        }
+        return exchange(&replies, with: [])
+    }
+
+    /// Begins a pass of the scrubber over all folders, which `maintain` continues.
+    public func beginScrub() {
+        if slots.allSatisfy({ $0.scrubCursor == nil }) { for slot in slots { slot.scrubCursor = .metadata } }
+    }
+
+    /// The logs wait meanwhile, so a slice is small.
+    private func scrub() throws(StorageError) {
+        var bytesLeft = 2 << 20
+        for slot in slots where !slot.isFull {
+            while bytesLeft > 0, let writer = slot.writer, let cursor = slot.scrubCursor.take() {
+                do {
+                    let (next, byteCount) = try writer.scrub(cursor, bytesMax: 1 << 20)
+                    slot.scrubCursor = next
+                    bytesLeft -= byteCount
+                } catch { if !error.isFull { try report(error, of: slot, to: nil) } }
             }
         }
-        slots.removeAll { $0.writer == nil && $0.operations.isEmpty }
-        return exchange(&replies, with: [])
+    }
+
+    private func report(_ error: StorageError, of slot: Slot, to reader: DiskReader?) throws(StorageError) {
+        guard error.isUnreadable else { throw error }
+        probe("a running voter finds damage")
+        try slot.writer?.leaveSegment()
+        reply(slot, .damaged(reason: error.withoutAdvice, reader))
     }
 
     /// Call about once a second. Older snapshots are kept, for undo, from the first call with a `retention` on.
@@ -73,6 +111,7 @@ public final class StrongStore<D: Disk> {
             slot.writer?.retention = self.retention
             try slot.writer?.maintain()
         }
+        try scrub()
     }
 
     /// For an orderly stop. A log on a full disk is left as after a crash.
@@ -81,6 +120,8 @@ public final class StrongStore<D: Disk> {
             do { try slot.writer?.close() } catch { if !error.isFull { throw error } }
         }
         slots = []
+        slotsByID = [:]
+        busySlots = []
     }
 
     private func reply(_ slot: Slot, _ outcome: DiskOutcome) { replies.append(DiskReply(slot.keyspace, outcome)) }
@@ -110,14 +151,18 @@ public final class StrongStore<D: Disk> {
             slot.changeCount = 0
             slot.unsyncedWriteCount += 1
         case .readEntries(let indices, let bytesMax, let reader):
-            guard let items = try slot.writer?.read(indices, bytesMax: bytesMax) else { return }
-            reply(slot, .entries(items, first: indices.lowerBound, reader))
+            do {
+                guard let items = try slot.writer?.read(indices, bytesMax: bytesMax) else { return }
+                reply(slot, .entries(items, first: indices.lowerBound, reader))
+            } catch { try report(error, of: slot, to: reader) }
         case .readSnapshot(let offset, let bytesMax, let reader):
-            if case .peer(let node, _) = reader, try slot.writer?.isPieceStart(offset) == false {
-                return reply(slot, .noChunk(offset: offset, node: node))
-            }
-            guard let piece = try slot.writer?.readSnapshot(offset: offset, bytesMax: bytesMax) else { return }
-            reply(slot, .snapshot(piece, reader))
+            do {
+                if case .peer(let node, _) = reader, try slot.writer?.isPieceStart(offset) == false {
+                    return reply(slot, .noChunk(offset: offset, node: node))
+                }
+                guard let piece = try slot.writer?.readSnapshot(offset: offset, bytesMax: bytesMax) else { return }
+                reply(slot, .snapshot(piece, reader))
+            } catch { try report(error, of: slot, to: reader) }
         case .writeDraft(let number, let chunks):
             var failure: String?
             do { try slot.writer?.writeDraft(number: number, chunks: chunks) } catch {
@@ -136,21 +181,29 @@ public final class StrongStore<D: Disk> {
         case .copy(let keyspace, let newVoter, let changes):
             try sync(slot)
             let source = StrongPaths(slot.keyspace, in: directory)
-            try create(StrongPaths(keyspace, in: directory), newVoter) { (target) throws(StorageError) in
-                try copy(source, to: target, adding: changes)
+            do {
+                try create(StrongPaths(keyspace, in: directory), newVoter) { (target) throws(StorageError) in
+                    try copy(source, to: target, adding: changes)
+                }
+                reply(slot, .copied(to: keyspace, failure: nil))
+            } catch {
+                try report(error, of: slot, to: nil)
+                reply(slot, .copied(to: keyspace, failure: error.reason + "; restart this node to salvage the rest"))
             }
-            reply(slot, .copied(to: keyspace))
         }
     }
 
     // MARK: Folders
 
     private func exists(_ paths: StrongPaths) throws(StorageError) -> Bool {
-        guard try disk.exists(StrongPaths.rootName, in: directory) else { return false }
-        return try disk.list(paths.root).contains { FileNames.join(paths.root, $0) == paths.folder }
+        do { _ = try disk.list(paths.folder) } catch {
+            if error.errno == StorageError.noEntry { return false } else { throw error }
+        }
+        return true
     }
 
     private func open(_ slot: Slot, newVoter: VoterID, label: [UInt8]?) throws(StorageError) {
+        try sync(slot)
         slot.writer = nil
         let paths = StrongPaths(slot.keyspace, in: directory)
         let folder = try read(paths, slot, newVoter: newVoter)
@@ -161,14 +214,17 @@ public final class StrongStore<D: Disk> {
             try VoterFile.write(newVoter, paths, on: disk)
             reply(slot, .warning("\(paths.folder) is a copy, so this node continues as another voter. \(Self.advice)"))
         }
-        let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes)
+        let voter = folder.isCopy ? newVoter : folder.voter
+        let writer = try StrongWriter(folder, voter: voter, on: disk, segmentBytes: segmentBytes)
         writer.retention = retention
         if let label { try writer.setLabel(label) }
         slot.writer = writer
         var stored = StoredVoter(
-            id: folder.isCopy ? newVoter : folder.voter, promised: folder.promised, commit: folder.commit,
+            id: voter, promised: folder.promised, commit: folder.commit,
             outline: folder.outline)
         stored.restoredBytes = folder.restoredBytes
+        stored.lostEnd = folder.checkpoint.lostEnd
+        if stored.lostEnd != nil { stored.salvaged = FolderSalvage.storedFragments(paths, on: disk) }
         reply(slot, .opened(stored))
     }
 
@@ -176,31 +232,64 @@ public final class StrongStore<D: Disk> {
         "The owner will make it a voter again. If no quorum of the former voters remains, use A2.KEYSPACE RECOVER"
     }
 
-    /// Creates the folder if it is missing or damaged.
+    /// Creates the folder if it is missing, and rebuilds it if it is damaged.
     private func read(_ paths: StrongPaths, _ slot: Slot, newVoter: VoterID) throws(StorageError) -> StrongFolder<D> {
         if try exists(paths) {
+            try remove(paths.rebuilt)
             do throws(StorageError) {
                 let folder = try StrongFolder(paths, on: disk, mayChange: false, faults: faults)
                 try folder.forEachChunk { _ in }
                 // A segment is allocated before it is written, so a crash can tear a batch but not shorten the file.
                 if let last = folder.log.segments.last?.segment, folder.log.tornBytes > 0,
-                    last.contents.view.count < segmentBytes
+                    last.contents.view.count < min(segmentBytes, StrongWriter<D>.firstSegmentBytes)
                 {
                     throw StorageError(.damaged, last.path, at: last.contents.view.count, "the file is truncated")
                 }
                 return folder
             } catch {
-                guard error.isCorruption else { throw error }
-                probe("a voter's damaged folder is set aside")
-                let aside = "\(paths.folder)\(FileNames.damagedSuffix).\(newVoter)"
+                guard error.isUnreadable else { throw error }
+                let outcome = try rebuild(paths, newVoter: newVoter)
+                let aside = try disk.unusedPath(like: paths.folder + FileNames.damagedSuffix)
                 try disk.rename(paths.folder, to: aside)
-                let damage = StorageError(error.kind, error.path, at: error.offset, error.reason)
+                try disk.syncDirectory(paths.root)
                 reply(
-                    slot, .warning("\(damage). The folder is now \(aside), and this node starts empty. \(Self.advice)"))
+                    slot,
+                    .warning(
+                        "\(error.withoutAdvice). \(outcome). Check the disk, and delete \(aside) once the keyspace works"
+                    ))
             }
+        }
+        if try exists(paths.rebuilt) {
+            try disk.rename(paths.rebuilt.folder, to: paths.folder)
+            return try read(paths, slot, newVoter: newVoter)
         }
         try create(paths, newVoter) { (target) throws(StorageError) in try StrongCheckpoint().write(target, on: disk) }
         return try StrongFolder(paths, on: disk, mayChange: false, faults: faults)
+    }
+
+    /// Returns what the operator has to know.
+    private func rebuild(_ paths: StrongPaths, newVoter: VoterID) throws(StorageError) -> String {
+        probe("a voter's damaged folder is rebuilt")
+        let salvage = try FolderSalvage(paths, on: disk)
+        try create(paths.rebuilt, salvage.voter ?? newVoter) { (target) throws(StorageError) in
+            if let number = salvage.checkpoint.snapshot?.number {
+                try copyFile(paths.snapshot(number), to: target.snapshot(number), in: target.snapshots)
+            }
+            try salvage.writeFragments(to: target)
+            try salvage.checkpoint.write(target, on: disk)
+            let folder = try StrongFolder(target, on: disk, mayChange: false, faults: faults)
+            let writer = try StrongWriter(folder, voter: folder.voter, on: disk, segmentBytes: segmentBytes)
+            for (index, item) in zip((folder.lastIndex + 1)..., salvage.prefix.items) {
+                try writer.add(.entry(item, index: index))
+            }
+            try writer.add(.commit(salvage.commit))
+            try writer.close()
+        }
+        let kept = "The log is intact up to entry \(salvage.prefix.last.index)"
+        guard salvage.voter != nil else { return "\(kept), and this node continues as another voter. \(Self.advice)" }
+        guard let end = salvage.checkpoint.lostEnd else { return "No entry is lost" }
+        return "\(kept) of \(end.index), and this node votes again once other nodes have sent it the missing entries. "
+            + "If none has them, use A2.KEYSPACE RECOVER"
     }
 
     /// The folder gets its name only when it is complete.
@@ -263,6 +352,7 @@ public final class StrongStore<D: Disk> {
     private func copy(_ source: StrongPaths, to target: StrongPaths, adding changes: [LogChange]) throws(StorageError) {
         var checkpoint = try StrongCheckpoint(source.checkpoint, on: disk)
         let isRestored = exchange(&checkpoint.restoredBytes, with: 0) > 0
+        checkpoint.lostEnd = nil
         for name in try disk.list(source.log).sorted() {
             guard let number = FileNames.number(of: name, suffix: FileNames.segmentSuffix) else { continue }
             try copyFile(source.segment(number), to: target.segment(number), in: target.log)
@@ -272,7 +362,8 @@ public final class StrongStore<D: Disk> {
         }
         try checkpoint.write(target, on: disk)
         let folder = try StrongFolder(target, on: disk, mayChange: false, faults: faults)
-        let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes)
+        try folder.forEachChunk { _ in }
+        let writer = try StrongWriter(folder, voter: folder.voter, on: disk, segmentBytes: segmentBytes)
         if isRestored, folder.lastIndex == 0 {
             var chunks: [[UInt8]] = []
             try StrongFolder(source, on: disk, mayChange: false, faults: faults).forEachChunk { chunks.append($0) }

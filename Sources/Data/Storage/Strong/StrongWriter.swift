@@ -12,6 +12,13 @@ final class StrongWriter<D: Disk> {
         var syncedBytes = 0
     }
 
+    /// The next part of the folder that the scrubber reads.
+    enum ScrubCursor {
+        case metadata
+        case snapshot(number: UInt64, offset: Int)
+        case entries(from: Int)
+    }
+
     private let disk: D
     private let paths: StrongPaths
     private let segmentBytes: Int
@@ -20,6 +27,9 @@ final class StrongWriter<D: Disk> {
     /// Opened by the first write, because it allocates two segments, and most nodes never write.
     private var writer: LogWriter<D>?
     private var unopenedLog: RecoveredLog?
+    private var summaryMark: SyncMark<D>?
+    private let voter: VoterID
+    private var outline: LogOutline
     private var promised: Ballot
     private var commit: Int
     /// The locations of the entries after the snapshot. The last `unplacedCount` are still in `batch`, and hold their
@@ -36,13 +46,17 @@ final class StrongWriter<D: Disk> {
     /// Nil keeps no history.
     var retention: SnapshotRetention?
 
+    /// Segments grow with the log, so that a small keyspace takes little space.
+    static var firstSegmentBytes: Int { 32 << 10 }
     private static var batchBytesMax: Int { 1 << 20 }
     /// Syncing a draft in steps keeps its final sync from delaying the log.
     private static var draftSyncBytes: Int { 4 << 20 }
     private static var owner: LogOwner { LogOwner(node: 0, replica: 0, incarnation: 0) }
 
     /// Afterwards everything that `folder` has read is durable.
-    init(_ folder: StrongFolder<D>, on disk: D, segmentBytes: Int) throws(StorageError) {
+    init(_ folder: StrongFolder<D>, voter: VoterID, on disk: D, segmentBytes: Int) throws(StorageError) {
+        self.voter = voter
+        outline = folder.outline
         self.disk = disk
         history = try SnapshotHistory(folder.paths, on: disk)
         self.segmentBytes = segmentBytes
@@ -54,6 +68,7 @@ final class StrongWriter<D: Disk> {
         unopenedLog = folder.log
         // A killed process may have renamed the checkpoint without syncing the directory.
         try disk.syncDirectory(paths.folder)
+        try restoreMirrors()
         try removeOtherSnapshots()
         if !folder.log.isEmpty { try openLog() }
     }
@@ -66,9 +81,21 @@ final class StrongWriter<D: Disk> {
     private func openLog() throws(StorageError) {
         guard let log = unopenedLog else { return }
         let directory = DataDirectory(folder: paths.folder, on: disk)
-        writer = try LogWriter.open(continuing: log, in: directory, owner: Self.owner, segmentBytes: segmentBytes)
+        summaryMark = try SyncMark(paths.summary, on: disk)
+        writer = try LogWriter.open(
+            continuing: log, in: directory, owner: Self.owner, segmentBytes: segmentBytes(at: log.next))
         writer?.writesAhead = true
         unopenedLog = nil
+        if batch.isEmpty { try markSummary() }
+    }
+
+    private func segmentBytes(at position: UInt64) -> Int {
+        min(max(Int(clamping: position), Self.firstSegmentBytes), segmentBytes)
+    }
+
+    private func restoreMirrors() throws(StorageError) {
+        if !VoterFile.isWhole(paths, on: disk) { try VoterFile.write(voter, paths, on: disk) }
+        if !StrongCheckpoint.file(paths.checkpoint).isWhole(on: disk) { try checkpoint.write(paths, on: disk) }
     }
 
     /// A full disk is final once it has failed a write or a sync, rather than an allocation.
@@ -91,12 +118,19 @@ final class StrongWriter<D: Disk> {
             invariant(index >= commit, "the stored commit index falls from \(commit) to \(index)")
             invariant(index <= snapshotIndex + places.count, "entry \(index) is committed, but not stored")
             commit = index
+            outline.evict(through: index, keepingBytes: 0)
             record.append(varint: index)
             addRecord(.commit)
         case .entry(let item, let index):
             let replaced = places.count - (index - snapshotIndex - 1)
-            invariant(index > commit, "the stored entry \(index) is replaced, although \(commit) is committed")
-            guard invariant(0...places.count ~= replaced, "entry \(index) is outside the stored log") else { return }
+            guard invariant(index > commit, "the stored entry \(index) is replaced, although \(commit) is committed"),
+                invariant(0...places.count ~= replaced, "entry \(index) is outside the stored log")
+            else { return }
+            if item.payload == nil, let previous = outline.position(at: index - 1) {
+                record.append(previous)
+                addRecord(.predecessor)
+            }
+            outline.put(item, at: index)
             places.removeLast(replaced)
             places.append(EntryPlace(segment: 0, batch: 0..<0, position: UInt64(batch.count)))
             unplacedCount = max(unplacedCount - replaced, 0) + 1
@@ -104,6 +138,10 @@ final class StrongWriter<D: Disk> {
             record.append(item)
             addRecord(.entry)
         case .snapshot(let mark, let keepsLog): try adoptDraft(mark, keepsLog: keepsLog)
+        case .repaired:
+            try sync()
+            try writeCheckpoint { $0.lostEnd = nil }
+            try? disk.remove(paths.salvaged)
         }
     }
 
@@ -118,10 +156,17 @@ final class StrongWriter<D: Disk> {
     private func appendBatch() throws(StorageError) {
         guard !batch.isEmpty else { return }
         try openLog()
+        encodeSummary()
+        var summary = ByteBuffer(capacity: 128)
+        LogEntry.appendHead(kind: StrongRecordKind.summary.rawValue, length: record.count, into: &summary)
+        summary.append(record.view)
         let view = batch.view
         let position = writer?.endPosition ?? 0
+        let grownBytes = segmentBytes(at: position)
+        writer?.segmentBytes = grownBytes
         do {
-            try writer?.append(view, entryCount: batchRecordCount, unixMilliseconds: unixMilliseconds)
+            try writer?.append(
+                view, followedBy: summary.view, entryCount: batchRecordCount + 1, unixMilliseconds: unixMilliseconds)
         } catch {
             throw writer?.isStopped == true ? stopping(error) : error
         }
@@ -129,7 +174,7 @@ final class StrongWriter<D: Disk> {
         let end = writer?.current?.offset ?? 0
         for index in places.indices.suffix(unplacedCount) {
             places[index] = EntryPlace(
-                segment: segment, batch: end - view.count - LogBatchHeader.byteCount..<end,
+                segment: segment, batch: end - view.count - summary.count - LogBatchHeader.byteCount..<end,
                 position: position + places[index].position)
         }
         unplacedCount = 0
@@ -138,9 +183,23 @@ final class StrongWriter<D: Disk> {
         batch.shrink(to: 4 * Self.batchBytesMax)
     }
 
+    private func encodeSummary() {
+        record.removeAll()
+        record.append(promised)
+        record.append(outline.last)
+    }
+
+    /// Call only when the log is synced.
+    private func markSummary() throws(StorageError) {
+        encodeSummary()
+        while record.count < VoteSummary.noteBytes { record.append(UInt8(0)) }
+        try summaryMark?.advance(to: writer?.endPosition ?? 0, note: record.view)
+    }
+
     func sync() throws(StorageError) {
         try appendBatch()
         do { try writer?.sync() } catch { throw stopping(error) }
+        try markSummary()
         // Otherwise the loss of the newest segment could not be noticed.
         if writer?.segmentNumber ?? 0 != checkpoint.lastSegment { try writeCheckpoint { _ in } }
         if checkpoint.restoredBytes > 0, !places.isEmpty || checkpoint.snapshot != nil {
@@ -152,7 +211,9 @@ final class StrongWriter<D: Disk> {
     /// Records the end of the log, so that damage to its last batch is not taken for a torn write.
     func close() throws(StorageError) {
         try sync()
-        if writer?.endPosition ?? 0 != checkpoint.durable { try writeCheckpoint { _ in } }
+        guard writer?.endPosition ?? 0 != checkpoint.durable else { return }
+        try summaryMark?.sync()
+        try writeCheckpoint { _ in }
     }
 
     /// Call only when the log is synced.
@@ -192,16 +253,50 @@ final class StrongWriter<D: Disk> {
         while let place = rest.first {
             let view = bytes.view.dropFirst(min(place.batch.lowerBound - span.lowerBound, bytes.count))
             let failure = { StorageError(.damaged, path, at: place.batch.lowerBound, "batch checksum mismatch") }
-            guard let header = LogBatchHeader.decode(view, segmentCRC: crc), view.count >= place.batch.count,
-                case let content = view.slice(LogBatchHeader.byteCount, place.batch.count - LogBatchHeader.byteCount),
-                checksum(content) == header.contentCRC
-            else { throw failure() }
-            let found = LogBatch(header: header, segment: place.segment, fileOffset: 0, content: content).items(
-                at: &rest)
+            let found = LogBatch(verifying: view, segment: place.segment, segmentCRC: crc)?.items(at: &rest) ?? []
             guard !found.isEmpty else { throw failure() }
             items += found
         }
         return items
+    }
+
+    // MARK: Scrubbing
+
+    /// Reads about `bytesMax` from the device, and throws if they are damaged. The next cursor is nil at the end.
+    func scrub(_ cursor: ScrubCursor, bytesMax: Int) throws(StorageError) -> (next: ScrubCursor?, byteCount: Int) {
+        switch cursor {
+        case .metadata:
+            try restoreMirrors()
+            return (.snapshot(number: checkpoint.snapshot?.number ?? 0, offset: 0), 1 << 18)
+        case .snapshot(let number, let offset):
+            guard let snapshot = checkpoint.snapshot, snapshot.number == number else { return (.entries(from: 0), 0) }
+            try dropCache(of: paths.snapshot(number), offset..<offset + 2 * bytesMax)
+            let next = try readSnapshot(offset: offset, bytesMax: bytesMax).nextOffset
+            return (
+                next.map { .snapshot(number: number, offset: $0) } ?? .entries(from: 0),
+                (next ?? snapshot.fileBytes) - offset
+            )
+        case .entries(let index):
+            let first = max(index, snapshotIndex + 1)
+            let last = snapshotIndex + places.count - unplacedCount
+            guard first <= last else { return (nil, 0) }
+            let place = places[first - snapshotIndex - 1]
+            try dropCache(of: paths.segment(place.segment), 0..<place.batch.upperBound + bytesMax)
+            let items = try read(first...last, bytesMax: bytesMax)
+            return (.entries(from: first + items.count), items.reduce(0) { $0 + $1.byteCount })
+        }
+    }
+
+    private func dropCache(of path: String, _ range: Range<Int>) throws(StorageError) {
+        let file = try disk.open(path, for: .reading, permissions: 0)
+        disk.dropCache(file, range)
+        disk.close(file)
+    }
+
+    /// A restart reads whole segments, so the log after the next snapshot must not share one with the damage.
+    func leaveSegment() throws(StorageError) {
+        guard places.last?.segment == writer?.segmentNumber else { return }
+        do { try writer?.moveOn(forBatchBytes: 0) } catch { if writer?.isStopped == true { throw stopping(error) } }
     }
 
     // MARK: Snapshots
@@ -270,6 +365,7 @@ final class StrongWriter<D: Disk> {
             $0.logStart = start
             $0.commit = committed
         }
+        if !keepsLog { outline = LogOutline(after: mark) }
         places = kept
         pieceStarts = []
         commit = committed
@@ -284,6 +380,7 @@ final class StrongWriter<D: Disk> {
     func maintain() throws(StorageError) {
         do throws(StorageError) {
             try writer?.syncMark?.sync()
+            try summaryMark?.sync()
             try shortenHistory()
         } catch { throw stopping(error) }
     }

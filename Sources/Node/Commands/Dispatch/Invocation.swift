@@ -67,6 +67,18 @@ public struct Invocation: ~Copyable {
     @inline(__always)
     public var nowMilliseconds: Int64 { context.pointee.wallMilliseconds }
 
+    /// The deadline that the time 0 stands for in a command: now, or the start of Unix time.
+    @inline(__always)
+    func timeOrigin(isRelative: Bool) -> Int64 {
+        isRelative ? nowMilliseconds : context.pointee.clockOffsetMilliseconds
+    }
+
+    /// A deadline as a reply states it.
+    func milliseconds(until deadline: Int64, isRelative: Bool) -> Int64 {
+        let (difference, overflow) = deadline.subtractingReportingOverflow(timeOrigin(isRelative: isRelative))
+        return overflow ? max(deadline, 0) : max(difference, 0)
+    }
+
     /// Whether a key with this deadline would be expired at once. Never for the command of a followed Redis.
     @inline(__always)
     func hasPassed(_ deadline: Int64) -> Bool { deadline <= context.pointee.nowMilliseconds }

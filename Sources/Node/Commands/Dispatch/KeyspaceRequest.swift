@@ -15,10 +15,9 @@ extension Invocation {
     /// Publishes the stored catalog to the node's threads. The caller holds `StoredUsers.partition`.
     public func readKeyspaces() {
         guard partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database else { return }
-        var catalog = KeyspaceCatalog()
-        key(named: KeyspaceCatalog.key).inDatabase(StoredUsers.database).peekCollection()?.forEach { field in
-            field.withBytes { catalog.add(field: field.name, value: $0) }
-        }
+        var catalog = node.cluster.keyspaces.contents.catalog
+        let fields = key(named: KeyspaceCatalog.key).inDatabase(StoredUsers.database).peekCollection()
+        catalog.reread { take in fields?.forEach { field in field.withBytes { take(field.name, $0) } } }
         node.cluster.keyspaces.adopt(catalog)
     }
 }

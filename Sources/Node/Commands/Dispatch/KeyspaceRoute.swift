@@ -210,7 +210,7 @@ struct KeyspaceCursor {
     init?(_ number: UInt64) {
         tag = Int(number >> Partition.positionBits) - Slots.partitionCount
         inner = number & (1 << Partition.positionBits - 1)
-        guard 0...255 ~= tag else { return nil }
+        guard 0..<KeyspaceID.scanTagCount ~= tag else { return nil }
     }
 
     var number: UInt64 { UInt64(Slots.partitionCount + tag) << Partition.positionBits | inner }

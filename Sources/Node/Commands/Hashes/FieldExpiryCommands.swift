@@ -165,7 +165,7 @@ private func replyDeadlines(_ call: inout Invocation, _ time: FieldTime) throws(
             call.reply.integer(-1)
             continue
         }
-        let milliseconds = time.isRelative ? max(deadline - call.nowMilliseconds, 0) : deadline
+        let milliseconds = call.milliseconds(until: deadline, isRelative: time.isRelative)
         let (whole, rest) = milliseconds.quotientAndRemainder(dividingBy: time.unitMilliseconds)
         call.reply.integer(rest > 0 ? whole + 1 : whole)
     }

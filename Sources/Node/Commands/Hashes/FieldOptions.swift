@@ -14,9 +14,9 @@ enum FieldTime {
         let time = try call.arguments.integer(index)
         if time < 0 { throw .fixed("ERR invalid expire time, must be >= 0") }
         let (milliseconds, overflow) = time.multipliedReportingOverflow(by: unitMilliseconds)
-        let start = isRelative ? call.nowMilliseconds : 0
+        let start = call.timeOrigin(isRelative: isRelative)
         if overflow || milliseconds > Limits.fieldDeadlineMillisecondsMax - start { throw .invalidExpireTime(call) }
-        return start + milliseconds
+        return max(start + milliseconds, 0)
     }
 }
 

@@ -11,22 +11,30 @@ let placementRules: [FindingRule] = [
         meaning: "The node reaches no owner with a quorum for a strong keyspace, so the commands for its keys fail.",
         nextStep: "bring its voters back; :keyspaces lists them. See: a2 help strong"
     ) { facts in
-        facts.keyspaces.filter { $0.status != nil && !$0.hasQuorum }.map { $0.observation("has no quorum") }
+        facts.keyspaces.filter { $0.status != nil && !$0.hasQuorum }
+            .observations { _ in "has no quorum" }
     },
     FindingRule(
         code: "keyspace-loading", severity: .warning, meaning: "The node has not opened a strong keyspace yet.",
         nextStep: "wait; if it lasts, see :events"
-    ) { facts in facts.keyspaces.filter { $0.status == nil }.map { $0.observation("is not open yet") } },
+    ) { facts in facts.keyspaces.filter { $0.status == nil }.observations { _ in "is not open yet" } },
+    FindingRule(
+        code: "keyspace-damaged", severity: .critical,
+        meaning: "The node's files of a strong keyspace are damaged, and it has not repaired them yet.",
+        nextStep: "start the other voters; if none has a good copy, run A2.KEYSPACE RECOVER. See: a2 help strong"
+    ) { facts in
+        facts.keyspaces.filter { $0.status?.damage != nil }.observations { "is damaged: \($0.status?.damage ?? "")" }
+    },
     FindingRule(
         code: "voter-down", severity: .warning, isShared: true,
         meaning: "A voter does not answer the owner of a strong keyspace, which therefore survives fewer failures.",
         nextStep: "start or replace that node before you stop another"
     ) { facts in
-        facts.keyspaces.filter { $0.status?.role == .owner && $0.hasQuorum }.compactMap { keyspace in
+        facts.keyspaces.filter(\.isOwnedWithoutVoter).observations { keyspace in
             let names = keyspace.voters.filter { !$0.isResponsive }.map { facts.name(of: $0.voter.node) }
-            guard !names.isEmpty else { return nil }
-            let spare = countText(keyspace.spareNodes, "more node")
-            return keyspace.observation("has no vote from \(names.joined(separator: ", ")), and can lose \(spare)")
+            let spare = keyspace.spareNodes
+            return "has no vote from \(names.joined(separator: ", ")), and "
+                + (spare < 0 ? "stops if its owner crashes" : "can lose " + countText(spare, "more node"))
         }
     },
     FindingRule(
@@ -87,10 +95,20 @@ let placementRules: [FindingRule] = [
 ]
 
 extension KeyspaceReport {
-    fileprivate var hasQuorum: Bool { ownerNode != 0 && spareNodes >= 0 }
+    fileprivate var isOwnedWithoutVoter: Bool {
+        status.map { $0.role == .owner && !$0.voters.allSatisfy(\.isResponsive) && $0.canCommit } ?? false
+    }
+}
 
-    fileprivate func observation(_ text: String) -> Observation {
-        Observation(evidence: "the keyspace \(keyspace.definition.name) \(text)", subject: keyspace.definition.name)
+extension [KeyspaceReport] {
+    /// One dead node can affect a thousand keyspaces, so only the first few are named.
+    fileprivate func observations(_ text: (KeyspaceReport) -> String) -> [Observation] {
+        let namedMax = 5
+        return prefix(namedMax).enumerated().map { place, report in
+            let name = report.keyspace.definition.name
+            let rest = place == namedMax - 1 && count > namedMax ? "; \(count - namedMax) more are affected" : ""
+            return Observation(evidence: "the keyspace \(name) \(text(report))\(rest)", subject: name)
+        }
     }
 }
 

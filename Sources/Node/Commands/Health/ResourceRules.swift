@@ -1,5 +1,6 @@
 /// The findings about one node's own state: its readiness, memory and disk.
 import A2Base
+import A2Consensus
 import A2Health
 import A2Keyspace
 import A2NodeState
@@ -73,7 +74,15 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: .diskSlow, severity: .critical, meaning: "Writes have waited seconds for the disk.",
         nextStep: "check the load of the disk, and the kernel log"
-    ) { .when($0.disk.diskIsSlow, "writes are waiting for its disk") },
+    ) { facts in
+        let isSlow = facts.disk.diskIsSlow || facts.keyspaces.contains { $0.status?.isDiskStalled == true }
+        return .when(isSlow, "writes are waiting for its disk")
+    },
+    FindingRule(
+        code: "files-damaged", severity: .critical,
+        meaning: "A snapshot or the log is unreadable, and no new snapshot has replaced it yet.",
+        nextStep: "do not restart the node before this ends; check its disk"
+    ) { .when($0.disk.damage != nil, $0.disk.damage ?? "") },
     FindingRule(
         code: .snapshotFailed, severity: .warning, meaning: "The last snapshot has failed, so the log keeps growing.",
         nextStep: "see the cause with :events, then run BGSAVE"

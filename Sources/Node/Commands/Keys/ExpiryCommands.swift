@@ -141,7 +141,7 @@ private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool
     let conditions = try ExpiryConditions(call.arguments)
     let moment = try call.arguments.integer(2)
     let scaled = moment.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
-    let sum = scaled.partialValue.addingReportingOverflow(isRelative ? call.nowMilliseconds : 0)
+    let sum = scaled.partialValue.addingReportingOverflow(call.timeOrigin(isRelative: isRelative))
     if scaled.overflow || sum.overflow { throw .invalidExpireTime(call) }
     // Int64.max means "never" in a record.
     let deadline = min(sum.partialValue, .max - 1)
@@ -171,7 +171,7 @@ private func replyDeadline(_ call: inout Invocation, _ unit: TimeUnit, isRelativ
     let key = call.key(1)
     guard call.looksUp(key) else { return call.reply.integer(-2) }
     guard let deadline = key.deadlineMilliseconds else { return call.reply.integer(-1) }
-    let milliseconds = isRelative ? max(deadline - call.nowMilliseconds, 0) : deadline
+    let milliseconds = call.milliseconds(until: deadline, isRelative: isRelative)
     switch unit {
     case .milliseconds: call.reply.integer(milliseconds)
     case .seconds: call.reply.integer(milliseconds / 1000 + (milliseconds % 1000 >= 500 ? 1 : 0))

@@ -68,12 +68,10 @@ struct ExpiryOption {
             if overflow { throw .invalidExpireTime(call) }
             milliseconds = product
         }
-        if kind == .seconds || kind == .milliseconds {
-            let (sum, overflow) = milliseconds.addingReportingOverflow(call.nowMilliseconds)
-            if overflow { throw .invalidExpireTime(call) }
-            milliseconds = sum
-        }
+        let origin = call.timeOrigin(isRelative: kind == .seconds || kind == .milliseconds)
+        let (deadline, overflow) = milliseconds.addingReportingOverflow(origin)
+        if overflow { throw .invalidExpireTime(call) }
         // Int64.max means "never" in a record.
-        return min(milliseconds, .max - 1)
+        return min(max(deadline, 1), .max - 1)
     }
 }

@@ -170,7 +170,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     let value = try DumpPayload.read(body, isValkey: DumpPayload.isOfValkey(call.arguments[3]), for: call)
     var deadline: Int64?
     if lifetime > 0 {
-        let sum = lifetime.addingReportingOverflow(options.isAbsolute ? 0 : call.nowMilliseconds)
+        let sum = lifetime.addingReportingOverflow(call.timeOrigin(isRelative: !options.isAbsolute))
         // Int64.max means "never" in a record. On overflow the deadline wraps as in Redis, so the key is expired.
         deadline = min(sum.partialValue, .max - 1)
     }

@@ -88,7 +88,9 @@ extension Invocation {
     /// Unix microseconds, at the best available resolution.
     var nowMicroseconds: Int64 {
         let fine = node.process.wallMicroseconds()
-        return fine > 0 ? fine : nowMilliseconds * 1000
+        let coarse = (nowMilliseconds - timeOrigin(isRelative: false)) * 1000
+        // A script that computes a lease from TIME must not get a wrong clock of the keyspace's owner.
+        return fine > 0 && !session.strong.distrustsClock ? fine : coarse
     }
 }
 

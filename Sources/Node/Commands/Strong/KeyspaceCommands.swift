@@ -17,7 +17,7 @@ let keyspaceCommands: [Command] = [
                 name: "CREATE", arity: -3, flags: changing,
                 arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]]",
                 summary:
-                    "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet, and all members must be up.",
+                    "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet, and all members must be up. Every region gets a copy. With three regions, the loss of one costs nothing. With two, one of them commits: its loss stops the keyspace, and RECOVER in the other may lack the last writes. GLOBAL then waits for both regions, so it stops while either is down, and loses no write. LOCAL waits only for the owner's region, whose loss may take the last writes.",
                 since: "0.9.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "of two overlapping keyspaces at most one is created", handler: create),
             Command(
@@ -52,7 +52,7 @@ let keyspaceCommands: [Command] = [
             Command(
                 name: "RECOVER", arity: 4, flags: changing, arguments: "name FORCE",
                 summary:
-                    "Continues a keyspace from this node's log after its quorum is lost for good. Acknowledged writes that this node lacks are lost.",
+                    "Continues a keyspace from the best log in reach after its quorum is lost for good. Acknowledged writes that are missing or unreadable there are lost.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
                 conflict: "run it on one node only", handler: recover),
             Command(
@@ -224,17 +224,43 @@ extension KeyspaceReport {
             "owner": .number(status?.owner.map { Int($0) }),
             "owner-mode": .text(configuration?.pinnedOwner == nil ? "auto" : "pinned"),
             "voters-mode": .text(configuration?.namedNodes == nil ? "auto" : "named"), "role": .text(role),
-            "ballot": figure(\.ballot.counter), "commit": figure(\.commit), "applied": figure(\.applied),
+            "ballot": figure(\.ballot.number), "commit": figure(\.commit), "applied": figure(\.applied),
             "keys": .number(summary.keys), "expires": .number(summary.volatileKeys),
             "memory-bytes": .number(summary.memoryBytes), "log-bytes": figure(\.logBytes),
             "snapshot-index": figure(\.snapshotIndex), "reloads": figure(\.reloads), "takeovers": figure(\.takeovers),
             "handovers": figure(\.handOvers), "survives": .text(status?.tolerance.description ?? ""),
             "survives-nodes": figure(\.tolerance.nodes), "survives-regions": figure(\.tolerance.regions),
             "spare-nodes": .number(spareNodes), "disk-full": .number(isDiskFull ? 1 : 0),
+            "quorum": .number(hasQuorum ? 1 : 0), "region-loss": .text(regionLoss),
+            "damage": .text(status?.damage ?? ""),
         ]
-        reply.map(fields.count + 1)
+        reply.map(fields.count + 2)
         Self.write(fields, to: &reply)
+        reply.bulk("learners")
+        Self.write(status?.learners ?? [], to: &reply)
         reply.bulk("voters")
+        Self.write(voters, to: &reply)
+    }
+
+    /// What the loss of each region does.
+    private var regionLoss: String {
+        guard let status else { return "" }
+        let regions = Set((status.voters + status.learners).map(\.voter.region)).sorted()
+        if regions.count == 1 { return "the loss of its only region loses it" }
+        func effect(_ region: String) -> String {
+            let configuration = status.configuration
+            if configuration.isTakeoverQuorum({ $0.region != region }) { return "it continues" }
+            if configuration.isCommitQuorum({ $0.region != region }) {
+                return "it continues under an owner elsewhere until that crashes, and RECOVER may lack the last writes"
+            }
+            return configuration.isCommitQuorum { $0.region == region }
+                ? "it stops, and RECOVER may lack the last writes" : "it stops, and RECOVER loses no write"
+        }
+        return Dictionary(grouping: regions, by: effect).sorted { $0.value[0] < $1.value[0] }
+            .map { "without \($0.value.joined(separator: " or ")) \($0.key)" }.joined(separator: "; ")
+    }
+
+    private static func write(_ voters: [KeyspaceStatus.VoterStatus], to reply: inout ReplyWriter) {
         reply.array(voters.count)
         for each in voters {
             let fields: KeyValuePairs<String, Value> = [

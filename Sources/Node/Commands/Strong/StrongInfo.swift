@@ -9,18 +9,19 @@ extension KeyspaceReport {
     var role: String { (status?.role ?? .forwarder).rawValue }
     var ownerNode: Int { Int(status?.owner ?? 0) }
     var voters: [KeyspaceStatus.VoterStatus] { (status?.voters ?? []).sorted { $0.voter.node < $1.voter.node } }
-    /// How many more voters may fail; -1 without a quorum.
+    var hasQuorum: Bool { ownerNode != 0 && status?.canCommit == true }
+    /// How many more voters may fail; -1 if they could not elect an owner.
     var spareNodes: Int { status.map { $0.remainingTolerance?.nodes ?? -1 } ?? 0 }
 
     subscript(figure: KeyPath<KeyspaceStatus, Int>) -> Int { status?[keyPath: figure] ?? 0 }
 
     fileprivate var infoLine: String {
         let figures: KeyValuePairs<String, Int> = [
-            "owner": ownerNode, "ballot": self[\.ballot.counter], "commit": self[\.commit], "applied": self[\.applied],
+            "owner": ownerNode, "ballot": self[\.ballot.number], "commit": self[\.commit], "applied": self[\.applied],
             "keys": summary.keys, "voters": voters.count, "voters_up": voters.count(where: \.isResponsive),
             "max_lag": voters.map(\.lagEntries).max() ?? 0, "survives_nodes": self[\.tolerance.nodes],
             "survives_regions": self[\.tolerance.regions], "spare_nodes": spareNodes, "reloads": self[\.reloads],
-            "takeovers": self[\.takeovers], "handovers": self[\.handOvers],
+            "takeovers": self[\.takeovers], "handovers": self[\.handOvers], "quorum": hasQuorum ? 1 : 0,
         ]
         return "name=\(keyspace.definition.name),db=\(keyspace.definition.database),state=\(state),role=\(role),"
             + figures.map { "\($0.key)=\($0.value)" }.joined(separator: ",")
@@ -62,7 +63,7 @@ struct StrongMetrics {
         add("has_owner", "1 if this node knows an owner of the keyspace.") { $0.ownerNode == 0 ? 0 : 1 }
         add("is_owner", "1 if this node owns the keyspace.") { $0.status?.role == .owner ? 1 : 0 }
         add("owner_node", "The owner's node id, or 0.") { $0.ownerNode }
-        add("ballot", "The counter of the latest ballot.") { $0[\.ballot.counter] }
+        add("ballot", "The counter of the latest ballot.") { $0[\.ballot.number] }
         add("commit_index", "Committed entries.") { $0[\.commit] }
         add("keys", "Keys.") { $0.summary.keys }
         add("memory_bytes", "Memory of the keys on each voter.") { $0.summary.memoryBytes }

@@ -7,6 +7,7 @@ import A2PeerWire
 /// Takes the place of the node's listeners while an executor runs on a keyspace. Nothing that it collects may leave
 /// before the commit.
 public final class KeyspaceScope {
+    public let keyspace: Keyspace
     /// Has only this keyspace.
     let map: KeyspaceMap
     let listeners: PartitionListeners
@@ -18,6 +19,7 @@ public final class KeyspaceScope {
     public var readKeys: Set<[UInt8]> = []
 
     public init(_ keyspace: Keyspace, _ partition: UnsafeMutablePointer<Partition>) {
+        self.keyspace = keyspace
         map = KeyspaceMap([keyspace])
         listeners = PartitionListeners(partition)
     }

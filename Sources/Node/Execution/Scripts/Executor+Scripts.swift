@@ -6,6 +6,7 @@
 import A2Base
 import A2CLua
 import A2Commands
+import A2Consensus
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -75,7 +76,7 @@ extension Executor {
     }
 
     private mutating func beginLua(_ kind: ScriptKind, _ call: borrowing Invocation, _ host: ScriptRun) {
-        if case .inKeyspace = longScripts { longScripts = .inKeyspace(kind) }
+        if case .inKeyspace(let id, _) = longScripts { longScripts = .inKeyspace(id, kind) }
         host.beginCommand(ticksAtStart: ticksAtStart, longScripts)
         guard longScripts == .runHere else { return }
         let long = LongScript(kind, call.arguments, by: call.session.user, startMilliseconds: call.nowMilliseconds)
@@ -85,7 +86,7 @@ extension Executor {
     private mutating func endLua(_ host: ScriptRun) {
         if let reason = host.endCommand() { interruption = reason }
         if longScripts == .runHere { node.scripts.long.withLock { $0 = nil } }
-        if case .inKeyspace = longScripts { node.scripts.strong.withLock { $0 = nil } }
+        if case .inKeyspace(let id, _) = longScripts { node.scripts.strong.withLock { $0[id] = nil } }
     }
 
     /// A command that will be rerun is not counted, and an interrupted one reports the interruption as its error.

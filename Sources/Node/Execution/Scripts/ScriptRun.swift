@@ -2,6 +2,7 @@
 import A2Base
 import A2CLua
 import A2Commands
+import A2Consensus
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -13,8 +14,8 @@ public enum LongScriptPolicy: Equatable {
     case handOver
     /// The script runs until it ends, is killed or reaches `script-time-limit`.
     case runHere
-    /// The same on the runner, beside the script thread's script.
-    case inKeyspace(ScriptKind)
+    /// The same on a runner, beside the script thread's script.
+    case inKeyspace(KeyspaceID, ScriptKind)
 
     /// Nil while a script that has run for `ticks` may continue.
     @inline(__always)
@@ -29,11 +30,13 @@ public enum LongScriptPolicy: Equatable {
 
     private func isKilled(afterTicks ticks: UInt64, _ scripts: ScriptStore) -> Bool {
         let isClosed = scripts.isClosed.load(ordering: .relaxed)
-        guard case .inKeyspace(let kind) = self else { return isClosed || scripts.isKilled.load(ordering: .relaxed) }
+        guard case .inKeyspace(let id, let kind) = self else {
+            return isClosed || scripts.isKilled.load(ordering: .relaxed)
+        }
         guard ticks > scripts.loopTicksMax.load(ordering: .relaxed) else { return false }
-        return scripts.strong.withLock { script in
-            script = script ?? (kind, false)
-            return isClosed || script?.isKilled == true
+        return scripts.strong.withLock { running in
+            running[id] = running[id] ?? (kind, false)
+            return isClosed || running[id]?.isKilled == true
         }
     }
 }

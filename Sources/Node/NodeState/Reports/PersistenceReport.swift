@@ -19,6 +19,8 @@ public struct PersistenceReport: Sendable {
     public var diskIsPressed = false
     /// Writes have recently waited seconds for the disk.
     public var diskIsSlow = false
+    /// The damage that the scrubber has found, until a new snapshot has replaced it.
+    public var damage: String?
     /// The space of the file system that holds the log; nil until it was measured.
     public var diskSpace: DiskSpace?
 

@@ -1,6 +1,7 @@
 /// Script state shared by all threads of a node: the texts cached by EVAL, and the current long-running script.
 import A2Base
 import A2CRDT
+import A2Consensus
 import A2Keyspace
 import A2Options
 import Synchronization
@@ -61,8 +62,8 @@ public final class ScriptStore: Sendable {
     let parked = ParkedPartitions()
     /// SCRIPT KILL sets it, and the script thread clears it before its next script.
     public let isKilled = Atomic<Bool>(false)
-    /// The script on a strong keyspace, once it has run for as long as a loop would allow.
-    public let strong = Guarded<(kind: ScriptKind, isKilled: Bool)?>(nil)
+    /// The script of each strong keyspace, once it has run for as long as a loop would allow.
+    public let strong = Guarded<[KeyspaceID: (kind: ScriptKind, isKilled: Bool)]>([:])
     /// The overdue scripts that this node's clients have sent to strong keyspaces, by request slot.
     private let overdue = Guarded<[UInt64: LongScript]>([:])
     private let busyThreshold = Atomic<Int64>(0)
@@ -143,7 +144,7 @@ public final class ScriptStore: Sendable {
         long.withLock { if let user = $0?.user, names.contains(user) { isKilled.store(true, ordering: .relaxed) } }
     }
 
-    public var isAnyLong: Bool { long.withLock { $0 != nil } || strong.withLock { $0 != nil } }
+    public var isAnyLong: Bool { long.withLock { $0 != nil } || strong.withLock { !$0.isEmpty } }
 
     /// `busy-reply-threshold`.
     public var busyMilliseconds: Int64 { busyThreshold.load(ordering: .relaxed) }
@@ -154,11 +155,12 @@ public final class ScriptStore: Sendable {
 
     public func setOverdueStrong(_ script: LongScript?, slotKey: UInt64) { overdue.withLock { $0[slotKey] = script } }
 
-    /// Returns whether a script of this kind was running on a strong keyspace.
-    public func killStrong(_ kind: ScriptKind) -> Bool {
-        strong.withLock { script in
-            if script?.kind == kind { script?.isKilled = true }
-            return script?.kind == kind
+    /// Returns whether a script of this kind was running on that strong keyspace, or on any.
+    public func killStrong(_ kind: ScriptKind, in keyspace: KeyspaceID? = nil) -> Bool {
+        strong.withLock { scripts in
+            let ids = scripts.filter { $0.value.kind == kind && $0.key == keyspace ?? $0.key }.keys
+            for id in ids { scripts[id]?.isKilled = true }
+            return !ids.isEmpty
         }
     }
 

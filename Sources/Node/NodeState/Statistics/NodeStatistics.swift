@@ -21,7 +21,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
     public let slowTicks = Atomic<UInt64>(.max)
     private let slowLogTicks = Atomic<UInt64>(.max)
     private let latencyTicks = Atomic<UInt64>(.max)
-    public let loops: [LoopStatistics]
+    private let threads: Guarded<[LoopStatistics]>
     public let tickRate: TickRate
     public let slowLog = SlowLog()
     public let commandLog = CommandLog()
@@ -38,9 +38,14 @@ public struct NodeStatistics: ~Copyable, Sendable {
 
     init(_ loops: [LoopStatistics], _ tickRate: TickRate, _ commands: CommandTable) {
         applicationRows = commands.commands.flatMap { [$0] + $0.subcommands }.filter(\.isOfApplications).map(\.index)
-        self.loops = loops
+        threads = Guarded(loops)
         self.tickRate = tickRate
     }
+
+    /// The counters of the event loops, and then those of the other threads that run commands.
+    public var loops: [LoopStatistics] { threads.withLock { $0 } }
+
+    public func add(_ thread: LoopStatistics) { threads.withLock { $0.append(thread) } }
 
     func adopt(_ settings: Settings) {
         let slower = settings.integer(.slowlogLogSlowerThan)

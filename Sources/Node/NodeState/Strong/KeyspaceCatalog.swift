@@ -79,6 +79,11 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         /// All its fields but `dropped`.
         public var fieldNames: [[UInt8]] = []
 
+        /// The sum of the hashes of its fields.
+        fileprivate var fingerprint: UInt64 = 0
+
+        fileprivate init(id: KeyspaceID) { self.id = id }
+
         public var isOpen: Bool { !isDropped && definition != nil && firstVoters != nil }
 
         /// The keyspace is open, or may still open.
@@ -94,14 +99,42 @@ public struct KeyspaceCatalog: Equatable, Sendable {
 
     public init() {}
 
-    public subscript(id: KeyspaceID) -> Entry? { entries.first { $0.id == id } }
+    public subscript(id: KeyspaceID) -> Entry? {
+        let index = place(of: id)
+        return index < entries.count && entries[index].id == id ? entries[index] : nil
+    }
+
+    private func place(of id: KeyspaceID) -> Int { entries.countLeading { $0.id < id } }
+
+    private static func id(of field: ByteView) -> KeyspaceID? {
+        field.count == 10 && Field(rawValue: field[8]) != nil
+            ? KeyspaceID(rawValue: field.word64(at: 0).littleEndian) : nil
+    }
+
+    private static func fingerprint(field: ByteView, value: ByteView) -> UInt64 {
+        keyHash(value, seed: keyHash(field, seed: 1))
+    }
+
+    /// Makes the catalog that of these fields. Only the entries that have changed are decoded again.
+    public mutating func reread(_ forEachField: ((_ field: ByteView, _ value: ByteView) -> Void) -> Void) {
+        var changed = [KeyspaceID: UInt64](minimumCapacity: entries.count + 1)
+        forEachField { field, value in
+            if let id = Self.id(of: field) { changed[id, default: 0] &+= Self.fingerprint(field: field, value: value) }
+        }
+        entries.removeAll { changed[$0.id] != $0.fingerprint }
+        for entry in entries { changed[entry.id] = nil }
+        if changed.isEmpty { return }
+        forEachField { field, value in
+            if let id = Self.id(of: field), changed[id] != nil { add(field: field, value: value) }
+        }
+    }
 
     /// Ignores the fields of later versions.
     public mutating func add(field: ByteView, value: ByteView) {
-        guard field.count == 10, let kind = Field(rawValue: field[8]) else { return }
-        let id = KeyspaceID(rawValue: field.word64(at: 0).littleEndian)
-        let index = entries.firstIndex { $0.id >= id } ?? entries.count
+        guard let id = Self.id(of: field), let kind = Field(rawValue: field[8]) else { return }
+        let index = place(of: id)
         if index == entries.count || entries[index].id != id { entries.insert(Entry(id: id), at: index) }
+        entries[index].fingerprint &+= Self.fingerprint(field: field, value: value)
         switch kind {
         case .wish where !value.isEmpty:
             entries[index].creator = value[0]

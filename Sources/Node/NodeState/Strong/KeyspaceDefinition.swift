@@ -13,7 +13,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     /// The same on every voter, so that a SCAN cursor survives a change of owner. Never shown to clients.
     public var hashSeed: UInt64 = 0
 
-    public static let countMax = 64
+    public static let countMax = 2048
     public static let nameBytesMax = 64
     public static let prefixBytesMax = 1024
 

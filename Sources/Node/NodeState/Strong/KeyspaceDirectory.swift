@@ -18,6 +18,7 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     private let current = Guarded(Contents())
     private let timeout = Atomic<Int64>(0)
     private let electionTimeout = Atomic<Int64>(0)
+    private let replyLimit = Atomic<Int>(0)
     /// The number of keys in the latest reply from each keyspace, which is newer than the owner's periodic summary.
     private let heardCounts = Guarded<[KeyspaceID: (index: Int, keys: Int)]>([:])
     public let noQuorumErrors = Atomic<Int>(0)
@@ -34,8 +35,11 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     public var isInUse: Bool { generation != 0 && !map.keyspaces.isEmpty }
     public var timeoutMilliseconds: Int64 { timeout.load(ordering: .relaxed) }
     public var electionMilliseconds: Int64 { electionTimeout.load(ordering: .relaxed) }
+    /// The hard limit of client-output-buffer-limit for normal clients; 0 for none.
+    public var replyBytesMax: Int { replyLimit.load(ordering: .relaxed) }
 
     func adopt(_ settings: Settings) {
+        replyLimit.store(settings.outputLimits.normal.hardBytes, ordering: .relaxed)
         timeout.store(Int64(settings.integer(.strongTimeout)), ordering: .relaxed)
         electionTimeout.store(Int64(settings.integer(.strongElectionTimeout)), ordering: .relaxed)
         let scope: CommitScope = settings.text(.strongCommit) == "local" ? .local : .automatic
@@ -82,7 +86,8 @@ public struct KeyspaceReport: Sendable {
         if node.cluster.keyspaces.generation == 0 { return [] }
         let statuses = node.process.keyspaceStatuses()
         return node.cluster.keyspaces.map.keyspaces.sorted { $0.definition.name < $1.definition.name }.map { keyspace in
-            let status = statuses.first { $0.keyspace == keyspace.id }
+            let place = statuses.countLeading { $0.keyspace < keyspace.id }
+            let status = statuses[place...].first.flatMap { $0.keyspace == keyspace.id ? $0 : nil }
             return KeyspaceReport(
                 keyspace: keyspace, status: status, summary: node.cluster.keyspaces.summary(of: keyspace.id, status))
         }

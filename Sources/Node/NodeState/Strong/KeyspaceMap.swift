@@ -18,41 +18,86 @@ public final class Keyspace: Sendable {
 
 extension KeyspaceID {
     /// Identifies the keyspace in a SCAN cursor. The catalog keeps it unique within a database.
-    public var scanTag: Int { Int(rawValue & 0xFF) }
+    public var scanTag: Int { Int(rawValue % UInt64(Self.scanTagCount)) }
+
+    public static let scanTagCount = 4096
+}
+
+extension Array {
+    /// The number of elements that satisfy `isBefore`, all of which have to come first.
+    func countLeading(where isBefore: (Element) -> Bool) -> Int {
+        var low = 0
+        var high = count
+        while low < high {
+            let middle = (low + high) / 2
+            if isBefore(self[middle]) { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+}
+
+/// The keyspaces of one database. Where several contain a key, the one that was added first has it.
+private struct PrefixTable {
+    /// Ascending by prefix, none of which begins with another.
+    private var disjoint: [Keyspace] = []
+    /// Those that cover an earlier one.
+    private var wider: [Keyspace] = []
+
+    var all: [Keyspace] { disjoint + wider }
+
+    private func count(upTo key: ByteView) -> Int {
+        disjoint.countLeading { $0.definition.prefix.withView { $0 <= key } }
+    }
+
+    func keyspace(of key: ByteView) -> Keyspace? {
+        let count = count(upTo: key)
+        if count > 0, disjoint[count - 1].definition.contains(key) { return disjoint[count - 1] }
+        return wider.first { $0.definition.contains(key) }
+    }
+
+    /// Returns false, and adds nothing, if another has all its keys.
+    mutating func add(_ new: Keyspace) -> Bool {
+        guard new.definition.prefix.withView(keyspace(of:)) == nil else { return false }
+        let place = new.definition.prefix.withView(count(upTo:))
+        if place < disjoint.count, new.definition.covers(disjoint[place].definition) {
+            wider.append(new)
+        } else {
+            disjoint.insert(new, at: place)
+        }
+        return true
+    }
 }
 
 public final class KeyspaceMap: Sendable {
     /// The open ones come first, and win where a keyspace that is being created overlaps them.
     public let keyspaces: [Keyspace]
-    private let byDatabase: [[Keyspace]]
+    private let byDatabase: [PrefixTable]
 
+    /// Leaves out each keyspace that an earlier one covers.
     public init(_ keyspaces: [Keyspace]) {
-        self.keyspaces = keyspaces
-        byDatabase = (0..<Limits.storedDatabases).map { database in
-            keyspaces.filter { $0.definition.database == database }
-        }
+        var tables = [PrefixTable](repeating: PrefixTable(), count: Limits.storedDatabases)
+        self.keyspaces = keyspaces.filter { tables[$0.definition.database].add($0) }
+        byDatabase = tables
     }
 
     convenience init(_ catalog: KeyspaceCatalog, declared: [KeyspaceDefinition]) {
         var keyspaces: [Keyspace] = []
         // Two open keyspaces overlap only after RECOVER on two nodes. All nodes then use the one with the lower id.
         for entry in catalog.entries.filter(\.isOpen) + catalog.entries.filter({ $0.isLive && !$0.isOpen }) {
-            guard let definition = entry.definition, !keyspaces.contains(where: { $0.definition.covers(definition) })
-            else { continue }
+            guard let definition = entry.definition else { continue }
             keyspaces.append(Keyspace(entry.id, definition, isOpen: entry.isOpen))
         }
-        for definition in declared where !keyspaces.contains(where: { $0.definition.covers(definition) }) {
+        for definition in declared {
             keyspaces.append(Keyspace(KeyspaceID(rawValue: 0), definition, isOpen: false))
         }
         self.init(keyspaces)
     }
 
-    public func keyspaces(inDatabase database: Int) -> [Keyspace] { byDatabase[database] }
+    public func keyspaces(inDatabase database: Int) -> [Keyspace] { byDatabase[database].all }
 
     /// Nil for a CRDT key. Given a prefix, it finds the keyspace that holds all keys with that prefix.
     public func keyspace(of key: ByteView, database: Int) -> Keyspace? {
-        for keyspace in byDatabase[database] where keyspace.definition.contains(key) { return keyspace }
-        return nil
+        byDatabase[database].keyspace(of: key)
     }
 
     public subscript(id: KeyspaceID) -> Keyspace? { keyspaces.first { $0.id == id } }
@@ -61,7 +106,7 @@ public final class KeyspaceMap: Sendable {
 
     /// The open keyspaces that may hold keys with this prefix, in the order in which SCAN visits them.
     public func keyspaces(overlapping prefix: ByteView, database: Int) -> [Keyspace] {
-        byDatabase[database]
+        byDatabase[database].all
             .filter { $0.isOpen && ($0.definition.contains(prefix) || $0.definition.prefix.starts(with: prefix.raw)) }
             .sorted { $0.id.scanTag < $1.id.scanTag }
     }

@@ -47,6 +47,8 @@ public struct StrongSession: Sendable {
     public var isHosted = false
     /// For such a session: the voter or the client's own node is at its maxmemory.
     public var isShortOfMemory = false
+    /// For such a session: the other nodes have outvoted the voter's wall clock.
+    public var distrustsClock = false
 
     public init() {}
 }

@@ -23,6 +23,8 @@ final class LogControl: Sendable {
         case dropBefore(UInt64)
         /// A peer that is behind this position gets state transfer, which is smaller than a day of frames.
         case servePeersFrom(UInt64)
+        /// The present segment may be damaged.
+        case beginSegment(done: WakeUp)
         /// Sync now: a client waits for it.
         case sync
         /// The last request: write everything, sync, and mark the stop as clean.

@@ -115,6 +115,10 @@ final class LogPump: @unchecked Sendable {
                     nextRoomMilliseconds = now
                     nextReportMilliseconds = now
                 }
+            case .beginSegment(let done):
+                if writer.isNextReady { try writer.moveOn(forBatchBytes: 0) }
+                wantsSync = true
+                done.signal()
             case .servePeersFrom(let position): control.buffer.forgetPlaces(before: writer.segmentStart(of: position))
             case .sync: wantsSync = true
             case .end: break

@@ -18,6 +18,7 @@ final class SnapshotThread {
     let log: LogControl
     let store: Store
     private let poller: Poller
+    private var scrubs = ScrubSchedule()
     private var nextYieldNanoseconds: Int64 = 0
     /// The log position from which the running snapshot no longer yields, because the log grows until it ends.
     private var hurryPosition = UInt64.max
@@ -47,8 +48,44 @@ final class SnapshotThread {
                 continue
             }
             dropOldest()
+            let interval = shared.node.settings.integer(.scrubInterval)
+            let isDamaged = shared.node.persistence.withLock { $0.damage != nil }
+            if scrubs.takeDue(intervalSeconds: isDamaged ? min(interval, 60) : interval) { scrub() }
             _ = poller.wait(timeoutMilliseconds: 1000)
         }
+    }
+
+    /// A restart would stop at damage, so a snapshot of the data in memory replaces all older files.
+    private func scrub() {
+        guard let damage = findDamage() else { return }
+        shared.logger.warning(
+            "a file is damaged: this node replaces it by a new snapshot, before which an undo can no longer reach; check the disk",
+            ["reason": .text(damage)])
+        // A restart reads whole segments, so the snapshot has to begin in a new one.
+        guard let begun = try? WakeUp() else { return }
+        log.mailbox.post(.beginSegment(done: begun))
+        begun.wait(timeoutMilliseconds: 10_000)
+        guard save() == nil else { return }
+        var shorter = store.kept
+        while let next = shorter.withoutOldest(keeping: 1, reaching: .max) { shorter = next }
+        guard (try? store.shorten(to: shorter)) != nil else { return }
+        log.mailbox.post(.dropBefore(shorter.logNeededFrom))
+        store.reportKept(to: shared.node)
+        _ = findDamage()
+    }
+
+    private func findDamage() -> String? {
+        var damage: String?
+        do {
+            let durable = log.durableEnd.load(ordering: .acquiring)
+            try store.scrub(snapshotCount: shared.node.settings.integer(.snapshotKeep), durable: durable) {
+                // At most 250 MB a second.
+                _ = poller.wait(timeoutMilliseconds: 4)
+                return !log.snapshots.isEnding
+            }
+        } catch { if error.isUnreadable { damage = error.withoutAdvice } }
+        shared.node.persistence.withLock { [damage] in $0.damage = damage }
+        return damage
     }
 
     /// Deletes the oldest snapshot and its log if the settings no longer retain them. One at a time, because the log

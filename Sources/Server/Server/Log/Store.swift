@@ -378,6 +378,10 @@ final class Store: Sendable {
     }
 
     /// Called by the snapshot thread, the only one that changes the manifest.
+    func scrub(snapshotCount: Int, durable: UInt64, goesOn: () -> Bool) throws(StorageError) {
+        try directory.value.scrub(snapshotCount: snapshotCount, durable: durable, goesOn: goesOn)
+    }
+
     func shorten(to shorter: Manifest) throws(StorageError) {
         try manifest.withLock { (manifest) throws(StorageError) in try directory.value.shorten(&manifest, to: shorter) }
     }

@@ -1,4 +1,5 @@
 /// The number of clients that the limit of open files allows.
+import A2NodeState
 import A2OS
 
 struct DescriptorBudget {
@@ -10,8 +11,8 @@ struct DescriptorBudget {
 
     init(loopCount: Int) {
         reserved = 32 + 2 * loopCount
-        // Each loop may have a link to and from every other node.
-        spare = 1024 + 64 + 2 * 255 * loopCount
+        // Each loop may have a link to and from every other node, and each strong keyspace keeps four files open.
+        spare = 1024 + 64 + 2 * 255 * loopCount + 4 * KeyspaceDefinition.countMax
     }
 
     /// Raises the limit as far as `clients` need and the system allows; returns how many of them fit and the limit.

@@ -55,7 +55,7 @@ final class ProcessState: Sendable {
     let loopsRunning: Atomic<Int>
     let peers: PeerControl
     let voting: VotingControl
-    let runner: RunnerControl
+    let runners: RunnerPool
     let scripts: ScriptQueue
     let joins: PartitionReserver
     /// Wakes the thread that follows a Redis server.
@@ -82,13 +82,14 @@ final class ProcessState: Sendable {
         voting = try VotingControl(
             VotingControl.Host(
                 identity: { (node.id, node.settings.text(.region)) },
-                conditions: { (node.cluster.keyspaces.electionMilliseconds, node[gate: .clock] != nil) },
+                electionMilliseconds: { node.cluster.keyspaces.electionMilliseconds },
+                scrubSeconds: { node.settings.integer(.scrubInterval) },
                 retention: { SnapshotRetention.current(node, diskUsedPercent: $0).retention },
                 directory: directory,
                 peers: peers,
                 logger: logger))
         scripts = try ScriptQueue()
-        runner = try RunnerControl()
+        runners = RunnerPool(node, locks, voting)
         joins = try PartitionReserver(.peerThread)
         followerWakeUp = try WakeUp()
         certificates = CertificateWatch(logger)

@@ -30,11 +30,14 @@ extension Runtime {
     /// Waits for a signal or SHUTDOWN, then drains. Returns the exit code.
     func waitForTheEnd(_ operations: Operations) -> Int32 {
         var drain: Drain?
+        var pollMilliseconds: Int64?
         while true {
             let beat = operations.beat(nowMilliseconds: SystemClock.monotonicMilliseconds)
             let check = operations.watchHealth(nowMilliseconds: SystemClock.monotonicMilliseconds)
             wait(
-                until: [beat, check, operations.watchCertificates(), drain?.untilMilliseconds].compactMap { $0 }.min())
+                until: [
+                    beat, check, operations.watchCertificates(), pollMilliseconds.take() ?? drain?.untilMilliseconds,
+                ].compactMap { $0 }.min())
             stop.wakeUp.clear()
             let second = answerSignals(operations, isDraining: drain != nil)
             operations.rewriteConfiguration()
@@ -46,6 +49,13 @@ extension Runtime {
                 operations.announceShutdown(request.reason)
                 shared.node.scripts.isClosed.store(true, ordering: .relaxed)
                 if request.kind == .graceful { beginDrain() }
+            }
+            // The links for votes end with the peer thread.
+            if let drain, drain.handOverMilliseconds == nil, second == nil, request.kind == .graceful,
+                shared.voting.isHandingOver(sinceMilliseconds: drain.sinceMilliseconds)
+            {
+                pollMilliseconds = now + 5
+                continue
             }
             if drain?.handOverMilliseconds == nil, let until = drain?.untilMilliseconds,
                 shared.loopsRunning.load(ordering: .acquiring) == 0 || now >= until

@@ -104,8 +104,8 @@ final class Runtime {
             id: settings.store?.nodeID, replica: replica, commands: .shared, databaseCount: Limits.storedDatabases,
             partitions: locks.array,
             backlog: backlog,
-            // After the loops': the script thread's and the runner's.
-            statistics: (0..<settings.threads + 2).map { _ in
+            // After the loops': the script thread's.
+            statistics: (0..<settings.threads + 1).map { _ in
                 LoopStatistics(rowCount: CommandTable.shared.rowCount)
             }, settings: settings.options,
             identity: NodeIdentity(
@@ -161,7 +161,7 @@ final class Runtime {
         shared.log?.hasAllOwnWrites.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         shared.node.quotas.roster = QuotaRoster(
             alone: shared.node.id, isAdmitted: !hasPeers && recovered.meters == .known)
-        shared.voting.setListener { [shared] in shared.runner.distribute($0, shared) }
+        shared.voting.setListener { [shared] in shared.runners.distribute($0, loops: shared.mailboxes) }
         try startLog()
         try startLoops()
         threads.append(

@@ -267,13 +267,13 @@ extension EventLoop {
         var inputs = [ConsensusInput]()
         let own = node.id
         for message in keyspaces.takeMessages() {
-            if message.node == own, ReceivingThread(message.bytes) == .runner {
+            if message.node == own, case .runner = ReceivingThread(message.bytes) {
                 local.append(.received(message.bytes, from: LinkEnd(node: own)))
             } else {
                 inputs.append(.send(message))
             }
         }
-        if !local.isEmpty { shared.runner.post(local, shared) }
+        if !local.isEmpty { shared.runners.post(local) }
         shared.voting.post(inputs)
     }
 

@@ -68,7 +68,7 @@ extension EventLoop {
 
     /// The client gets the replies to the commands that have run, and nothing more.
     func disconnect(_ connection: UnsafeMutablePointer<Connection>) {
-        remote.revoke(connection.session.pointee.id)
+        remote.expel(connection.session.pointee.id, now: steadyMilliseconds)
         abandonWait(connection)
         scheduler.closeAfterReply(connection)
     }

@@ -25,7 +25,8 @@ final class VotingControl: Sendable {
     struct Host: Sendable {
         /// This node's id and region. They are read when the threads start, after the node has joined its cluster.
         let identity: @Sendable () -> (node: UInt8, region: String)
-        let conditions: @Sendable () -> (electionMilliseconds: Int64, isClockAhead: Bool)
+        let electionMilliseconds: @Sendable () -> Int64
+        let scrubSeconds: @Sendable () -> Int
         let retention: @Sendable (_ diskUsedPercent: Int) -> SnapshotRetention
         /// Nil on a node without a disk.
         let directory: String?
@@ -43,8 +44,8 @@ final class VotingControl: Sendable {
     private let listenerBox = Guarded<Listener>({ _ in })
     private let statusBox = Guarded<[KeyspaceStatus]>([])
 
-    /// How long an orderly stop waits for the hand-overs, and then for the disk.
-    private static let retireMillisecondsMax: Int64 = 2500
+    /// How long an orderly stop waits for the hand-overs, and then for the disk. Without a disk, the keys are copied too.
+    private var retireMillisecondsMax: Int64 { host.directory == nil ? 60_000 : 2500 + 5 * Int64(statuses.count) }
     private static let closeMillisecondsMax: Int64 = 10_000
 
     init(_ host: Host) throws(SystemError) {
@@ -113,9 +114,11 @@ final class VotingControl: Sendable {
     /// The requests that arrive during one sync share the next.
     private func serve<D: Disk>(_ store: StrongStore<D>) throws(StorageError) {
         var maintenanceMilliseconds = Int64.min
+        var scrubs = ScrubSchedule()
         while true {
             if case let now = SystemClock.monotonicMilliseconds, now >= maintenanceMilliseconds {
                 maintenanceMilliseconds = now + 1000
+                if scrubs.takeDue(intervalSeconds: host.scrubSeconds()) { store.beginScrub() }
                 try store.maintain(host.directory.map { host.retention(MachineFacts.diskUsedPercent($0) ?? 0) })
             }
             diskMailbox.wakeUp.wait(timeoutMilliseconds: store.isWaiting ? 250 : 1000)
@@ -124,7 +127,9 @@ final class VotingControl: Sendable {
             for message in diskMailbox.takeAll() {
                 if case .requests(let more) = message { requests += more } else { isEnding = true }
             }
-            let replies = try store.perform(requests, unixMilliseconds: SystemClock.wallMilliseconds)
+            let replies = try store.perform(requests, unixMilliseconds: SystemClock.wallMilliseconds) { [mailbox] in
+                mailbox.post(.disk($0))
+            }
             if !replies.isEmpty { mailbox.post(.disk(replies)) }
             if isEnding { return try store.close() }
         }
@@ -137,17 +142,18 @@ final class VotingControl: Sendable {
         if !isRetiring.exchange(true, ordering: .relaxed) { mailbox.post(.input(.retire)) }
     }
 
-    /// Waits for the hand-overs if `retire` was called, and closes the logs. `pause` sleeps for a few milliseconds.
+    /// Whether a stop that began at this time still waits for hand-overs.
+    func isHandingOver(sinceMilliseconds: Int64) -> Bool {
+        isStarted.load(ordering: .acquiring) && isRetiring.load(ordering: .relaxed)
+            && !hasRetired.load(ordering: .acquiring)
+            && SystemClock.monotonicMilliseconds < sinceMilliseconds + retireMillisecondsMax
+    }
+
+    /// Closes the logs. `pause` sleeps for a few milliseconds.
     func end(pause: () -> Void) {
         guard isStarted.load(ordering: .acquiring) else { return }
-        func wait(_ milliseconds: Int64, until isDone: () -> Bool) {
-            let end = SystemClock.monotonicMilliseconds + milliseconds
-            while !isDone(), SystemClock.monotonicMilliseconds < end { pause() }
-        }
-        wait(isRetiring.load(ordering: .relaxed) ? Self.retireMillisecondsMax : 0) {
-            hasRetired.load(ordering: .acquiring)
-        }
         diskMailbox.post(.end)
-        wait(Self.closeMillisecondsMax) { !isDiskRunning.load(ordering: .acquiring) }
+        let end = SystemClock.monotonicMilliseconds + Self.closeMillisecondsMax
+        while isDiskRunning.load(ordering: .acquiring), SystemClock.monotonicMilliseconds < end { pause() }
     }
 }

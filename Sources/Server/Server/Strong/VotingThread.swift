@@ -16,6 +16,7 @@ final class VotingThread {
     private let links: DirectLinkTable
     private var now = SystemClock.monotonicMilliseconds
     private var statusDueMilliseconds = Int64.min
+    private var keyspaceCount = 0
     private var holdsVotes = false
     private var isRetiring = false
 
@@ -47,10 +48,8 @@ final class VotingThread {
         while true {
             let count = poller.wait(timeoutMilliseconds: Int(timeout))
             now = SystemClock.monotonicMilliseconds
-            consensus.begin(nowMilliseconds: now)
-            let conditions = control.host.conditions()
-            consensus.setElectionTimeout(milliseconds: conditions.electionMilliseconds)
-            consensus.setClockAhead(conditions.isClockAhead)
+            consensus.begin(nowMilliseconds: now, unixMilliseconds: SystemClock.wallMilliseconds)
+            consensus.setElectionTimeout(milliseconds: control.host.electionMilliseconds())
             for position in 0..<count { take(poller[position]) }
             receive()
             let (output, deadline) = consensus.finish()
@@ -97,7 +96,9 @@ final class VotingThread {
         if !output.diskRequests.isEmpty { control.diskMailbox.post(.requests(output.diskRequests)) }
         for event in output.events {
             switch event {
-            case .route, .changed: statusDueMilliseconds = now
+            case .changed: statusDueMilliseconds = now
+            // A failover changes the routes of all keyspaces, and the cost of the statuses grows with their number.
+            case .route: statusDueMilliseconds = min(statusDueMilliseconds, now + Int64(keyspaceCount / 16))
             case .notice(let text): control.host.logger.notice(text)
             case .warning(let text): control.host.logger.warning(text)
             default: break
@@ -110,7 +111,9 @@ final class VotingThread {
 
     private func publishStatus() {
         statusDueMilliseconds = now + Self.statusMilliseconds
-        control.statuses = consensus.statuses
+        let statuses = consensus.statuses
+        control.statuses = statuses
+        keyspaceCount = statuses.count
         guard consensus.holdsVotes != holdsVotes else { return }
         holdsVotes.toggle()
         control.host.peers.mailbox.post(.direct(.holdsVotes(holdsVotes)))

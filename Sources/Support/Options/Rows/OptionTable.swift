@@ -4,74 +4,6 @@
 /// help, completions, the manual and the generated configuration. To add one: a case, then its row.
 import A2Base
 
-public enum Option: Int, CaseIterable, Sendable {
-    case config, nodeID, name, region, cluster, ephemeral
-    case bind, port, tcpBacklog, tcpKeepalive, timeout, maxclients, threads, unixsocket, unixsocketperm
-    case http, httpTLS, httpCommands, readyLagSeconds
-    case grpc, grpcTLS, grpcRead
-    case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
-    case sentinelPort, sentinelName, sentinelPassword, sentinelTLS
-    case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
-    case peerCompression
-    case copies, zone, weight, replaceAfter, redirect, consistency
-    case loginTimeout
-    case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
-    case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
-    case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
-    case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
-    case maxmemoryClients
-    case dataDir, fsync, snapshotAfterBytes, snapshotCompression
-    case snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
-    case snapshotKeepRatio, snapshotKeepBytes, logSegmentBytes, repairFromPeers
-    case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
-    case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
-    case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
-    case quotaWait, quotaIsolation, strong, strongCommit, strongTimeout, strongElectionTimeout
-    case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
-    case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
-    case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
-    case largeRequestBytes, largeRequestLogLength, largeReplyBytes, largeReplyLogLength
-    case logLevel, logFormat, logFile, pidfile
-
-    public var name: String { Self.names[rawValue] }
-
-    public var row: OptionRow { OptionTable.rows[rawValue] }
-
-    private static let names = [
-        "config", "node-id", "name", "region", "cluster", "ephemeral",
-        "bind", "port", "tcp-backlog", "tcp-keepalive", "timeout", "maxclients", "threads", "unixsocket",
-        "unixsocketperm",
-        "http", "http-tls", "http-commands", "ready-lag-seconds",
-        "grpc", "grpc-tls", "grpc-read",
-        "cluster-enabled", "cluster-announce-ip", "cluster-announce-hostname",
-        "cluster-announce-port", "cluster-announce-tls-port",
-        "sentinel-port", "sentinel-name", "sentinel-password", "sentinel-tls",
-        "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
-        "stability-timeout", "repair-interval", "peer-compression",
-        "copies", "zone", "weight", "replace-after", "redirect", "consistency",
-        "login-timeout", "protected-mode", "requirepass", "password-file", "enable-debug-command",
-        "aclfile", "acllog-max-len", "acl-pubsub-default",
-        "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
-        "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
-        "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
-        "maxmemory-clients",
-        "data-dir", "fsync", "snapshot-after-bytes", "snapshot-compression", "snapshot-keep", "snapshot-keep-hours",
-        "snapshot-keep-disk-percent", "snapshot-keep-ratio", "snapshot-keep-bytes", "log-segment-bytes",
-        "repair-from-peers",
-        "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
-        "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
-        "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
-        "quota-wait", "quota-isolation", "strong", "strong-commit", "strong-timeout", "strong-election-timeout",
-        "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
-        "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
-        "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
-        "latency-tracking-info-percentiles",
-        "commandlog-request-larger-than", "commandlog-large-request-max-len", "commandlog-reply-larger-than",
-        "commandlog-large-reply-max-len",
-        "log-level", "log-format", "log-file", "pidfile",
-    ]
-}
-
 public enum OptionTable {
     private static let natural = 0...Int(Int32.max)
 
@@ -413,6 +345,10 @@ public enum OptionTable {
             changeable: true,
             summary: "Disk space that snapshots and their log may take regardless of snapshot-keep-ratio."),
         OptionRow(
+            .scrubInterval, section: "persistence", kind: .integer(0...1 << 30), defaultText: "21600", changeable: true,
+            summary: "Seconds between checks of the files that a restart would read. Damaged ones are replaced from "
+                + "memory. 0 turns the checks off."),
+        OptionRow(
             .logSegmentBytes, section: "persistence", kind: .bytes(1 << 20...1 << 30), defaultText: "32mb",
             summary: "Size of a segment file of the write-ahead log. The next segment is always preallocated."),
         OptionRow(
@@ -499,7 +435,10 @@ public enum OptionTable {
             .strong, section: "server", kind: .list, defaultText: "",
             summary:
                 "A strong keyspace, as DB:PREFIX; with an empty prefix it is the whole database. May be repeated. The "
-                + "node creates it if it is missing, and its keys get TRYAGAIN until then."),
+                + "node creates it if it is missing, adopting existing keys, and its keys get TRYAGAIN until then."),
+        OptionRow(
+            .conflictsIgnore, section: "server", kind: .text, defaultText: "", changeable: true,
+            summary: "Key prefixes, separated by spaces, whose conflicts cause no finding, such as a cache's SET NX."),
         OptionRow(
             .strongCommit, section: "server", kind: .choice(["automatic", "local"]), defaultText: "automatic",
             summary:

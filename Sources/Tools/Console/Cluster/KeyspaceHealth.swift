@@ -13,7 +13,7 @@ struct KeyspaceHealth {
 
     var name: String { String(fields["name"] ?? "") }
     var isCreated: Bool { fields["state"] != "creating" }
-    var hasQuorum: Bool { number("owner") > 0 && number("spare_nodes") >= 0 }
+    var hasQuorum: Bool { number("quorum") > 0 }
 
     /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
     fileprivate var authority: (Int, Int) { (number("ballot"), fields["role"] == "owner" ? 1 : 0) }
@@ -21,7 +21,7 @@ struct KeyspaceHealth {
     func line(_ reading: ClusterReading) -> ViewLine {
         let owner = reading.nodes.first { $0.id.map { Int($0) } == number("owner") }?.label ?? "node \(number("owner"))"
         let voters = "\(number("voters_up")) of \(ViewNumber.count(number("voters"), "voter")) up"
-        let spare = "can lose " + ViewNumber.count(number("spare_nodes"), "node")
+        let spare = "can lose " + ViewNumber.count(max(number("spare_nodes"), 0), "node")
         return ViewLine(
             "keyspace \(name): "
                 + (hasQuorum ? "owner \(owner), \(voters), lag \(number("max_lag")), \(spare)" : "no quorum"),
@@ -33,7 +33,7 @@ extension ClusterReading {
     /// By name, without those that are being created.
     var keyspaces: [KeyspaceHealth] {
         let all = nodes.filter(\.isAnswering).flatMap { node in
-            (0..<min(max(node.number("strong_keyspaces"), 0), 64)).compactMap { node.information["keyspace\($0)"] }
+            (0..<min(max(node.number("strong_keyspaces"), 0), 4096)).compactMap { node.information["keyspace\($0)"] }
         }
         return Dictionary(grouping: all.map(KeyspaceHealth.init).filter(\.isCreated), by: \.name).values
             .compactMap { $0.max { $0.authority < $1.authority } }.sorted { $0.name < $1.name }

@@ -12,10 +12,16 @@ struct KeyspaceReading {
 
     let reply: ClusterReply
     let voters: [Voter]
+    let learners: [Voter]
 
     init(_ reply: ClusterReply) {
         self.reply = reply
-        voters = (reply["voters"]?.elements ?? []).map {
+        voters = Self.voters(in: reply["voters"])
+        learners = Self.voters(in: reply["learners"])
+    }
+
+    private static func voters(in list: ClusterReply?) -> [Voter] {
+        (list?.elements ?? []).map {
             Voter(
                 node: $0.amount("node"), region: $0.text("region"), lagEntries: $0.amount("lag"),
                 isUp: $0.amount("up") > 0)
@@ -27,7 +33,7 @@ struct KeyspaceReading {
     var isCreating: Bool { reply.text("state") == "creating" }
     /// Further node failures that leave a quorum; negative without one.
     var spareNodes: Int64 { reply.number("spare-nodes") ?? 0 }
-    var isAvailable: Bool { owner != nil && spareNodes >= 0 }
+    var isAvailable: Bool { reply.amount("quorum") > 0 }
 
     /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
     var authority: (Int64, Int) { (reply.amount("ballot"), reply.text("role") == "owner" ? 1 : 0) }
@@ -78,9 +84,17 @@ final class KeyspaceSurvey: Survey {
                 ViewColumn(title: "VOTERS"), ViewColumn(title: "LAG", isRight: true),
                 ViewColumn(title: "CAN LOSE"), ViewColumn(title: "STATE"),
             ], rows: keyspaces.map { row($0, reading) },
-            notes: keyspaces.filter { !$0.isCreating }.map {
-                "\($0.name) \($0.durability); with all voters up it survives \($0.reply.text("survives"))"
-            }, isMissing: !stopped.isEmpty)
+            notes: keyspaces.filter { !$0.isCreating }.flatMap { notes($0, reading) }, isMissing: !stopped.isEmpty)
+    }
+
+    private func notes(_ keyspace: KeyspaceReading, _ reading: ClusterReading) -> [String] {
+        let copies = keyspace.learners.map {
+            "\(reading.label(ofReplica: "\($0.node)")) has a copy without a vote, with a lag of \($0.lagEntries)"
+        }
+        return [
+            "\(keyspace.name) \(keyspace.durability); with all voters up it survives \(keyspace.reply.text("survives"))"
+        ]
+            + (keyspace.reply.text("region-loss").split(separator: "; ").map(String.init) + copies).map { "  " + $0 }
     }
 
     private func row(_ keyspace: KeyspaceReading, _ reading: ClusterReading) -> ViewList.Row {
@@ -103,7 +117,8 @@ final class KeyspaceSurvey: Survey {
                     keyspace.voters.map { reading.label(ofReplica: "\($0.node)") + ($0.isUp ? "" : " (down)") }.joined(
                         separator: ", ")),
                 ViewCell("\(lag) " + (lag == 1 ? "entry" : "entries"), .dim),
-                ViewCell(keyspace.isAvailable ? ViewNumber.count(Int(clamping: keyspace.spareNodes), "node") : ""),
+                ViewCell(
+                    keyspace.isAvailable ? ViewNumber.count(Int(clamping: max(keyspace.spareNodes, 0)), "node") : ""),
                 keyspace.condition,
             ],
             json: [
@@ -111,7 +126,8 @@ final class KeyspaceSurvey: Survey {
                 "keys": .integer(reply.amount("keys")), "owner": .number(keyspace.owner),
                 "is_pinned": .boolean(isPinned),
                 "voters": .list(voters), "spare_nodes": .integer(keyspace.spareNodes),
-                "commit_scope": .text(reply.text("commit-scope")),
+                "learners": .list(keyspace.learners.map { .integer($0.node) }),
+                "region_loss": .text(reply.text("region-loss")), "commit_scope": .text(reply.text("commit-scope")),
                 "survives": .text(reply.text("survives")), "state": .text(keyspace.condition.text),
             ])
     }

@@ -83,7 +83,7 @@ public enum HistoryVerb {
         let history = KeyHistory(key, state.partition, show: show)
         try keyspace.forEachFrame { (frame) throws(ReplayFailure) in
             func apply() throws(ReplayFailure) {
-                try state.replay(frame.header, frame.records, timeMilliseconds: frame.unixMilliseconds, context)
+                try state.replay(frame.header, frame.records, timeMilliseconds: frame.timeMilliseconds, context)
             }
             if frame.isInSnapshot { return try apply() }
             history.showSnapshotOnce(at: state.timeMilliseconds)

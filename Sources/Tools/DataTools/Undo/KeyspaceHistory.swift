@@ -76,6 +76,8 @@ struct KeyspaceHistory {
         let header: FrameHeader
         let records: ByteView
         let unixMilliseconds: Int64
+        /// The log's time, by which keys expire.
+        let timeMilliseconds: Int64
         /// The frame was written while the snapshot was taken, which may contain its effects.
         let isInSnapshot: Bool
     }
@@ -91,7 +93,9 @@ struct KeyspaceHistory {
                     while let (header, records) = try entry.frames.next() {
                         try body(
                             Frame(
-                                header: header, records: records, unixMilliseconds: entry.timeMilliseconds,
+                                header: header, records: records,
+                                unixMilliseconds: entry.timeMilliseconds - entry.offsetMilliseconds,
+                                timeMilliseconds: entry.timeMilliseconds,
                                 isInSnapshot: index <= snapshotEnd))
                     }
                 }
@@ -124,13 +128,16 @@ struct KeyspaceHistory {
         let state = try loadSnapshot(context)
         let stamp = moment.strongFrames[id]
         let time = moment.end.unixMilliseconds
-        var isReachable = stamp != nil || state.timeMilliseconds < time
+        var isReachable = stamp != nil || state.timeMilliseconds - state.offsetMilliseconds < time
+        var hasPassed = false
         try forEachFrame { (frame) throws(ReplayFailure) in
-            guard stamp.map({ frame.header.stamp < $0 }) ?? (frame.unixMilliseconds < time) else {
+            // Unix time can fall within a log, and no frame applies without those before it.
+            guard !hasPassed, stamp.map({ frame.header.stamp < $0 }) ?? (frame.unixMilliseconds < time) else {
+                hasPassed = true
                 if frame.isInSnapshot { isReachable = false }
                 return leftOut(frame)
             }
-            try state.replay(frame.header, frame.records, timeMilliseconds: frame.unixMilliseconds, context)
+            try state.replay(frame.header, frame.records, timeMilliseconds: frame.timeMilliseconds, context)
         }
         return isReachable ? withExtendedLifetime(state) { StateExport.whole(state.partition) } : nil
     }

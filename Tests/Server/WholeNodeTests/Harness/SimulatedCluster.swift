@@ -19,6 +19,7 @@ struct Layout: Sendable {
     var fsync = "always"
     /// Keys with `strongPrefix` are in a keyspace with the name "s".
     var hasKeyspace = false
+    var hasDisks = true
     var options: [String] = []
     /// Between the nodes of one region, in each direction.
     var delayMicroseconds = 100
@@ -187,7 +188,8 @@ final class SimulatedCluster {
         var options = [
             node.name.map { "name=" + $0 } ?? "node-id=\(node.id)", "region=r\(node.region)",
             "bind=\(node.machine.host)", "peer-port=16379",
-            "data-dir=/data", "fsync=\(layout.fsync)", "window-bytes=1mb", "log-segment-bytes=1mb",
+            layout.hasDisks ? "data-dir=/data" : "ephemeral", "fsync=\(layout.fsync)", "window-bytes=1mb",
+            "log-segment-bytes=1mb",
             "snapshot-after-bytes=1mb", "snapshot-keep-hours=0", "log-format=plain", "enable-debug-command=yes",
         ]
         options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" }

@@ -1,0 +1,76 @@
+/// Completes a log while no owner sends one: after damage, and before a recovery.
+///
+/// As in protocol-aware recovery (Alagappan et al., FAST 2018), an entry is identified by its index and ballot, so any
+/// good copy can replace a damaged one. The node copies from the best log in reach, and continues with its own entries
+/// beyond the damage as soon as they fit. So voters that are damaged in different places complete each other's logs.
+/// No committed entry is replaced, because a log with a better last position has them all.
+import A2Base
+
+final class PeerRepair {
+    private struct Source {
+        let node: UInt8
+        let last: LogPosition
+        /// The two logs agree up to here.
+        var matched: Int
+    }
+
+    private let log: VoterLog
+    private var context: ProtocolContext { log.context }
+    private var salvaged: [LogFragment]
+    private var source: Source?
+    private var surveyMilliseconds = Int64.min
+    private var progressMilliseconds: Int64
+
+    init(_ log: VoterLog, salvaged: [LogFragment]) {
+        self.log = log
+        self.salvaged = salvaged
+        progressMilliseconds = log.context.now
+        attachSalvaged()
+    }
+
+    /// No other node has had anything to add for a while.
+    var isExhausted: Bool {
+        context.linkedNodes.isEmpty
+            || context.now - progressMilliseconds > context.patienceMilliseconds(log.configuration)
+    }
+
+    func noteProgress(from node: UInt8) { if source?.node == node { progressMilliseconds = context.now } }
+
+    func tick() {
+        attachSalvaged()
+        guard context.now >= surveyMilliseconds else { return }
+        surveyMilliseconds = context.now + context.settings.reportMilliseconds
+        if isExhausted { source = nil }
+        for node in context.linkedNodes { log.send(.survey, to: node) }
+        fetch()
+    }
+
+    func noteLog(endingAt last: LogPosition, on node: UInt8) {
+        guard last > log.last, last > source?.last ?? .start else { return }
+        source = Source(node: node, last: last, matched: log.commit)
+        fetch()
+    }
+
+    func fetch() {
+        guard let source, source.last > log.last,
+            let previous = log.outline.position(at: min(log.last.index, source.last.index))
+        else { return self.source = nil }
+        log.send(.repair(log.promised, previous: previous, matched: max(source.matched, log.commit)), to: source.node)
+    }
+
+    func take(_ fragment: LogFragment, from node: UInt8) {
+        guard let source, source.node == node, source.last > log.last else { return }
+        if log.attach(fragment) { probe("a voter repairs its log from another") }
+        guard log.outline.contains(fragment.last), fragment.last.index > source.matched else { return }
+        self.source?.matched = fragment.last.index
+        progressMilliseconds = context.now
+        attachSalvaged()
+        fetch()
+    }
+
+    private func attachSalvaged() {
+        for fragment in salvaged where fragment.last > log.last && log.attach(fragment) {
+            probe("a voter continues its log with entries beyond the damage")
+        }
+    }
+}

@@ -1,0 +1,80 @@
+/// The state of a node while it owns a keyspace.
+///
+/// Without requests the owner becomes idle: it says so in a report, and then sends no heartbeats. Safety does not depend
+/// on them, because every reply waits for a round of its own.
+
+final class Tenure {
+    let ownership: Ownership
+    let changes: VoterChanges
+    let handOver: HandOver
+    var serviceCount = 0
+    var summary: [UInt8] = []
+    /// The last report, and when the next is due.
+    var reported: (service: Int?, configurationIndex: Int, isFinal: Bool)?
+    var reportDueMilliseconds = Int64.min
+    private let log: VoterLog
+    private var activeMilliseconds: Int64
+
+    init(_ log: VoterLog) {
+        self.log = log
+        activeMilliseconds = log.context.now
+        ownership = Ownership(log)
+        changes = VoterChanges(log, ownership)
+        handOver = HandOver(log, ownership, changes)
+    }
+
+    var isIdle: Bool { ownership.idleSinceMilliseconds != nil }
+
+    private var isSettled: Bool { changes.isSettled && log.isConfigurationFinal && !handOver.isActive }
+
+    func noteActivity() {
+        activeMilliseconds = log.context.now
+        guard isIdle else { return }
+        changes.discount(idleMilliseconds: ownership.resumeHeartbeats())
+        reportDueMilliseconds = .min
+    }
+
+    /// `mayRest`: this node's files and runner have nothing to do.
+    func tick(mayRest: Bool) {
+        if isIdle { return reportDueMilliseconds = min(reportDueMilliseconds, log.context.now) }
+        ownership.tick()
+        handOver.tick()
+        if !handOver.isActive { changes.tick(dominantRegion: handOver.traffic.dominantRegion) }
+        // By then the applications of the nodes that are gone have expired.
+        guard mayRest, !log.context.isRecent(activeMilliseconds, from: log.context.node), isSettled,
+            ownership.isSettled, handOver.target() == nil
+        else { return }
+        ownership.suspendHeartbeats()
+        reportDueMilliseconds = .min
+    }
+
+    /// Returns whether a vote or the ownership has begun to move. Nothing moves while a voter is down.
+    func balance() -> Bool {
+        isSettled && log.configuration.voters.allSatisfy(ownership.isResponsive)
+            && (changes.balance() || handOver.balance())
+    }
+
+    func report(isServing: Bool) -> OwnerReport {
+        func status(of voter: Voter) -> KeyspaceStatus.VoterStatus {
+            let matched = voter.id == log.id ? log.durableIndex : ownership.follower(of: voter)?.matched ?? 0
+            return KeyspaceStatus.VoterStatus(
+                voter: voter, lagEntries: max(log.commit - matched, 0), isResponsive: ownership.isResponsive(voter))
+        }
+        var report = OwnerReport(
+            ballot: ownership.ballot, service: isServing ? serviceCount : nil, commit: log.commit,
+            configuration: log.configuration, configurationIndex: log.configurationIndex,
+            voters: log.configuration.voters.map(status), summary: summary, isIdle: isIdle)
+        for follower in ownership.followers {
+            guard let id = follower.voter, !log.configuration.contains(id),
+                let member = log.context.members.first(where: { $0.node == follower.node })
+            else { continue }
+            var learner = status(of: Voter(id: id, node: member.node, region: member.region))
+            // A learner gets no reads while it is still copying.
+            if !follower.isReady || follower.matched == 0 || follower.next < log.outline.cacheStart {
+                learner.isResponsive = false
+            }
+            report.learners.append(learner)
+        }
+        return report
+    }
+}

@@ -1,0 +1,14 @@
+/// Decides when a thread reads its files back. A start has just read them all.
+import A2OS
+
+struct ScrubSchedule {
+    private var lastMilliseconds = SystemClock.monotonicMilliseconds
+
+    /// Returns true once per interval, and never if that is 0.
+    mutating func takeDue(intervalSeconds: Int) -> Bool {
+        let now = SystemClock.monotonicMilliseconds
+        guard intervalSeconds > 0, now - lastMilliseconds >= Int64(intervalSeconds) * 1000 else { return false }
+        lastMilliseconds = now
+        return true
+    }
+}

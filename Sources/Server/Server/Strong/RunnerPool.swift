@@ -1,0 +1,224 @@
+/// The threads on which the runners of the strong keyspaces take turns.
+///
+/// A keyspace is on one thread at a time, for one batch. Another thread starts whenever the last free one gets work, so a
+/// slow script or a long walk delays only its own keyspace.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Membership
+import A2NodeState
+import A2OS
+import A2Options
+import A2Strong
+
+/// The pool's lock guards all of it but the runner, which belongs to the thread that has taken it.
+private final class RunnerSlot: @unchecked Sendable {
+    let runner: Runner
+    var events: [ConsensusEvent] = []
+    /// The time of its next step. Nil while it is queued or on a thread.
+    var dueMilliseconds: Int64? = .max
+
+    init(_ id: KeyspaceID) { runner = Runner(id) }
+}
+
+private struct RunQueue: Sendable {
+    var clocks = PeerClocks()
+    var threadCount = 0
+    var busyThreadCount = 0
+    var sleepers: [WakeUp] = []
+    private(set) var slots: [RunnerSlot] = []
+    private(set) var ready = Fifo<RunnerSlot>()
+    /// No slot is due earlier.
+    private(set) var dueMilliseconds = Int64.max
+    private var slotsByID: [KeyspaceID: RunnerSlot] = [:]
+
+    mutating func add(_ event: ConsensusEvent) {
+        switch event {
+        case .runner(let id, _):
+            let slot = slotsByID[id] ?? RunnerSlot(id)
+            if slotsByID.updateValue(slot, forKey: id) == nil { slots.append(slot) }
+            add(event, to: slot)
+        case .received(let bytes, _):
+            if case .runner(let id) = ReceivingThread(bytes), let slot = slotsByID[id] { add(event, to: slot) }
+        case .clocks(let bounds): clocks = PeerClocks(bounds)
+        default: for slot in slots { add(event, to: slot) }
+        }
+    }
+
+    private mutating func add(_ event: ConsensusEvent, to slot: RunnerSlot) {
+        slot.events.append(event)
+        if slot.dueMilliseconds.take() != nil { ready.append(slot) }
+    }
+
+    mutating func take(now: Int64) -> RunnerSlot? {
+        if now >= dueMilliseconds {
+            dueMilliseconds = .max
+            for slot in slots { if let due = slot.dueMilliseconds.take() { schedule(slot, at: due, now: now) } }
+        }
+        guard let slot = ready.first else { return nil }
+        ready.removeFirst()
+        busyThreadCount += 1
+        return slot
+    }
+
+    mutating func putBack(_ slot: RunnerSlot, now: Int64) {
+        busyThreadCount -= 1
+        guard slot.events.isEmpty else { return ready.append(slot) }
+        guard slot.runner.state == nil else { return schedule(slot, at: slot.runner.nextStepMilliseconds, now: now) }
+        slots.removeAll { $0 === slot }
+        slotsByID[slot.runner.id] = nil
+    }
+
+    private mutating func schedule(_ slot: RunnerSlot, at due: Int64, now: Int64) {
+        guard due > now else { return ready.append(slot) }
+        slot.dueMilliseconds = due
+        dueMilliseconds = min(dueMilliseconds, due)
+    }
+}
+
+final class RunnerPool: Sendable {
+    private enum Reinforcement {
+        case none, newThread
+        case sleeper(WakeUp)
+    }
+
+    private typealias Turn = (slot: RunnerSlot, events: [ConsensusEvent], clocks: PeerClocks)
+
+    private let queue = Guarded(RunQueue())
+    private let node: Node
+    private let locks: PartitionLocks
+    private let voting: VotingControl
+
+    /// This many slow scripts at once delay the other keyspaces.
+    private static let threadsMax = 32
+    private static let tickMilliseconds: Int64 = 100
+
+    init(_ node: Node, _ locks: PartitionLocks, _ voting: VotingControl) {
+        self.node = node
+        self.locks = locks
+        self.voting = voting
+    }
+
+    func post(_ events: [ConsensusEvent]) {
+        call(
+            queue.withLock { queue in
+                for event in events { queue.add(event) }
+                return Self.reinforcement(for: &queue)
+            })
+    }
+
+    /// Called on the voting thread. The runners come first: one has to serve before a loop learns of its route.
+    func distribute(_ events: [ConsensusEvent], loops: [Mailbox<LoopMessage>]) {
+        var forRunners: [ConsensusEvent] = []
+        var forLoops = [[ConsensusEvent]](repeating: [], count: loops.count)
+        for event in events {
+            switch event {
+            case .runner, .linkClosed, .clocks: forRunners.append(event)
+            case .prepared, .recovered, .changed: forLoops[0].append(event)
+            case .route: for loop in forLoops.indices { forLoops[loop].append(event) }
+            case .received(let bytes, _):
+                switch ReceivingThread(bytes) {
+                case .runner: forRunners.append(event)
+                case .loop(let loop) where loop < forLoops.count: forLoops[loop].append(event)
+                case .loop, nil: break
+                }
+            case .notice, .warning: break
+            }
+        }
+        if !forRunners.isEmpty { post(forRunners) }
+        for (mailbox, events) in zip(loops, forLoops) where !events.isEmpty { mailbox.post(.strong(events)) }
+    }
+
+    // MARK: Threads
+
+    /// One thread stays free for the timers, and one is awake while a keyspace waits.
+    private static func reinforcement(for queue: inout RunQueue) -> Reinforcement {
+        let freeCount = queue.threadCount - queue.busyThreadCount
+        if freeCount == 0, queue.threadCount < min(queue.slots.count, threadsMax) {
+            queue.threadCount += 1
+            return .newThread
+        }
+        guard !queue.ready.isEmpty, freeCount == queue.sleepers.count else { return .none }
+        return queue.sleepers.popLast().map(Reinforcement.sleeper) ?? .none
+    }
+
+    private func call(_ reinforcement: Reinforcement) {
+        switch reinforcement {
+        case .none: break
+        case .sleeper(let wakeUp): wakeUp.signal()
+        case .newThread:
+            do {
+                let wakeUp = try WakeUp()
+                _ = try Thread.start(name: "a2-runner", stackBytes: ScriptThread.stackBytes) { [self] in serve(wakeUp) }
+            } catch {
+                queue.withLock {
+                    $0.threadCount -= 1
+                    precondition($0.threadCount > 0, "no thread for the strong keyspaces could start: \(error)")
+                }
+            }
+        }
+    }
+
+    private var now: Moment {
+        Moment(unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds)
+    }
+
+    private func serve(_ wakeUp: WakeUp) {
+        let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
+        node.statistics.add(statistics)
+        let executor = RequestExecutor(
+            node: node, locking: KeyspaceLocking(locks), statistics: statistics,
+            random: SeededRandom(seed: Entropy.seed))
+        var finished: RunnerSlot?
+        var tickDueMilliseconds = Int64.min
+        while true {
+            let steady = SystemClock.monotonicMilliseconds
+            if steady >= tickDueMilliseconds {
+                // The keyspaces have their ticks at these times too.
+                tickDueMilliseconds = (steady / Self.tickMilliseconds + 1) * Self.tickMilliseconds
+                executor.tick()
+            }
+            if let turn = nextTurn(after: finished.take(), wakeUp, now: steady) {
+                run(turn, executor)
+                finished = turn.slot
+            } else {
+                wakeUp.wait(timeoutMilliseconds: Int(tickDueMilliseconds - steady))
+                wakeUp.clear()
+            }
+        }
+    }
+
+    /// Nil makes the thread a sleeper.
+    private func nextTurn(after finished: RunnerSlot?, _ wakeUp: WakeUp, now: Int64) -> Turn? {
+        let (turn, reinforcement): (Turn?, Reinforcement) = queue.withLock { queue in
+            if let finished { queue.putBack(finished, now: now) } else { queue.sleepers.removeAll { $0 === wakeUp } }
+            guard let slot = queue.take(now: now) else {
+                queue.sleepers.append(wakeUp)
+                return (nil, .none)
+            }
+            return ((slot, exchange(&slot.events, with: []), queue.clocks), Self.reinforcement(for: &queue))
+        }
+        call(reinforcement)
+        return turn
+    }
+
+    private func run(_ turn: Turn, _ executor: RequestExecutor) {
+        let runner = turn.slot.runner
+        let arrival = now
+        executor.clocks = turn.clocks
+        for event in turn.events {
+            do { try runner.handle(event, arrival, with: executor) } catch { stop(runner.id, error) }
+        }
+        runner.step(now, with: executor)
+        voting.post(runner.takeOutputs())
+    }
+
+    /// A voter with another state than the others would give wrong answers as their next owner.
+    private func stop(_ keyspace: KeyspaceID, _ failure: ReplayFailure) -> Never {
+        voting.host.logger.error(
+            "a strong keyspace cannot be loaded; move its folder away, and this node copies it from the other voters",
+            ["folder": .text("strong/\(keyspace)"), "reason": .text("\(failure)")])
+        ProcessEnd.now(ExitStatus.corruptData)
+    }
+}
