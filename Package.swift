@@ -49,7 +49,7 @@ let modules: [Module] = [
     .swift("Cluster/Remote", .pure, .hot, uses: ["Execution"], isOptimizedInTests: false),
     .swift("Cluster/Strong", .pure, .hot, uses: ["Remote"], isOptimizedInTests: false),
 
-    .swift("Server/Migration", .system, .warm, uses: ["Execution", "RESPClient"]),
+    .swift("Server/Migration", .system, .warm, uses: ["Strong", "RESPClient"]),
     .swift("Server/Server", .system, .hot, uses: ["Replication", "Strong", "Storage", "Migration", "GRPC", "CYAML"]),
 
     .swift("Tools/Client", .system, .warm, uses: ["RESPClient"]),

@@ -45,6 +45,7 @@ public final class CatalogKeeper {
     public var wantsSync = false
     /// When `step` is due although the catalog has not changed.
     public private(set) var nextStepMilliseconds = Int64.max
+    public var conversions: ConversionKeeper
     private let node: Node
     private var creator: KeyspaceCreator
     private var progress: [KeyspaceID: Progress] = [:]
@@ -60,6 +61,7 @@ public final class CatalogKeeper {
 
     public init(node: Node, random: SeededRandom) {
         self.node = node
+        conversions = ConversionKeeper(node)
         creator = KeyspaceCreator(node: node, random: random)
     }
 
@@ -78,6 +80,7 @@ public final class CatalogKeeper {
         switch request {
         case .change: break
         case .create(let definition): creator.begin(definition, ticket: ticket, now: now)
+        case .release(let id, let pause): conversions.release(id, pauseMilliseconds: pause, ticket: ticket, now: now)
         case .drop(let name):
             let ids = catalog.entries.filter { !$0.isDropped && $0.definition?.name == name }.map(\.id)
             if !ids.isEmpty {
@@ -113,11 +116,12 @@ public final class CatalogKeeper {
                 break
             }
             edits.append(
-                .setCatalogFields([
-                    (KeyspaceCatalog.Field.wish.name(of: id), [node.id] + definition.encoded),
-                    (KeyspaceCatalog.Field.open.name(of: id), first.encoded),
-                    (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), [1]),
-                ]))
+                .setCatalogFields(
+                    [
+                        (KeyspaceCatalog.Field.wish.name(of: id), [node.id] + definition.encoded),
+                        (KeyspaceCatalog.Field.open.name(of: id), first.encoded),
+                        (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), [1]),
+                    ] + conversions.fields(of: recovery.old, recoveredAs: id)))
             let warning = loss.map { "\($0): the writes from that entry on are lost" }
             if let warning { node.process.log(3, "keyspace \(definition.name) is recovered, but \(warning)") }
             drops.append((recovery.ticket, [recovery.old.id], warning.map { "+OK " + $0 } ?? "+OK"))
@@ -155,6 +159,11 @@ public final class CatalogKeeper {
             }
         }
         edits += creator.step(contents, mayWrite: mayWrite, answers: &answers, now: now)
+        for (id, ticket) in exchange(&creator.adoptions, with: []) {
+            conversions.awaitAdoption(id, ticket: ticket, now: now)
+        }
+        edits += conversions.step(contents.catalog, mayWrite: mayWrite, answers: &answers, now: now)
+        if conversions.isBusy { nextStepMilliseconds = min(nextStepMilliseconds, now + 100) }
         for drop in drops where drop.ids.allSatisfy({ isForgotten($0) }) { answers.append((drop.ticket, drop.reply)) }
         drops.removeAll { $0.ids.allSatisfy { isForgotten($0) } }
         if mayWrite { writeEdits(&executor) }
@@ -255,6 +264,7 @@ public final class CatalogKeeper {
             let isDurable = isDurable(progress, at: .pledged) || faults.contains(.votesBeforeSync)
             if !exchange(&progress.isPosted, with: true) { inputs.append(.prepare(entry.id)) }
             guard isDurable, let applicant = progress.applicant else { return }
+            if entry.order != nil { node.cluster.keyspaces.setStance(.servesUntilFreeze, on: entry.id) }
             vote = .yes(applicant: applicant.encoded, members: node.memberNodes)
         case .yes, .no, .outranked: break
         }
@@ -273,10 +283,12 @@ public final class CatalogKeeper {
         let rivals = node.cluster.keyspaces.contents.catalog.entries.filter { $0.conflicts(with: entry) }
         if rivals.contains(where: { $0.isOpen || $0.id < entry.id }) { return .outranked }
         if rivals.contains(where: { $0.votes[node.id] != nil }) { return nil }
+        if definition.adoption != nil { return .pledged }
         let search = progress.search ?? PrefixSearch(definition)
         progress.search = search
         for _ in 0..<Slots.partitionCount where executor.stepWalk(search, bucketsMax: 64) {
-            return search.hasFoundKey ? .no(reason: "has CRDT keys under that prefix; delete them first") : .pledged
+            return search.hasFoundKey
+                ? .no(reason: "has CRDT keys under that prefix; A2.KEYSPACE ADOPT takes them over") : .pledged
         }
         if let next = search.partition, !executor.reserved.contains(next) { nextStepMilliseconds = now }
         return nil

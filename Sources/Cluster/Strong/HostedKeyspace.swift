@@ -27,6 +27,8 @@ final class HostedKeyspace {
     private var staleReads: [QueuedRequest] = []
     /// Requests that wait for a library to be replicated to this node, or for the index of names.
     private var parked: [QueuedRequest] = []
+    /// Requests that wait for the end of a conversion.
+    private var held: [QueuedRequest] = []
     private var reportedSummary: KeyspaceSummary?
     private var nextTickMilliseconds: Int64 = 0
     private var isUpkeepBehind = false
@@ -99,6 +101,7 @@ final class HostedKeyspace {
             role = .unreadable
             requests = []
             parked = []
+            held = []
             report(.stopped)
         case .pause(let isPaused): owner?.isPaused = isPaused
         case .beginSnapshot: report(state.beginSnapshot())
@@ -114,6 +117,7 @@ final class HostedKeyspace {
         if request.intent == .cancel || request.intent == .withdraw {
             requests.removeAll(where: queued.isSame)
             parked.removeAll(where: queued.isSame)
+            held.removeAll(where: queued.isSame)
             staleReads.removeAll(where: queued.isSame)
         }
         if request.intent == .acknowledge {
@@ -131,6 +135,7 @@ final class HostedKeyspace {
         // A blocking command from a closed link would leave a waiter that nothing removes.
         requests.removeAll { $0.sender == sender }
         parked.removeAll { $0.sender == sender }
+        held.removeAll { $0.sender == sender }
     }
 
     func step(_ now: Moment) {
@@ -160,9 +165,10 @@ final class HostedKeyspace {
             runBatch(owner, now, isTimeDue: isTick && owner.restMilliseconds == 0)
             if maintains { isUpkeepBehind = owner.maintain(sweeps: sweeps) }
             propose(owner, needsRound: true)
-            if isTick, state.summary != reportedSummary {
-                reportedSummary = state.summary
-                report(.summary(state.summary.encoded))
+            if let first = held.first, !owner.holds(first.request) { requests = exchange(&held, with: []) + requests }
+            if isTick, owner.summary != reportedSummary {
+                reportedSummary = owner.summary
+                report(.summary(owner.summary.encoded))
             }
         }
     }
@@ -210,7 +216,9 @@ final class HostedKeyspace {
         while count < requests.count, !owner.isBatchFull, count == 0 || !runner.hasUsedSlice(sinceTicks: start) {
             let queued = requests[count]
             count += 1
-            if awaitsIndex(queued) {
+            if owner.holds(queued.request) {
+                held.append(queued)
+            } else if awaitsIndex(queued) {
                 parked.append(queued)
             } else if runner.hasLibraries(for: queued.request) {
                 owner.handle(queued)
@@ -240,6 +248,7 @@ final class HostedKeyspace {
     private func answerStaleReads(_ steadyMilliseconds: Int64) {
         staleReads.removeAll { hasWaitedEnough($0, steadyMilliseconds) }
         if case .unreadable = role { return }
+        if state.conversion.holdsClients { return }
         runner.enter(state, scope)
         owner?.continueAtLogTime()
         // TTLs count down without entries, but only an entry lets a key expire.
@@ -272,6 +281,7 @@ final class HostedKeyspace {
 
     private func outcome(ofStaleRead queued: QueuedRequest) -> Outcome {
         if state.isClosed { return .refused(CommandError.keyspaceNotOpen.text) }
+        if state.conversion.phase == .returned { return .returned }
         guard queued.request.context.loadScripts(on: runner.node) else { return .needsScripts }
         var watch: WatchToken?
         switch runner.run(queued.request, queued.id, watch: &watch, ballot: nil) {

@@ -30,6 +30,10 @@ struct KeyspaceCreator {
     private var verdicts: [KeyspaceID: Verdict] = [:]
     /// For each declared keyspace by name: when to try next, and the pause after that.
     private var attempts: [String: (nextMilliseconds: Int64, pauseMilliseconds: Int64)] = [:]
+    /// The declared keyspaces that a member has refused, as it does if keys exist already.
+    private var refusedNames: Set<String> = []
+    /// Adoptions whose keyspace has opened, and whose client now waits for the outcome.
+    var adoptions: [(id: KeyspaceID, ticket: UInt64)] = []
     private var reportedScopeMismatches: Set<KeyspaceID> = []
 
     private var timeoutMilliseconds: Int64 { max(10_000, node.cluster.keyspaces.timeoutMilliseconds) }
@@ -63,7 +67,12 @@ struct KeyspaceCreator {
             switch vote {
             case .pledged: break
             case .outranked: verdict = verdict ?? .outranked
-            case .no(let reason): verdict = .refused("node \(voter) \(reason)")
+            case .no(let reason):
+                verdict = .refused("node \(voter) \(reason)")
+                if creations.contains(where: { $0.wish == entry.id && $0.ticket == nil }) {
+                    refusedNames.insert(definition.name)
+                    verdict = .outranked
+                }
             case .yes(let applicant, let members):
                 needed.formUnion(members)
                 if let applicant = applicant.withView({ Applicant(decoding: $0) }) { applicants.append(applicant) }
@@ -120,6 +129,10 @@ struct KeyspaceCreator {
         for definition in contents.declared { declare(definition, contents, now: now) }
         var edits: [Transaction] = []
         for var creation in exchange(&creations, with: []) {
+            if let entry = adoption(for: creation, in: contents.catalog) {
+                if let ticket = creation.ticket { adoptions.append((entry.id, ticket)) }
+                continue
+            }
             // One wish a step, so that each is checked against the others.
             guard
                 let reply = advance(&creation, contents.catalog, mayWrite: mayWrite && edits.isEmpty, &edits, now: now)
@@ -138,6 +151,14 @@ struct KeyspaceCreator {
             }
         }
         return edits
+    }
+
+    private func adoption(for creation: Creation, in catalog: KeyspaceCatalog) -> KeyspaceCatalog.Entry? {
+        catalog.entries.first { entry in
+            entry.isOpen && entry.order?.isAdoption == true
+                && (entry.id == creation.wish
+                    || entry.isLive && entry.definition?.isRepeated(by: creation.definition) == true)
+        }
     }
 
     private mutating func declare(_ definition: KeyspaceDefinition, _ contents: KeyspaceDirectory.Contents, now: Int64)
@@ -165,7 +186,7 @@ struct KeyspaceCreator {
     }
 
     private var unlinkedMember: UInt8? {
-        node.cluster.withLock { $0.peers.first { $0.isPresent && !$0.isLinked }?.node }
+        node.unlinkedMembers.first
     }
 
     /// Returns the reply once there is one.
@@ -207,6 +228,9 @@ struct KeyspaceCreator {
             scanTag: (0..<KeyspaceID.scanTagCount).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
         var wished = definition
         wished.hashSeed = random.next()
+        if creation.ticket == nil, refusedNames.contains(definition.name) {
+            wished.adoption = ConversionOrder(isForced: true)
+        }
         creation.wish = id
         edits.append(
             .setCatalogFields([(KeyspaceCatalog.Field.wish.name(of: id), [node.id] + wished.encoded)]))

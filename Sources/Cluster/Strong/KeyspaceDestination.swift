@@ -22,8 +22,12 @@ public final class KeyspaceDestination: RemoteDestination {
         var watched: [KeyspaceID] = []
         /// No further command of the client may start.
         var isAbandoned = false
+        /// Set instead of `client` for an `OwnerCall`.
+        var completion: (([UInt8]?) -> Void)?
     }
 
+    /// The `KeyspaceMap.epoch` that the loop's clients have followed.
+    public var followedEpoch = 0
     private let node: Node
     private let loop: Int
     private let tracker: RequestTracker
@@ -104,6 +108,17 @@ public final class KeyspaceDestination: RemoteDestination {
         }
     }
 
+    /// `completion` gets nil if no answer comes in time.
+    public func start(_ call: OwnerCall, now: Int64, completion: @escaping ([UInt8]?) -> Void) {
+        let slot = occupy(Slot(completion: completion), for: nil)
+        var request = StrongRequest(keyspace: call.keyspace, requestSlot: RequestSlot(loop: loop, index: slot))
+        request.intent = call.intent
+        request.body = call.body
+        request.mayWrite = call.mayWrite
+        request.trackingGeneration = node.listeners.tracking.generation
+        tracker.start(request, now: now)
+    }
+
     public override func cancelWait(of client: RemoteClient, now: Int64) {
         guard let slot = slotsByClient[ObjectIdentifier(client)] else { return }
         let isTimeout = if case .timeout = client.batch?.interruption { client.address != nil } else { false }
@@ -130,11 +145,11 @@ public final class KeyspaceDestination: RemoteDestination {
     // MARK: Request slots
 
     @discardableResult
-    private func occupy(_ state: Slot, for client: RemoteClient, at wanted: Int? = nil) -> Int {
+    private func occupy(_ state: Slot, for client: RemoteClient?, at wanted: Int? = nil) -> Int {
         let slot = wanted ?? freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(state) } else { slots[slot] = state }
         slots[slot].client = client
-        slotsByClient[ObjectIdentifier(client)] = slot
+        if let client { slotsByClient[ObjectIdentifier(client)] = slot }
         return slot
     }
 
@@ -193,16 +208,21 @@ public final class KeyspaceDestination: RemoteDestination {
     private func followProgress(now: Int64) {
         for (slot, id, progress) in exchange(&tracker.progress, with: []) {
             guard let client = slots[slot].client, let batch = client.batch else {
+                var answer: [UInt8]?
+                if case .answered(let reply) = progress, case .done(let bytes, _, _) = reply.outcome { answer = bytes }
+                slots[slot].completion.take()?(answer)
                 vacate(slot, now: now)
                 continue
             }
             switch progress {
-            case .blocked(let timeoutMilliseconds):
+            case .blocked(let timeoutMilliseconds, let body):
+                batch.replaceCommand(with: body)
                 report(.blocked(timeoutMilliseconds: timeoutMilliseconds), of: client)
                 continue
             case .answered(let reply):
                 slots[slot].seenIndexes[id] = max(slots[slot].seenIndexes[id] ?? 0, reply.index)
                 if reply.index > 0 { node.cluster.keyspaces.noteKeyCount(reply.keyCount, of: id, atIndex: reply.index) }
+                if case .returned = reply.outcome { node.cluster.keyspaces.setStance(.returned, on: id) }
                 take(reply, for: slots[slot].pieces, of: batch, client)
                 batch.isSlow = now - batch.startMilliseconds >= Self.slowMilliseconds
             case .unanswered(let sent):
@@ -227,6 +247,7 @@ public final class KeyspaceDestination: RemoteDestination {
             batch.restitution = restitution
             batch.scriptCalls += reply.details.calls
             batch.uncachedKeys += reply.details.readKeys
+        case (.returned, _): batch.routeAgain(pieces)
         case (.cancelled, _) where batch.interruption != nil: break
         case (.cancelled, .commands): for index in pieces { batch.fail(index, with: Self.notStarted) }
         case (.refused(let error), _): for index in pieces { batch.fail(index, with: .bytes(error)) }

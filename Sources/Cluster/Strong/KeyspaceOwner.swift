@@ -38,6 +38,9 @@ final class KeyspaceOwner {
     private let invalidations: CacheInvalidations
     var runner: RequestExecutor
     private var clock: LogClock
+    private let transfers: OwnerTransfers
+    /// The answers in this batch that do not need a quorum to confirm the owner.
+    private var unconfirmedCount = 0
     private var entryMilliseconds: Int64 = 0
     /// Requests whose outcomes the next entry frees.
     private var delivered: [RequestID] = []
@@ -58,6 +61,7 @@ final class KeyspaceOwner {
 
     init(ballot: Ballot, state: KeyspaceState, scope: KeyspaceScope, clock: LogClock, runner: RequestExecutor) {
         self.clock = clock
+        transfers = OwnerTransfers(state, scope)
         invalidations = CacheInvalidations(of: scope.writes)
         self.ballot = ballot
         self.state = state
@@ -69,11 +73,23 @@ final class KeyspaceOwner {
 
     var isBatchFull: Bool { runner.frames.bytes.count + rows.count + answerBytes >= Self.batchBytesMax }
 
+    var summary: KeyspaceSummary {
+        var summary = state.summary
+        summary.releasedKeys = transfers.releasedKeyCount
+        return summary
+    }
+
+    /// Whether the request has to wait for the end of a conversion.
+    func holds(_ request: StrongRequest) -> Bool {
+        request.intent == .run && state.conversion.holdsClients && !faults.contains(.servesWhileFrozen)
+    }
+
     // MARK: Batches
 
     func readClock(_ now: Moment) {
         if faults.contains(.followsOwnClock) { clock = LogClock(after: 0, offsetMilliseconds: 0, now, PeerClocks()) }
         clock.advance(to: now, runner.clocks)
+        transfers.steadyMilliseconds = now.monotonicMilliseconds
         runner.distrustsClock = abs(clock.unixMilliseconds - now.unixMilliseconds) > LogClock.stepMilliseconds
     }
 
@@ -82,7 +98,8 @@ final class KeyspaceOwner {
     /// How long an owner without requests needs no entry.
     var restMilliseconds: Int64 {
         timedWaiters.removeAll(where: \.isClaimed)
-        if state.isClosed { return .max }
+        if state.isClosed || state.conversion.phase == .returned { return .max }
+        if state.conversion.isUnderWay { return 0 }
         let isDue =
             !timedWaiters.isEmpty || !delivered.isEmpty || clock.offsetMilliseconds != state.offsetMilliseconds
             || state.rows.awaitsAging(timeMilliseconds: clock.timeMilliseconds)
@@ -135,6 +152,8 @@ final class KeyspaceOwner {
         let invalidations = invalidations.takeMessages()
         if payload.isEmpty, answers.isEmpty, scope.publications.isEmpty, invalidations.isEmpty { return nil }
         let keyCount = state.keyCount
+        let needsRound =
+            needsRound && (exchange(&unconfirmedCount, with: 0) < max(answers.count, 1) || !payload.isEmpty)
         let replies = answers.map {
             StrongReply.message($0.id, index: state.index, keyCount: keyCount, outcome: $0.outcome, details: $0.details)
         }
@@ -152,6 +171,9 @@ final class KeyspaceOwner {
     /// The owner's share of background work, within a batch. Returns whether more is ready.
     func maintain(sweeps: Bool) -> Bool {
         if state.isClosed { return false }
+        converting { transfers.review(runner) }
+        // These writes would miss the copy.
+        guard state.conversion.phase == .serving || state.conversion.phase == .copying else { return false }
         if state.partition.pointee.hasAmendments {
             state.partition.pointee.writeAmendments(&runner.context.pointee)
             runner.executor.commitOne(0)
@@ -172,7 +194,18 @@ final class KeyspaceOwner {
         invalidations.note(request, from: queued.sender)
         state.partition.pointee.hasTrackers = scope.writes.isWanted
         if request.intent == .resubscribe { return }
-        if let outcome = earlierOutcome(of: queued) { return answers.append((id, outcome, RunDetails())) }
+        let isReturned = state.conversion.phase == .returned && (request.intent == .run || request.intent == .close)
+        if let outcome = earlierOutcome(of: queued), !isReturned || !faults.contains(.returnsWithoutRows) {
+            return answers.append((id, outcome, RunDetails()))
+        }
+        if isReturned { return answer(id, .returned, leavesRow: false) }
+        if request.intent == .convert || request.intent == .feed {
+            return converting {
+                let (outcome, needsRound) = transfers.handle(queued, runner)
+                if !needsRound { unconfirmedCount += 1 }
+                answer(id, outcome, leavesRow: request.mayWrite)
+            }
+        }
         var client = clients.removeValue(forKey: id.slotKey) ?? Client(id: id, sender: queued.sender)
         if let waiter = client.waiter.take(), waiter.claim() { runner.executor.dequeue(waiter) }
         if client.watch != request.watch || request.intent == .release { runner.unwatch(id.slotKey, &client.watch) }
@@ -191,7 +224,15 @@ final class KeyspaceOwner {
         }
         if client.watch != nil || client.waiter != nil { clients[id.slotKey] = client }
         collectServed()
-        if state.isClosed { failWaiters() }
+        if state.isClosed { endWaits(.refused(CommandError.keyspaceNotOpen.text)) }
+    }
+
+    private func converting(_ step: () -> Void) {
+        let before = state.conversion
+        step()
+        guard state.conversion != before else { return }
+        hasEntry = true
+        if state.conversion.phase == .returned { endWaits(.returned) }
     }
 
     /// The answer to a retry, or to a request that a later one of its request slot has overtaken.
@@ -212,6 +253,13 @@ final class KeyspaceOwner {
     private func run(_ request: StrongRequest, _ client: inout Client, failure: CommandError?) -> RequestExecutor.Result
     {
         if request.intent == .close {
+            let entry = runner.node.cluster.keyspaces.contents.catalog[request.keyspace]
+            // The hidden CRDT keys would reappear.
+            if state.conversion.isUnderWay
+                || runner.node.memberNodes.contains(where: { entry?.isFinished(by: $0) == false })
+            {
+                return .finished(.refused(Array("TRYAGAIN Not all members have finished converting the keyspace".utf8)))
+            }
             state.isClosed = true
             return .finished(.done(replies: [5] + "+OK\r\n".utf8))
         }
@@ -281,10 +329,10 @@ final class KeyspaceOwner {
         answer(client.id, outcome, leavesRow: waiter.command.hasWrites)
     }
 
-    private func failWaiters() {
+    private func endWaits(_ outcome: Outcome) {
         for slotKey in clients.keys.sorted() {
             guard let waiter = clients[slotKey]?.waiter, waiter.claim() else { continue }
-            finish(waiter, .refused(CommandError.keyspaceNotOpen.text))
+            finish(waiter, outcome)
         }
     }
 
@@ -292,6 +340,7 @@ final class KeyspaceOwner {
     func dropClients(of sender: LinkEnd? = nil) {
         runner.enter(state, scope)
         invalidations.forget(sender)
+        if sender == nil { scope.feeds = [] }
         state.partition.pointee.hasTrackers = scope.writes.isWanted
         for slotKey in clients.keys.sorted() where sender == nil || clients[slotKey]?.sender == sender {
             guard var client = clients.removeValue(forKey: slotKey) else { continue }

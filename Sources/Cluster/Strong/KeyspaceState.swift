@@ -2,7 +2,7 @@
 ///
 ///     entry    = head frames rows          frames are counted; rows run to the end
 ///     snapshot = head index rows state     rows are counted; see `StateExport`
-///     head     = version(1) time(8) flags(1: is closed, has offset) [offset(8)]
+///     head     = version(1) time(8) flags(1: is closed, has offset, has conversion) [offset(8)] [conversion]
 ///
 /// Every voter's partition writes as the same replica, so a follower applies an entry's frames as a standalone node
 /// replays its own log. Expiry depends on the log's time alone, never on a voter's clock.
@@ -26,6 +26,7 @@ public final class KeyspaceState {
     public internal(set) var index = 0
     /// A2.KEYSPACE DROP has written the last entry.
     var isClosed = false
+    var conversion = ConversionState()
     var rows = RequestRows()
     /// Numbers the watches on this copy, which may be served twice under one ballot.
     var watchCount = 0
@@ -43,6 +44,7 @@ public final class KeyspaceState {
     public init(_ definition: KeyspaceDefinition, on node: Node? = nil) {
         self.definition = definition
         self.node = node
+        if definition.adoption != nil { conversion.phase = .copying }
         partition.initialize(
             to: Partition(
                 index: 0, replica: Replica(node: 1), hashSeed: definition.hashSeed,
@@ -97,21 +99,39 @@ public final class KeyspaceState {
     private func writeHead(to bytes: inout ByteBuffer) {
         bytes.append(Self.formatVersion)
         bytes.append(littleEndian: timeMilliseconds)
-        bytes.append(UInt8(isClosed ? 1 : 0) | (offsetMilliseconds != 0 ? 2 : 0))
+        let hasConversion = conversion != ConversionState()
+        bytes.append(UInt8(isClosed ? 1 : 0) | (offsetMilliseconds != 0 ? 2 : 0) | (hasConversion ? 4 : 0))
         if offsetMilliseconds != 0 { bytes.append(littleEndian: offsetMilliseconds) }
+        if hasConversion { conversion.write(to: &bytes) }
     }
 
-    /// Checks the version, and returns the time, its offset and `isClosed`.
-    fileprivate static func readHead(_ reader: inout ByteReader, of what: String) throws(ReplayFailure) -> (
-        Int64, Int64, Bool
-    ) {
-        let version = reader.byte()
-        guard version == formatVersion else { throw .version(what, found: Int(version), spoken: Int(formatVersion)) }
-        let timeMilliseconds = reader.littleEndian(Int64.self)
-        let flags = reader.byte()
-        let offset = flags & 2 != 0 ? reader.littleEndian(Int64.self) : 0
-        guard 0..<1 << 48 ~= timeMilliseconds, offset.magnitude < 1 << 48 else { throw .malformed(what) }
-        return (timeMilliseconds, offset, flags & 1 != 0)
+    fileprivate struct Head {
+        let timeMilliseconds: Int64
+        let offsetMilliseconds: Int64
+        let isClosed: Bool
+        let conversion: ConversionState
+
+        init(_ reader: inout ByteReader, of what: String) throws(ReplayFailure) {
+            let version = reader.byte()
+            guard version == formatVersion else {
+                throw .version(what, found: Int(version), spoken: Int(formatVersion))
+            }
+            timeMilliseconds = reader.littleEndian(Int64.self)
+            let flags = reader.byte()
+            isClosed = flags & 1 != 0
+            offsetMilliseconds = flags & 2 != 0 ? reader.littleEndian(Int64.self) : 0
+            conversion = flags & 4 != 0 ? ConversionState(reading: &reader) : ConversionState()
+            guard 0..<1 << 48 ~= timeMilliseconds, offsetMilliseconds.magnitude < 1 << 48 else {
+                throw .malformed(what)
+            }
+        }
+    }
+
+    private func adopt(_ head: Head) {
+        timeMilliseconds = head.timeMilliseconds
+        offsetMilliseconds = head.offsetMilliseconds
+        isClosed = head.isClosed
+        conversion = head.conversion
     }
 
     // MARK: Entries
@@ -128,9 +148,7 @@ public final class KeyspaceState {
 
     private func apply(_ payload: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         var entry = try KeyspaceEntry(payload)
-        timeMilliseconds = entry.timeMilliseconds
-        offsetMilliseconds = entry.offsetMilliseconds
-        isClosed = entry.isClosed
+        adopt(entry.head)
         guard rows.read(entry.rows, timeMilliseconds: timeMilliseconds) else { throw .malformed("an entry") }
         index += 1
         while let (header, records) = try entry.frames.next() {
@@ -221,7 +239,7 @@ public final class KeyspaceState {
     private func load(_ chunk: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         var reader = ByteReader(chunk)
         if loader == nil {
-            (timeMilliseconds, offsetMilliseconds, isClosed) = try Self.readHead(&reader, of: "a snapshot")
+            adopt(try Head(&reader, of: "a snapshot"))
             index = reader.figure()
             guard rows.read(reader.lengthPrefixed(), timeMilliseconds: timeMilliseconds), reader.isValid else {
                 throw .malformed("a snapshot")
@@ -243,15 +261,15 @@ public final class KeyspaceState {
 
 /// The parts of an entry's payload.
 public struct KeyspaceEntry {
-    public let timeMilliseconds: Int64
-    public let offsetMilliseconds: Int64
+    public var timeMilliseconds: Int64 { head.timeMilliseconds }
+    public var offsetMilliseconds: Int64 { head.offsetMilliseconds }
     public var frames: LoggedFrames
-    fileprivate let isClosed: Bool
+    fileprivate let head: KeyspaceState.Head
     fileprivate let rows: ByteView
 
     public init(_ payload: ByteView) throws(ReplayFailure) {
         var reader = ByteReader(payload)
-        (timeMilliseconds, offsetMilliseconds, isClosed) = try KeyspaceState.readHead(&reader, of: "an entry")
+        head = try KeyspaceState.Head(&reader, of: "an entry")
         frames = LoggedFrames(.frames(reader.lengthPrefixed()))
         rows = reader.view(reader.remaining)
         guard reader.isValid else { throw .malformed("an entry") }

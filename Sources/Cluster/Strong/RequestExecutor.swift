@@ -54,7 +54,17 @@ public final class RequestExecutor {
         executor.keyspaces.scope = scope
         executor.longScripts = .inKeyspace(scope.keyspace.id, .script)
         state.setClock(of: context)
+        if context.pointee.audience[.changeFeeds] == scope.feeds.isEmpty {
+            context.pointee.audience[.changeFeeds].toggle()
+        }
         self.state = state
+    }
+
+    /// Commits what `body` writes to the keyspace in use as one frame.
+    func visit<Value>(_ body: (PartitionVisit) -> Value) -> Value {
+        let result = body(PartitionVisit(partition: executor.partitions[0], context: context, bucketsMax: .max))
+        executor.commitOne(0)
+        return result
     }
 
     /// Another thread may use the keyspace next.

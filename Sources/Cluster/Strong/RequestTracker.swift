@@ -10,7 +10,7 @@ import Synchronization
 
 final class RequestTracker {
     enum Progress {
-        case blocked(timeoutMilliseconds: Int64)
+        case blocked(timeoutMilliseconds: Int64, body: [UInt8])
         case answered(StrongReply)
         /// No outcome came in time. The request is nil if it never left this node.
         case unanswered(sent: StrongRequest?)
@@ -174,7 +174,8 @@ final class RequestTracker {
             guard pending.request.intent == .run, sender == routes[pending.request.keyspace]?.owner else { return }
             pending.request.body = body
             pending.giveUpMilliseconds = nil
-            progress.append((requestSlot, pending.request.keyspace, .blocked(timeoutMilliseconds: timeoutMilliseconds)))
+            progress.append(
+                (requestSlot, pending.request.keyspace, .blocked(timeoutMilliseconds: timeoutMilliseconds, body: body)))
         case .needsScripts:
             guard pending.request.context.scriptTexts.isEmpty else { return }
             pending.request.context.scriptTexts = pending.scripts.map(\.text)
@@ -194,7 +195,7 @@ final class RequestTracker {
                 sendOnce(.acknowledge, about: pending)
             }
             finish(pending, .answered(reply))
-        case .cancelled, .refused, .overflowed: finish(pending, .answered(reply))
+        case .cancelled, .refused, .overflowed, .returned: finish(pending, .answered(reply))
         }
     }
 

@@ -25,4 +25,28 @@ public struct StrongFaults: OptionSet, Sendable {
     public static let publishesEarly = StrongFaults(rawValue: 1 << 8)
     /// A node votes for a new keyspace before its pledge is on its disk.
     public static let votesBeforeSync = StrongFaults(rawValue: 1 << 9)
+
+    // The rules of ADOPT and RELEASE.
+    /// Clients stay blocked on the CRDT keys.
+    public static let leavesWaiters = StrongFaults(rawValue: 1 << 16)
+    /// A member does not wait for the last writes of the others.
+    public static let skipsBarrier = StrongFaults(rawValue: 1 << 17)
+    /// A member reports before its log is synced.
+    public static let reportsBeforeSync = StrongFaults(rawValue: 1 << 18)
+    /// PAUSE has no effect.
+    public static let pausesWithoutLimit = StrongFaults(rawValue: 1 << 19)
+    /// A frozen member that gets no answer serves the CRDT keys again.
+    public static let thawsAlone = StrongFaults(rawValue: 1 << 20)
+    /// A member that has restarted or joined takes part as if it had from the start.
+    public static let admitsLatecomers = StrongFaults(rawValue: 1 << 21)
+    /// Hidden CRDT keys stay.
+    public static let skipsCleanup = StrongFaults(rawValue: 1 << 22)
+    /// The owner serves clients during the freeze.
+    public static let servesWhileFrozen = StrongFaults(rawValue: 1 << 23)
+    /// A released keyspace does not look up the outcome of a repeated request.
+    public static let returnsWithoutRows = StrongFaults(rawValue: 1 << 24)
+    /// A report counts for the current attempt, whichever it names.
+    public static let ignoresAttempt = StrongFaults(rawValue: 1 << 25)
+    /// Only the members that the owner knows have to report.
+    public static let ignoresJoiners = StrongFaults(rawValue: 1 << 26)
 }

@@ -56,6 +56,8 @@ enum Outcome {
     case forgotten
     /// Not final: the runner is busy with a long script of this kind, or with none.
     case busy(ScriptKind?)
+    /// Nothing has run, and the keys are CRDT keys.
+    case returned
 
     var encoded: [UInt8] {
         var bytes = ByteBuffer(capacity: 64)
@@ -77,6 +79,7 @@ enum Outcome {
             bytes.append(UInt8(6))
             bytes.append(littleEndian: number)
         case .forgotten: bytes.append(UInt8(7))
+        case .returned: bytes.append(UInt8(9))
         case .busy(let kind): bytes.append([8, kind == nil ? 0 : kind == .script ? 1 : 2])
         }
         return bytes.array
@@ -95,6 +98,7 @@ enum Outcome {
         case 5: self = .needsScripts
         case 6: self = .outdated(reader.littleEndian(UInt64.self))
         case 7: self = .forgotten
+        case 9: self = .returned
         case 8: self = .busy([1: .script, 2: .function][reader.byte()])
         default: return nil
         }

@@ -57,6 +57,8 @@ struct StrongRequest {
         case acknowledge
         /// Drop the request with this number if it is still queued. There is no reply.
         case withdraw
+        /// The body is a `ConversionReport`, or a `FeedRequest`.
+        case convert, feed
 
         var killedKind: ScriptKind? { self == .killScript ? .script : self == .killFunction ? .function : nil }
     }

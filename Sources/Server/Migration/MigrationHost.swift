@@ -3,6 +3,7 @@ import A2Base
 import A2Execution
 import A2NodeState
 import A2OS
+import A2Strong
 
 public struct HostLocking: PartitionLocking {
     private let lock: @Sendable (Int) -> Void
@@ -21,9 +22,29 @@ public struct HostLocking: PartitionLocking {
     public func tryAcquire(_ partition: Int) -> Bool { false }
 }
 
+public struct KeyspaceAccess: Sendable {
+    /// Waits for the answer. Nil if none came within strong-timeout.
+    let callOwner: @Sendable (OwnerCall) -> [UInt8]?
+    /// Wakes the event loops, and returns the `KeyspaceDirectory.generation` that all of them follow.
+    let followedGeneration: @Sendable () -> UInt64
+    let requestSync: @Sendable () -> Void
+
+    public init(
+        callOwner: @escaping @Sendable (OwnerCall) -> [UInt8]?, followedGeneration: @escaping @Sendable () -> UInt64,
+        requestSync: @escaping @Sendable () -> Void
+    ) {
+        self.callOwner = callOwner
+        self.followedGeneration = followedGeneration
+        self.requestSync = requestSync
+    }
+
+    public static let none = KeyspaceAccess(callOwner: { _ in nil }, followedGeneration: { 0 }, requestSync: {})
+}
+
 public struct MigrationHost: Sendable {
     let node: Node
-    private let locking: HostLocking
+    let locking: HostLocking
+    let keyspaces: KeyspaceAccess
     let clients: ReplicationClients
     let nextClientID: @Sendable () -> UInt64
     /// For files that exist only while they are open.
@@ -41,8 +62,9 @@ public struct MigrationHost: Sendable {
         _ node: Node, locking: HostLocking, clients: ReplicationClients, nextClientID: @escaping @Sendable () -> UInt64,
         spoolDirectory: String, mayWrite: @escaping @Sendable (Int64) -> Bool,
         announceWrites: @escaping @Sendable () -> Void, awaitLoops: @escaping @Sendable () -> Void,
-        adoptReader: @escaping @Sendable (Int32) -> Void
+        adoptReader: @escaping @Sendable (Int32) -> Void, keyspaces: KeyspaceAccess = .none
     ) {
+        self.keyspaces = keyspaces
         self.node = node
         self.locking = locking
         self.spoolDirectory = spoolDirectory

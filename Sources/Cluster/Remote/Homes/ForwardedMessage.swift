@@ -38,6 +38,8 @@ public struct ForwardedRequest {
     /// The slot of each item.
     var slots: [UInt16] = []
     var body: [UInt8] = []
+    /// See `SpreadSession.isRoutedAgain`. Such a request never leaves its loop, so this is not encoded.
+    var isRoutedAgain = false
 
     public var clientAddress: [UInt8] { context.address }
     public var isRelayed: Bool { extent == .wholeNode }

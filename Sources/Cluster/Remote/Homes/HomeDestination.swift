@@ -109,7 +109,7 @@ public final class HomeDestination: RemoteDestination {
 
     public override func serves(_ target: RemoteBatch.Target) -> Bool {
         switch target {
-        case .node, .slot, .shared, .partitions, .scan, .writtenHomes, .link: true
+        case .routedAgain, .node, .slot, .shared, .partitions, .scan, .writtenHomes, .link: true
         case .keyspace: false
         }
     }
@@ -171,6 +171,7 @@ public final class HomeDestination: RemoteDestination {
     private func assign(_ index: Int, of batch: RemoteBatch, _ client: ForwardingClient) {
         switch batch.pieces[index].target {
         case .keyspace, .writtenHomes: preconditionFailure("a piece names no home")
+        case .routedAgain: add(index, of: batch, to: .loopback, client)
         case .node(let peer):
             guard let link = routes.link(to: peer) else { return giveUp(batch) }
             add(index, of: batch, to: link, client)
@@ -260,6 +261,7 @@ public final class HomeDestination: RemoteDestination {
             default: 0
             }
         }
+        if case .routedAgain = batch.pieces[part.pieces[0]].target { request.isRoutedAgain = true }
         if part.hasScriptTexts { request.context.scriptTexts = batch.scripts.map(\.text) }
         client.noteVisit(on: part.link)
         if part.link != .loopback, !request.isRelayed {

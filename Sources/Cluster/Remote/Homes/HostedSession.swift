@@ -52,7 +52,8 @@ public final class HostedSession {
 
     /// The partition of the item that is next or under way.
     public var partition: Int? {
-        guard let request, request.extent == .slots, replyEnds.count < request.slots.count else { return nil }
+        guard let request, request.extent == .slots, !request.isRoutedAgain, replyEnds.count < request.slots.count
+        else { return nil }
         return Int(request.slots[replyEnds.count]) / Slots.perPartition
     }
 
@@ -66,6 +67,7 @@ public final class HostedSession {
         offset = 0
         ending = nil
         session.pointee.spread.scope = request.extent.scope
+        session.pointee.spread.isRoutedAgain = request.isRoutedAgain
         session.pointee.spread.seesWholeKeyspace = !request.isRelayed
         guard restorer.restore(request.context, to: session, reply: reply) else { return ending = .finished }
         if !request.context.loadScripts(on: node) { ending = .needsScripts }
@@ -97,7 +99,7 @@ public final class HostedSession {
 
     private func isServed(_ request: ForwardedRequest, _ served: PartitionSet) -> Bool {
         switch request.extent {
-        case .slots: served.contains(Int(request.slots[replyEnds.count]) / Slots.perPartition)
+        case .slots: partition.map(served.contains) ?? true
         case .served(let partitions): partitions.isSubset(of: served)
         case .written, .wholeNode: true
         }
@@ -105,7 +107,8 @@ public final class HostedSession {
 
     private func startItem(_ request: ForwardedRequest, unwatch: () -> Void, start: Start) -> Progress {
         guard let (flags, commandCount) = body.nextItem() else { return .finished }
-        session.pointee.spread.confinement = .slot(Int(request.slots[replyEnds.count]))
+        session.pointee.spread.confinement =
+            request.isRoutedAgain ? .anyKey : .slot(Int(request.slots[replyEnds.count]))
         track(isRead: flags.contains(.isTracked), skipsOwnWrites: request.context.quietClient != 0)
         if flags.contains(.isTransaction) {
             // The origin's UNWATCH does not travel.
@@ -141,7 +144,9 @@ public final class HostedSession {
         var isSupported = request?.extent == .slots
         for _ in 0..<count {
             body.withNextCommand { command, arguments in
-                guard let command, command.pointee.hasKeys || [.anyNode, .select].contains(command.pointee.reach)
+                guard let command,
+                    command.pointee.hasKeys || session.pointee.spread.isRoutedAgain
+                        || [.anyNode, .select].contains(command.pointee.reach)
                 else { return isSupported = false }
                 session.pointee.transaction?.append(command, arguments)
             }
@@ -164,7 +169,7 @@ public final class HostedSession {
     /// The origin has checked this, unless it runs another version.
     private func mayRun(_ command: Command.Reference, _ request: ForwardedRequest) -> Bool {
         switch request.extent {
-        case .slots: command.pointee.hasKeys
+        case .slots: command.pointee.hasKeys || request.isRoutedAgain
         case .served, .written: SlotRoute.takesScope(command)
         case .wholeNode: command.pointee.flags.contains(.relayable)
         }

@@ -21,6 +21,8 @@ public final class RemoteBatch {
 
     public enum Target {
         case keyspace(KeyspaceID)
+        /// A session on this node that routes the piece again, because its keys have left their keyspace.
+        case routedAgain
         case node(UInt8)
         case slot(Int)
         /// See `SlotRoute.shared`.
@@ -57,7 +59,7 @@ public final class RemoteBatch {
             switch target {
             case .slot(let slot), .shared(let slot): slot / Slots.perPartition
             case .scan(let partition): partition
-            case .keyspace, .node, .partitions, .writtenHomes, .link: nil
+            case .keyspace, .routedAgain, .node, .partitions, .writtenHomes, .link: nil
             }
         }
     }
@@ -97,6 +99,8 @@ public final class RemoteBatch {
     /// The command that undoes its blocking pop.
     public var restitution: [[UInt8]] = []
     public private(set) var startMilliseconds: Int64 = 0
+    /// That of its command, once this has blocked.
+    var timeoutMilliseconds: Int64 = 0
     /// Its replies are passed on after each round, which also shows whether the client is still there.
     public var isSlow = false
     /// Since when it has been refused without any of it running.
@@ -406,10 +410,21 @@ public final class RemoteBatch {
     }
 
     /// The next home gets the blocked command in this form.
-    func replaceCommand(with bytes: [UInt8]) {
+    public func replaceCommand(with bytes: [UInt8]) {
         let first = body.count
         body.append(bytes)
         pieces[0].bytes = first..<body.count
+    }
+
+    /// These pieces have not run, and their keys are CRDT keys now. A watch has missed the writes since then.
+    public func routeAgain(_ indexes: [Int]) {
+        if case .gathering = purpose { return pieces = [] }
+        for index in indexes {
+            pieces[index].target = .routedAgain
+            guard case let role = pieces[index].watchRole, role != .none else { continue }
+            hasFailedWatch = true
+            answer(index, with: role == .guardedTransaction ? nullArray : Array("+OK\r\n".utf8))
+        }
     }
 
     // MARK: Replies
@@ -503,7 +518,7 @@ public final class RemoteBatch {
     /// Applies a completed batch to its client's session.
     public func update(_ session: inout Session) {
         session.database = database
-        if case .gathering = purpose { session.strong.gathered = pieces.map { reply(to: $0).array } }
+        if case .gathering = purpose, !pieces.isEmpty { session.strong.gathered = pieces.map { reply(to: $0).array } }
     }
 
     /// The bytes for the client, once every piece has its reply; nil if they need too much memory.

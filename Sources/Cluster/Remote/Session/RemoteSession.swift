@@ -149,13 +149,14 @@ public final class RemoteSession {
     }
 
     /// Starts the open batch. The client runs nothing more until that has completed.
-    public func send(from caller: Caller, now: Int64) {
+    /// `waitedMilliseconds` count toward the timeout of a blocking command.
+    public func send(from caller: Caller, waitedMilliseconds: Int64 = 0, now: Int64) {
         guard let (client, batch) = open.take() else { preconditionFailure("no batch is open") }
         precondition(client.batch == nil, "a client has two batches under way")
         caller.session.pointee.strong.openKeyspace = nil
         caller.session.pointee.spread.isBatchOpen = false
         caller.session.pointee.refreshNeedsSlowPath()
-        batch.close(caller.reply, now: now)
+        batch.close(caller.reply, now: now - waitedMilliseconds)
         client.batch = batch
         advance(client, now: now)
     }
@@ -164,6 +165,9 @@ public final class RemoteSession {
 
     /// The command that the client is blocked in.
     public func blockingCommand(of id: UInt64) -> Transaction? { clients[id]?.batch?.blockingCommand }
+
+    /// The timeout of that command; 0 for none.
+    public func timeoutMilliseconds(of id: UInt64) -> Int64 { clients[id]?.batch?.timeoutMilliseconds ?? 0 }
 
     /// If the destination has served the client meanwhile, it gets that reply instead.
     public func unblock(_ id: UInt64, _ interruption: RemoteClient.Interruption, now: Int64) {
@@ -213,6 +217,7 @@ public final class RemoteSession {
                     advance(client, now: now)
                 case .blocked(let timeoutMilliseconds):
                     guard let batch = client.batch, batch.mayBlock else { continue }
+                    batch.timeoutMilliseconds = timeoutMilliseconds
                     // Add one, because the first millisecond was partly over.
                     let end = batch.startMilliseconds + min(timeoutMilliseconds, 1 << 60) + 1
                     post(.blocked(untilMilliseconds: timeoutMilliseconds > 0 ? end : .max), to: client)

@@ -91,7 +91,7 @@ extension ByteBuffer {
         }
     }
 
-    mutating func append(vector: VersionVector) {
+    public mutating func append(vector: VersionVector) {
         append(varint: vector.stamps.count)
         for stamp in vector.stamps { append(littleEndian: stamp.rawValue) }
     }
@@ -102,5 +102,7 @@ extension ByteReader {
 
     public mutating func calls() -> ScriptCalls { (0..<count()).map { _ in (Int(byte()), words()) } }
 
-    mutating func vector() -> VersionVector { VersionVector((0..<min(count(), Replica.countMax)).map { _ in stamp() }) }
+    public mutating func vector() -> VersionVector {
+        VersionVector((0..<min(count(), Replica.countMax)).map { _ in stamp() })
+    }
 }

@@ -9,7 +9,7 @@ import Synchronization
 public enum Announcement {
     /// A frame or a peer's state has written the key, or the key has expired.
     case written(database: Int, key: [UInt8])
-    /// The same in more detail, for stored code and while Redis replicas are connected. `type` is set if only one cell
+    /// The same in more detail, for stored code and while a change feed is open. `type` is set if only one cell
     /// of a collection has changed: the element, or without one the collection's deadline.
     case changed(database: Int, key: [UInt8], type: ValueType?, element: [UInt8]?)
     /// A FLUSHDB was applied to the partition.
@@ -39,7 +39,7 @@ public final class Audience: Sendable {
     public enum Hearer: UInt8, Sendable {
         /// A client tracks with BCAST.
         case tracking = 1
-        case redisReplicas = 2
+        case changeFeeds = 2
     }
 
     public init() {}
@@ -136,7 +136,7 @@ extension Partition {
 
 extension ExecutionContext {
     fileprivate mutating func announceDetail(_ database: Int, _ key: ByteView, _ cell: CellPlace? = nil) {
-        guard audience[.redisReplicas] || database == Limits.codeDatabase else { return }
+        guard audience[.changeFeeds] || database == Limits.codeDatabase else { return }
         let cell = cell?.isInCollection == true ? cell : nil
         let element = cell?.part == .element ? cell?.element.array : nil
         announcements.append(.changed(database: database, key: key.array, type: cell?.type, element: element))

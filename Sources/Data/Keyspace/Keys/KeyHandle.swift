@@ -222,6 +222,12 @@ extension KeyHandle {
         public var isPacked = false
     }
 
+    /// The deadline, if the key has a write that may outlive it.
+    public var deadlineWithSurvivors: Int64? {
+        guard !isStandalone, let deadline = deadlineMilliseconds, let stamp = describe()?.stamp else { return nil }
+        return stamp.unixMilliseconds >= deadline ? deadline : nil
+    }
+
     public func describe() -> Description? {
         if let cell = packedCell(), let owner = collection?.pointee.owner {
             return Description(

@@ -77,6 +77,14 @@ public struct CausalState: ~Copyable {
         return origin == replica ? max(latest, latestOwnStamp) : latest
     }
 
+    /// Whether this write has been applied here, or was lost everywhere in a crash of its author.
+    public func hasPassed(_ stamp: Stamp) -> Bool {
+        stamp <= latestStamp(of: stamp.replica) || stamp <= cut || fences.covers(stamp)
+    }
+
+    /// The highest tick that this partition has issued or seen.
+    public var latestTick: UInt64 { clock.tick }
+
     /// Why a frame cannot be applied now; nil if it is the next one of its origin.
     @inline(__always)
     func refusal(of stamp: Stamp, after prev: Stamp) -> MergeOutcome? {

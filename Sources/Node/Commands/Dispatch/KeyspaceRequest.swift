@@ -8,6 +8,7 @@ public enum KeyspaceRequest: Sendable {
     case create(KeyspaceDefinition)
     case change(KeyspaceID, KeyspaceChange)
     case recover(KeyspaceID)
+    case release(KeyspaceID, pauseMilliseconds: Int)
     case drop(name: String)
 }
 

@@ -79,10 +79,11 @@ public struct KeyspaceRoute {
     /// For a transaction or a script, which cannot run in several places.
     public var atomicResult: KeyspaceTarget { spanned.isEmpty ? result : .refused(.crossKeyspace) }
 
+    /// A watch from before a conversion fails the transaction wherever that runs.
     private mutating func addWatches(of session: borrowing Session) {
-        if session.isWatching || session.spread.watch != nil { touchesCRDTKeys = true }
-        guard let id = session.strong.watch else { return }
-        if let watched = map[id] { note(watched) } else { refusal = .keyspaceNotOpen }
+        let watchesCRDTKeys = session.isWatching || session.spread.watch != nil
+        if watchesCRDTKeys, session.strong.watchEpoch == map.epoch { touchesCRDTKeys = true }
+        if let id = session.strong.watch, let watched = map[id] { note(watched) }
     }
 
     public mutating func add(_ command: Command.Reference, _ arguments: Arguments) {

@@ -68,6 +68,14 @@ extension PartitionVisit {
 }
 
 extension Invocation {
-    /// Nil for a user without restrictions.
-    var listableKeys: ListableKeys? { session.access?.listableKeys(command, arguments) }
+    /// Nil for all keys.
+    var listableKeys: ListableKeys? { withoutHiddenKeys(session.access?.listableKeys(command, arguments)) }
+
+    func withoutHiddenKeys(_ keys: ListableKeys?) -> ListableKeys? {
+        guard node.cluster.keyspaces.generation != 0, !partitions.isSingle else { return keys }
+        let database = session.database
+        var visible = keys ?? .all
+        visible.hidden = node.cluster.keyspaces.contents.hiding(on: node.id).filter { $0.database == database }
+        return visible.hidden.isEmpty ? keys : visible
+    }
 }

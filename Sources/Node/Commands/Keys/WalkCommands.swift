@@ -236,6 +236,7 @@ private final class RandomKeyWalk: Walk {
 @Sendable
 private func databaseSize(_ call: inout Invocation) throws(CommandError) {
     let walk = CountWalk(database: call.session.database).limited(to: call.listedPartitions)
+    walk.visible = call.withoutHiddenKeys(nil)
     for report in call.partitions.isSingle || !walk.coversStrongKeys ? [] : KeyspaceReport.all(on: call.node)
     where report.keyspace.definition.database == call.session.database {
         walk.count += report.summary.keys
@@ -245,13 +246,23 @@ private func databaseSize(_ call: inout Invocation) throws(CommandError) {
 
 private final class CountWalk: Walk {
     private let database: Int
+    private var position: UInt64 = 0
     var count = 0
+    /// Set during a conversion, when the keys have to be counted one by one.
+    var visible: ListableKeys?
 
     init(database: Int) { self.database = database }
 
     override func visit(_ visit: inout PartitionVisit) {
-        count += visit.keyCount(database: database)
-        advance()
+        guard visible != nil else {
+            count += visit.keyCount(database: database)
+            return advance()
+        }
+        for _ in 0..<visit.bucketsMax {
+            let next = visit.listKeys(database, from: position, among: visible) { _ in count += 1 }
+            position = next ?? 0
+            if next == nil { return advance() }
+        }
     }
 
     override func finish(_ call: inout Invocation) { call.reply.integer(count) }

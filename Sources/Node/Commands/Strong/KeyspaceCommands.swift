@@ -14,10 +14,18 @@ let keyspaceCommands: [Command] = [
         since: "0.9.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
+                name: "ADOPT", arity: -3, flags: changing,
+                arguments:
+                    "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]] [PAUSE milliseconds] [FORCE]",
+                summary:
+                    "Creates a keyspace as CREATE does, and moves the existing keys into it while clients use them. Their commands wait for a few round trips at the end. It changes nothing if that would take longer than PAUSE, or, without FORCE, if a client uses these keys together with others.",
+                since: "0.10.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
+                conflict: "all members must be up", handler: create),
+            Command(
                 name: "CREATE", arity: -3, flags: changing,
                 arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]]",
                 summary:
-                    "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet, and all members must be up. Every region gets a copy. With three regions, the loss of one costs nothing. With two, one of them commits: its loss stops the keyspace, and RECOVER in the other may lack the last writes. GLOBAL then waits for both regions, so it stops while either is down, and loses no write. LOCAL waits only for the owner's region, whose loss may take the last writes.",
+                    "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet (see ADOPT), and all members must be up. Every region gets a copy. With three regions, the loss of one costs nothing. With two, one of them commits: its loss stops the keyspace, and RECOVER in the other may lack the last writes. GLOBAL then waits for both regions, so it stops while either is down, and loses no write. LOCAL waits only for the owner's region, whose loss may take the last writes.",
                 since: "0.9.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "of two overlapping keyspaces at most one is created", handler: create),
             Command(
@@ -56,6 +64,12 @@ let keyspaceCommands: [Command] = [
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
                 conflict: "run it on one node only", handler: recover),
             Command(
+                name: "RELEASE", arity: -3, flags: changing, arguments: "name [PAUSE milliseconds]",
+                summary:
+                    "Turns the keys of a keyspace into CRDT keys while clients use them, and removes the keyspace. It changes nothing if their commands would wait for longer than PAUSE.",
+                since: "0.10.0", group: "a2", complexity: "O(N) for N keys in the keyspace.",
+                conflict: "all members must be up", handler: release),
+            Command(
                 name: "VOTERS", arity: -4, flags: changing, arguments: "name <node [node ...] | AUTO>",
                 summary: "Replaces the voters of a keyspace. With AUTO they follow the members of the cluster.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes that new voters have to copy.",
@@ -84,7 +98,10 @@ private func chooseReadMode(_ call: inout Invocation) throws(CommandError) {
 
 extension Invocation {
     fileprivate func namedKeyspace() throws(CommandError) -> Keyspace {
-        guard let keyspace = node.cluster.keyspaces.map.keyspace(named: arguments[2].string) else {
+        let contents = node.cluster.keyspaces.contents
+        let name = arguments[2].string
+        guard let keyspace = (contents.map.keyspaces + contents.adopting).first(where: { $0.definition.name == name })
+        else {
             throw .noSuchKeyspace
         }
         return keyspace
@@ -112,6 +129,14 @@ extension Invocation {
         return named.sorted()
     }
 
+    fileprivate func pause(at index: Int) throws(CommandError) -> Int {
+        let milliseconds = Int(try arguments.integer(index))
+        guard 1...ConversionOrder.pauseMillisecondsMax ~= milliseconds else {
+            throw .built("ERR PAUSE is between 1 and \(ConversionOrder.pauseMillisecondsMax) milliseconds")
+        }
+        return milliseconds
+    }
+
     /// Nil for AUTO.
     fileprivate func membersOrAuto() throws(CommandError) -> [UInt8]? {
         arguments.count == 4 && arguments.isWord(3, "auto") ? nil : try members(3..<arguments.count)
@@ -125,8 +150,14 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         throw .fixed("ERR the name of a keyspace has 1 to 64 letters, digits and characters of _.:-")
     }
     var definition = KeyspaceDefinition(name: arguments[2].string, database: call.session.database, prefix: [])
+    if arguments.isWord(1, "adopt") { definition.adoption = ConversionOrder() }
     var index = 3
     while index < arguments.count {
+        if definition.adoption != nil, arguments.isWord(index, "force") {
+            definition.adoption?.isForced = true
+            index += 1
+            continue
+        }
         guard index + 1 < arguments.count else { throw .syntax }
         var end = index + 2
         if arguments.isWord(index, "db") {
@@ -139,8 +170,10 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         } else if arguments.isWord(index, "commit") {
             guard arguments.isWord(index + 1, "global") || arguments.isWord(index + 1, "local") else { throw .syntax }
             definition.scope = arguments.isWord(index + 1, "local") ? .local : .global
+        } else if definition.adoption != nil, arguments.isWord(index, "pause") {
+            definition.adoption?.pauseMilliseconds = try call.pause(at: index + 1)
         } else if arguments.isWord(index, "voters") {
-            let options = ["db", "prefix", "commit", "voters"]
+            let options = ["db", "prefix", "commit", "voters", "pause", "force"]
             end =
                 (index + 1..<arguments.count).first { options.contains(arguments[$0].string.lowercased()) }
                 ?? arguments.count
@@ -155,6 +188,17 @@ private func create(_ call: inout Invocation) throws(CommandError) {
             "ERR this cluster follows a Redis server, which a strong keyspace would stop: finish the move first")
     }
     call.effect = .host(.keyspaces(.create(definition)))
+}
+
+@Sendable
+private func release(_ call: inout Invocation) throws(CommandError) {
+    let hasPause = call.arguments.count == 5 && call.arguments.isWord(3, "pause")
+    guard hasPause || call.arguments.count == 3 else { throw .syntax }
+    let pause = hasPause ? try call.pause(at: 4) : ConversionOrder().pauseMilliseconds
+    let name = call.arguments[2].string
+    let named = call.node.cluster.keyspaces.contents.catalog.entries.filter { $0.isOpen && $0.definition?.name == name }
+    guard let entry = named.first(where: \.isLive) ?? named.first else { throw .noSuchKeyspace }
+    call.effect = .host(.keyspaces(.release(entry.id, pauseMilliseconds: pause)))
 }
 
 /// Without FORCE, the keyspace has committed its last entry before this runs; see `CommandReach.drop`.
@@ -193,7 +237,7 @@ private func keyspaceOfKey(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func list(_ call: inout Invocation) throws(CommandError) {
-    let reports = KeyspaceReport.all(on: call.node)
+    let reports = KeyspaceReport.all(on: call.node, includesAdopting: true)
     call.reply.array(reports.count)
     for report in reports { report.write(to: &call.reply) }
 }
@@ -201,7 +245,8 @@ private func list(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func info(_ call: inout Invocation) throws(CommandError) {
     let name = call.arguments[2].string
-    guard let report = KeyspaceReport.all(on: call.node).first(where: { $0.keyspace.definition.name == name }) else {
+    let reports = KeyspaceReport.all(on: call.node, includesAdopting: true)
+    guard let report = reports.first(where: { $0.keyspace.definition.name == name }) else {
         throw .noSuchKeyspace
     }
     report.write(to: &call.reply)
@@ -233,6 +278,7 @@ extension KeyspaceReport {
             "spare-nodes": .number(spareNodes), "disk-full": .number(isDiskFull ? 1 : 0),
             "quorum": .number(hasQuorum ? 1 : 0), "region-loss": .text(regionLoss),
             "damage": .text(status?.damage ?? ""),
+            "copied-keys": .number(conversion.map { $0.isAdoption ? summary.keys : summary.releasedKeys }),
         ]
         reply.map(fields.count + 2)
         Self.write(fields, to: &reply)

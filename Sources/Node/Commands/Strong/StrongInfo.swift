@@ -4,7 +4,11 @@ import A2NodeState
 import Synchronization
 
 extension KeyspaceReport {
-    var state: String { !keyspace.isOpen ? "creating" : status == nil ? "loading" : "open" }
+    var state: String {
+        if let conversion { return conversion.isAdoption ? "adopting" : "releasing" }
+        return !keyspace.isOpen ? "creating" : status == nil ? "loading" : "open"
+    }
+
     var isDiskFull: Bool { status?.isDiskFull == true }
     var role: String { (status?.role ?? .forwarder).rawValue }
     var ownerNode: Int { Int(status?.owner ?? 0) }

@@ -92,7 +92,7 @@ struct Admission {
             switch caller {
             case .client(let protocolVersion, let loop):
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
-                if let routes = loop?.routes, !session.pointee.spread.isHosted {
+                if let routes = loop?.routes, !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain {
                     if let route = try call.route(by: routes, keyspaces, protocolVersion, isOutOfMemory) {
                         return route
                     }

@@ -9,6 +9,9 @@ public struct KeyspaceRouter: ~Copyable {
     public var scope: KeyspaceScope?
     private var generation: UInt64 = 0
     private var copy = KeyspaceMap([])
+    private var trials: [AdoptionTrial] = []
+    /// A script keeps the map under which it was admitted, unless another executor has done that.
+    private var admitsClients = false
     /// For each database, the first bytes of its strong keys: the only test that most CRDT commands pay for.
     private let firstBytes = UnsafeMutablePointer<UInt64>.allocate(capacity: Limits.storedDatabases * 4)
 
@@ -48,6 +51,11 @@ public struct KeyspaceRouter: ~Copyable {
         for command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
     ) -> KeyspaceMap? {
         guard follow(node), let command else { return nil }
+        admitsClients = true
+        if !session.pointee.isWatching, session.pointee.spread.watch == nil {
+            session.pointee.strong.watchEpoch = copy.epoch
+        }
+        for index in trials.indices { trials[index].examine(command, arguments, session, on: node) }
         if command.pointee.flags.contains(.runsTransaction) {
             let isPlain = session.pointee.strong.plainGeneration == generation && session.pointee.strong.watch == nil
             return isPlain && session.pointee.strong.openKeyspace == nil ? nil : copy
@@ -59,6 +67,12 @@ public struct KeyspaceRouter: ~Copyable {
             session.pointee.strong.plainGeneration = 0
         }
         return isPlain && session.pointee.strong.openKeyspace == nil ? nil : copy
+    }
+
+    /// Whether the watched keys may have changed sides, for a transaction that runs on CRDT keys.
+    func hasLostWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
+        session.pointee.strong.watch != nil
+            || admitsClients && session.pointee.isWatching && session.pointee.strong.watchEpoch != copy.epoch
     }
 
     /// True only where `KeyspaceRoute` would find no keyspace.
@@ -89,6 +103,7 @@ public struct KeyspaceRouter: ~Copyable {
         let contents = node.cluster.keyspaces.contents
         generation = contents.generation
         copy = contents.map
+        trials = contents.adopting.filter { $0.definition.adoption?.isForced == false }.map(AdoptionTrial.init)
         firstBytes.update(repeating: 0, count: Limits.storedDatabases * 4)
         for keyspace in copy.keyspaces {
             let words = firstBytes + keyspace.definition.database * 4
@@ -106,7 +121,13 @@ public struct KeyspaceRouter: ~Copyable {
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, hasKeys: Bool,
         on node: Node
     ) -> Interruption? {
-        guard scope != nil || follow(node) && !isPlain(command, arguments, session.pointee.database) else { return nil }
+        if scope == nil {
+            guard admitsClients || follow(node) else { return nil }
+            for index in trials.indices where admitsClients {
+                trials[index].examineScriptCall(command, arguments, session, on: node)
+            }
+            if isPlain(command, arguments, session.pointee.database) { return nil }
+        }
         var keyspaceRoute = KeyspaceRoute(scope?.map ?? copy, database: session.pointee.database)
         keyspaceRoute.add(command, arguments)
         switch keyspaceRoute.atomicResult {

@@ -156,7 +156,7 @@ extension Executor {
     /// Whether a key that the client watches has been written since. The partitions must be locked.
     private func hasFailedWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
         // The data is no longer spread, and the node that watched is not asked any more.
-        var hasFailed = session.pointee.spread.watch != nil
+        var hasFailed = session.pointee.spread.watch != nil || keyspaces.hasLostWatch(session)
         session.pointee.watchedPartitions.forEach {
             if partitions[$0].pointee.watchFailed(client: session.pointee.id, &context.pointee) { hasFailed = true }
         }

@@ -15,6 +15,7 @@ public final class KeyspaceScope {
     /// Keys that may have become ready for their waiters, other than by a push that has served them.
     public var changedKeys: [WaitedKey] = []
     public let writes = TrackedWrites()
+    public var feeds: [ChangeFeed] = []
     /// The keys that the running request has read for a tracking client.
     public var readKeys: Set<[UInt8]> = []
 
@@ -31,8 +32,10 @@ public final class KeyspaceScope {
                 let key = WaitedKey(database: database, name: name)
                 if !hasServed, listeners.queues[key] != nil { changedKeys.append(key) }
                 writes.noteWritten(name)
-            case .changed: break
+            case .changed(let database, let name, let type, let element):
+                for feed in feeds { feed.note(WaitedKey(database: database, name: name), type: type, element: element) }
             case .flushed:
+                for feed in feeds { feed.noteFlush() }
                 writes.noteFlush()
                 changedKeys += listeners.queues.keys.sorted()
             case .event(let name, _, let database, let key):

@@ -85,9 +85,16 @@ public final class Access: Sendable {
 
 /// The keys that a command such as KEYS may show: those that a pattern matches, for reading or for writing.
 public struct ListableKeys: Sendable {
-    fileprivate let selectors: [Selector]
+    /// Nil for a user without restrictions.
+    fileprivate let selectors: [Selector]?
+    /// See `KeyspaceDirectory.Contents.hiding`.
+    public var hidden: [KeyspaceDefinition] = []
 
-    public func contains(_ key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, []) } }
+    public static let all = ListableKeys(selectors: nil)
+
+    public func contains(_ key: ByteView) -> Bool {
+        selectors?.contains { $0.allows(key: key, []) } != false && !hidden.contains { $0.contains(key) }
+    }
 }
 
 /// Why a call is denied, with the index of the offending argument.

@@ -34,6 +34,8 @@ public final class Waiter: @unchecked Sendable {
     public let destination: WaitedKey?
     /// The command that restores what was popped for this client. Written by the thread that claimed the waiter.
     public var restitution: [[UInt8]] = []
+    /// The monotonic time at which its loop has suspended the client.
+    public var startMilliseconds: Int64 = 0
     private let claimed = Atomic<Bool>(false)
 
     public init(

@@ -58,6 +58,9 @@ public final class ChangeFeed: Sendable {
     }
 
     private let state = Guarded(State())
+    public let isWanted: @Sendable (WaitedKey) -> Bool
+
+    public init(of isWanted: @escaping @Sendable (WaitedKey) -> Bool = { _ in true }) { self.isWanted = isWanted }
 
     fileprivate static let overheadBytes = 80
     private static let bytesMax = 256 << 20
@@ -70,6 +73,7 @@ public final class ChangeFeed: Sendable {
     public func update(_ change: (inout ReplicaReport) -> Void) { state.withLock { change(&$0.report) } }
 
     public func note(_ key: WaitedKey, type: ValueType? = nil, element: [UInt8]? = nil) {
+        guard isWanted(key) else { return }
         let partition = key.partition
         state.withLock { state in
             guard state.breakReason == nil else { return }
@@ -100,7 +104,7 @@ public final class ChangeFeed: Sendable {
         state.withLock { Array($0.changes[partition].keys) }.sorted()
     }
 
-    fileprivate func noteFlush() { state.withLock { Self.breakOff(&$0, "a database was flushed") } }
+    public func noteFlush() { state.withLock { Self.breakOff(&$0, "a database was flushed") } }
 
     private static func breakOff(_ state: inout State, _ reason: String) {
         if state.breakReason != nil { return }
@@ -111,38 +115,46 @@ public final class ChangeFeed: Sendable {
 
 public final class RedisReplicas: Sendable {
     private let audience: Audience
-    private let feeds = Guarded<[ChangeFeed]>([])
+    private let feeds = Guarded<[(feed: ChangeFeed, isOfReplica: Bool)]>([])
 
     /// Each has a thread, a temporary file and its own notes.
     public static let countMax = 8
 
     init(_ audience: Audience) { self.audience = audience }
 
-    public var reports: [ReplicaReport] { feeds.withLock { $0 }.map(\.report) }
+    public var reports: [ReplicaReport] { feeds.withLock { $0 }.filter(\.isOfReplica).map(\.feed.report) }
 
     /// Nil if there are too many.
     public func add() -> ChangeFeed? {
         feeds.withLock { feeds in
-            guard feeds.count < Self.countMax else { return nil }
+            guard feeds.count(where: \.isOfReplica) < Self.countMax else { return nil }
             let feed = ChangeFeed()
-            feeds.append(feed)
-            audience[.redisReplicas] = true
+            feeds.append((feed, true))
+            audience[.changeFeeds] = true
             return feed
+        }
+    }
+
+    /// Adds the feed of a keyspace's conversion.
+    public func add(_ feed: ChangeFeed) {
+        feeds.withLock { feeds in
+            feeds.append((feed, false))
+            audience[.changeFeeds] = true
         }
     }
 
     public func remove(_ feed: ChangeFeed) {
         feeds.withLock { feeds in
-            feeds.removeAll { $0 === feed }
-            audience[.redisReplicas] = !feeds.isEmpty
+            feeds.removeAll { $0.feed === feed }
+            audience[.changeFeeds] = !feeds.isEmpty
         }
     }
 
     public func note(_ key: WaitedKey, type: ValueType?, element: [UInt8]?) {
         if key.database == StoredUsers.database { return }
-        for feed in feeds.withLock({ $0 }) { feed.note(key, type: type, element: element) }
+        for (feed, _) in feeds.withLock({ $0 }) { feed.note(key, type: type, element: element) }
     }
 
     /// A local flush does not name its keys.
-    public func noteFlush() { for feed in feeds.withLock({ $0 }) { feed.noteFlush() } }
+    public func noteFlush() { for (feed, _) in feeds.withLock({ $0 }) { feed.noteFlush() } }
 }

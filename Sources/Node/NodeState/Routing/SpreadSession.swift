@@ -21,6 +21,8 @@ public struct SpreadSession: Sendable {
     public var confinement = Confinement.anyKey
     /// The session represents a client of another node, which has routed its commands.
     public var isHosted = false
+    /// For such a session: the keys of its commands have left a strong keyspace, so these are routed as a client's are.
+    public var isRoutedAgain = false
     /// For such a session: the partitions that a command without keys, such as KEYS or WAIT, has to cover.
     public var scope: PartitionSet?
     /// For such a session: the id of its client, if that is a client of this node.

@@ -7,6 +7,8 @@
 ///     id(8) heard node(1)       nothing                                    that node
 ///     id(8) dropped             nothing, or 1 after a RECOVER              any node
 ///     id(8) orphaned node(1)    nothing                                    that node
+///     id(8) release node(1)     see `ConversionOrder`                      that node
+///     id(8) outcome node(1)     see `ConversionOutcome`                    that node
 ///
 /// No field but `dropped` has two writers, so the merge of the hash decides nothing. `dropped` wins over the others
 /// and is never removed, so that a node which was away deletes its folder too.
@@ -53,7 +55,7 @@ public enum KeyspaceVote: Equatable, Sendable {
 
 public struct KeyspaceCatalog: Equatable, Sendable {
     public enum Field: UInt8 {
-        case wish, vote, open, heard, dropped, orphaned
+        case wish, vote, open, heard, dropped, orphaned, release, outcome
 
         public func name(of id: KeyspaceID, node: UInt8 = 0) -> [UInt8] {
             var bytes = ByteBuffer(capacity: 16)
@@ -73,6 +75,8 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         public var heardBy: Set<UInt8> = []
         /// The nodes that had not seen it open when its creator was no member any more.
         public var orphanedBy: Set<UInt8> = []
+        public var release: ConversionOrder?
+        public var outcomes: [UInt8: ConversionOutcome] = [:]
         public var isDropped = false
         /// A recovery has dropped it, so its voters may have acknowledged writes that the new keyspace lacks.
         public var isSuperseded = false
@@ -86,9 +90,9 @@ public struct KeyspaceCatalog: Equatable, Sendable {
 
         public var isOpen: Bool { !isDropped && definition != nil && firstVoters != nil }
 
-        /// The keyspace is open, or may still open.
+        /// The keyspace serves, or may still come to serve.
         public var isLive: Bool {
-            isOpen || !isDropped && definition != nil && !votes.values.contains(where: \.isRefusal)
+            isOpen ? !isReturned : !isDropped && definition != nil && !votes.values.contains(where: \.isRefusal)
         }
     }
 
@@ -144,6 +148,11 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         case .open: entries[index].firstVoters = Configuration(decoding: value)
         case .heard: entries[index].heardBy.insert(field[9])
         case .orphaned: entries[index].orphanedBy.insert(field[9])
+        case .release:
+            var reader = ByteReader(value)
+            let order = ConversionOrder(reading: &reader)
+            if order.attempt > entries[index].release?.attempt ?? 0 { entries[index].release = order }
+        case .outcome: entries[index].outcomes[field[9]] = ConversionOutcome(decoding: value)
         case .dropped:
             entries[index].isDropped = true
             entries[index].isSuperseded = !value.isEmpty

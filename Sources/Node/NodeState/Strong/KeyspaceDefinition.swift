@@ -12,6 +12,8 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     public var namedNodes: [UInt8]?
     /// The same on every voter, so that a SCAN cursor survives a change of owner. Never shown to clients.
     public var hashSeed: UInt64 = 0
+    /// Set if the keyspace takes over the CRDT keys under its prefix.
+    public var adoption: ConversionOrder?
 
     public static let countMax = 2048
     public static let nameBytesMax = 64
@@ -24,10 +26,14 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     }
 
     public init(_ declaration: StrongDeclaration, scope: CommitScope) {
-        let suffix = declaration.prefix.prefix(48).map { Self.isNameByte($0) ? $0 : UInt8(ascii: "_") }
-        let name = "db\(declaration.database)" + (suffix.isEmpty ? "" : "-" + suffix.text)
-        self.init(name: name, database: declaration.database, prefix: declaration.prefix)
+        self.init(database: declaration.database, prefix: declaration.prefix)
         self.scope = scope
+    }
+
+    /// Derives the name.
+    public init(database: Int, prefix: [UInt8]) {
+        let suffix = prefix.prefix(48).map { Self.isNameByte($0) ? $0 : UInt8(ascii: "_") }
+        self.init(name: "db\(database)" + (suffix.isEmpty ? "" : "-" + suffix.text), database: database, prefix: prefix)
     }
 
     /// Names appear in INFO and in the labels of metrics.
@@ -54,6 +60,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     public func isRepeated(by other: KeyspaceDefinition) -> Bool {
         var other = other
         other.hashSeed = hashSeed
+        other.adoption = adoption
         return self == other
     }
 
@@ -64,6 +71,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
         bytes.appendCounted(prefix)
         bytes.appendCounted(namedNodes ?? [])
         bytes.append(littleEndian: hashSeed)
+        if let adoption { bytes.append(adoption.encoded) }
         return bytes.array
     }
 
@@ -76,6 +84,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
         let nodes = reader.lengthPrefixed().array
         namedNodes = nodes.isEmpty ? nil : nodes
         hashSeed = reader.littleEndian(UInt64.self)
+        if !reader.isAtEnd { adoption = ConversionOrder(reading: &reader) }
         guard reader.isValid, Self.isName(name), database < Limits.databasesMax,
             let scope = CommitScope(rawValue: scope)
         else { return nil }
@@ -90,12 +99,14 @@ public struct KeyspaceSummary: Equatable, Sendable {
     public var keys = 0
     public var volatileKeys = 0
     public var memoryBytes = 0
+    /// The progress of a release.
+    public var releasedKeys = 0
 
     public init() {}
 
     public var encoded: [UInt8] {
         var bytes = ByteBuffer(capacity: 40)
-        for figure in [index, keys, volatileKeys, memoryBytes] { bytes.append(varint: figure) }
+        for figure in [index, keys, volatileKeys, memoryBytes, releasedKeys] { bytes.append(varint: figure) }
         return bytes.array
     }
 
@@ -106,6 +117,7 @@ public struct KeyspaceSummary: Equatable, Sendable {
         keys = reader.figure()
         volatileKeys = reader.figure()
         memoryBytes = reader.figure()
+        releasedKeys = reader.figure()
     }
 }
 

@@ -6,16 +6,45 @@ import A2Options
 import Synchronization
 
 public struct KeyspaceDirectory: ~Copyable, Sendable {
+    /// What this process knows of a conversion beyond the catalog. Without that, as after a restart, the keys of an open
+    /// keyspace go to its owner, who knows on which side they are.
+    public enum Stance: Sendable {
+        /// This process has voted for the adoption, which cannot end before it has frozen.
+        case servesUntilFreeze
+        case returned
+    }
+
     public struct Contents: Sendable {
+        public fileprivate(set) var stances: [KeyspaceID: Stance] = [:]
+        /// The live entries that have a `ConversionOrder`.
+        public fileprivate(set) var converted: [KeyspaceCatalog.Entry] = []
         public fileprivate(set) var catalog = KeyspaceCatalog()
         /// From the option `strong`.
         public fileprivate(set) var declared: [KeyspaceDefinition] = []
         public fileprivate(set) var map = KeyspaceMap([])
         public fileprivate(set) var generation: UInt64 = 0
+
+        /// The keyspaces whose keys are still CRDT keys here.
+        public var adopting: [Keyspace] {
+            converted.filter { !routes($0) && stances[$0.id] != .returned }.compactMap { entry in
+                entry.definition.map { Keyspace(entry.id, $0, isOpen: true) }
+            }
+        }
+
+        /// The keyspaces under whose prefixes this node may have CRDT keys that no client must see.
+        public func hiding(on node: UInt8) -> [KeyspaceDefinition] {
+            converted.filter { routes($0) && !$0.isFinished(by: node) }.compactMap(\.definition)
+        }
+
+        fileprivate func routes(_ entry: KeyspaceCatalog.Entry) -> Bool {
+            entry.isLive && stances[entry.id] == nil && (entry.isOpen || entry.definition?.adoption == nil)
+        }
     }
 
     @usableFromInline let changes = Atomic<UInt64>(0)
     private let current = Guarded(Contents())
+    /// For each adoption, the first command that would have got CROSSKEYSPACE.
+    public let obstacles = Guarded<[KeyspaceID: String]>([:])
     private let timeout = Atomic<Int64>(0)
     private let electionTimeout = Atomic<Int64>(0)
     private let replyLimit = Atomic<Int>(0)
@@ -32,7 +61,9 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     public var contents: Contents { current.withLock { $0 } }
     public var map: KeyspaceMap { current.withLock { $0.map } }
     /// Whether a keyspace exists, is being created, or is declared.
-    public var isInUse: Bool { generation != 0 && !map.keyspaces.isEmpty }
+    public var isInUse: Bool {
+        generation != 0 && current.withLock { !$0.map.keyspaces.isEmpty || !$0.converted.isEmpty }
+    }
     public var timeoutMilliseconds: Int64 { timeout.load(ordering: .relaxed) }
     public var electionMilliseconds: Int64 { electionTimeout.load(ordering: .relaxed) }
     /// The hard limit of client-output-buffer-limit for normal clients; 0 for none.
@@ -51,12 +82,27 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
 
     public func adopt(_ catalog: KeyspaceCatalog) { update { $0.catalog = catalog } }
 
+    /// `returned` is final.
+    public func setStance(_ stance: Stance?, on id: KeyspaceID) {
+        update { if $0.stances[id] != .returned { $0.stances[id] = stance } }
+    }
+
     private func update(_ edit: (inout Contents) -> Void) {
         current.withLock { contents in
             var edited = contents
             edit(&edited)
-            if edited.catalog == contents.catalog, edited.declared == contents.declared { return }
-            edited.map = KeyspaceMap(edited.catalog, declared: edited.declared)
+            for id in edited.stances.keys where edited.catalog[id]?.isDropped == true { edited.stances[id] = nil }
+            guard
+                edited.catalog != contents.catalog || edited.declared != contents.declared
+                    || edited.stances != contents.stances
+            else { return }
+            edited.converted = edited.catalog.entries.filter { $0.order != nil && $0.isLive }
+            let routed = edited.catalog.entries.filter(edited.routes)
+            let before = Set(contents.catalog.entries.filter { $0.isOpen && contents.routes($0) }.map(\.id))
+            let hasConverted =
+                routed.contains { $0.order != nil && !before.contains($0.id) } || !before.isSubset(of: routed.map(\.id))
+            edited.map = KeyspaceMap(
+                routed, declared: edited.declared, epoch: contents.map.epoch + (hasConverted ? 1 : 0))
             edited.generation += 1
             contents = edited
             changes.store(edited.generation, ordering: .releasing)
@@ -81,15 +127,21 @@ public struct KeyspaceReport: Sendable {
     public let status: KeyspaceStatus?
     public let summary: KeyspaceSummary
 
+    /// The conversion that is under way.
+    public let conversion: ConversionOrder?
+
     /// Sorted by name.
-    public static func all(on node: Node) -> [KeyspaceReport] {
+    public static func all(on node: Node, includesAdopting: Bool = false) -> [KeyspaceReport] {
         if node.cluster.keyspaces.generation == 0 { return [] }
         let statuses = node.process.keyspaceStatuses()
-        return node.cluster.keyspaces.map.keyspaces.sorted { $0.definition.name < $1.definition.name }.map { keyspace in
+        let contents = node.cluster.keyspaces.contents
+        let keyspaces = contents.map.keyspaces + (includesAdopting ? contents.adopting : [])
+        return keyspaces.sorted { $0.definition.name < $1.definition.name }.map { keyspace in
             let place = statuses.countLeading { $0.keyspace < keyspace.id }
             let status = statuses[place...].first.flatMap { $0.keyspace == keyspace.id ? $0 : nil }
             return KeyspaceReport(
-                keyspace: keyspace, status: status, summary: node.cluster.keyspaces.summary(of: keyspace.id, status))
+                keyspace: keyspace, status: status, summary: node.cluster.keyspaces.summary(of: keyspace.id, status),
+                conversion: contents.catalog[keyspace.id].flatMap { $0.isConverting ? $0.order : nil })
         }
     }
 }

@@ -71,26 +71,29 @@ private struct PrefixTable {
 public final class KeyspaceMap: Sendable {
     /// The open ones come first, and win where a keyspace that is being created overlaps them.
     public let keyspaces: [Keyspace]
+    /// Rises whenever existing keys enter or leave a keyspace. No watch and no client's cache outlasts that.
+    public let epoch: Int
     private let byDatabase: [PrefixTable]
 
     /// Leaves out each keyspace that an earlier one covers.
-    public init(_ keyspaces: [Keyspace]) {
+    public init(_ keyspaces: [Keyspace], epoch: Int = 0) {
+        self.epoch = epoch
         var tables = [PrefixTable](repeating: PrefixTable(), count: Limits.storedDatabases)
         self.keyspaces = keyspaces.filter { tables[$0.definition.database].add($0) }
         byDatabase = tables
     }
 
-    convenience init(_ catalog: KeyspaceCatalog, declared: [KeyspaceDefinition]) {
+    convenience init(_ entries: [KeyspaceCatalog.Entry], declared: [KeyspaceDefinition], epoch: Int) {
         var keyspaces: [Keyspace] = []
         // Two open keyspaces overlap only after RECOVER on two nodes. All nodes then use the one with the lower id.
-        for entry in catalog.entries.filter(\.isOpen) + catalog.entries.filter({ $0.isLive && !$0.isOpen }) {
+        for entry in entries.filter(\.isOpen) + entries.filter({ !$0.isOpen }) {
             guard let definition = entry.definition else { continue }
             keyspaces.append(Keyspace(entry.id, definition, isOpen: entry.isOpen))
         }
         for definition in declared {
             keyspaces.append(Keyspace(KeyspaceID(rawValue: 0), definition, isOpen: false))
         }
-        self.init(keyspaces)
+        self.init(keyspaces, epoch: epoch)
     }
 
     public func keyspaces(inDatabase database: Int) -> [Keyspace] { byDatabase[database].all }

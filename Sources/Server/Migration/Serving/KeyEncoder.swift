@@ -1,8 +1,8 @@
 /// Encodes the visible value of a key for a Redis replica: in its dump, or as commands that replace what it has.
 ///
 /// A small key is always sent whole. For a large collection the encoder remembers an `Outline` of what the replica has,
-/// and sends only the elements that have changed. A CRDT key's partition must be locked. A strong key
-/// comes as the reply to DUMP, and is always sent whole.
+/// and sends only the elements that have changed. A CRDT key's partition must be locked. A strong key is in a
+/// `KeyspaceMirror`.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -23,8 +23,7 @@ final class KeyEncoder {
     private var dueKeys: [WaitedKey: Int64] = [:]
     private var hasReadLargeKey = false
 
-    private static let largeCountMin = 129
-    private static let largeBytesMin = 16 << 10
+    private static let largeCountMin = KeyCopy.smallCountMax + 1
 
     init(_ node: Node, _ feed: ChangeFeed) {
         self.node = node
@@ -52,28 +51,39 @@ final class KeyEncoder {
     /// and older releases in none. If the dump `isFinal`, it has to hold them.
     func dump(_ key: WaitedKey, _ visit: PartitionVisit, isFinal: Bool, to output: inout ByteBuffer) {
         _ = feed.take(key, in: visit.partition.pointee.index)
+        guard !isHidden(key) else { return }
         key.name.withView { name in
             let handle = visit.key(name, database: key.database)
-            guard handle.exists else { return }
-            value.removeAll()
-            if let text = string(of: handle) {
-                value.append(DumpPayload.typeString)
-                text.withView { RDBString.append($0, to: &value) }
-            } else if let hash = handle.peekCollection(), hash.hasFieldDeadlines, isFinal {
-                RDBCollectionForm.append(fieldsOf: hash, to: &value)
-                hasDumpedFieldDeadlines = true
-            } else if let collection = handle.peekCollection() {
-                encode(collection)
-                if collection.hasFieldDeadlines { feed.note(key) }
-            }
-            layout.append(
-                key: name, value.view, database: key.database, deadline: handle.deadlineMilliseconds, to: &output)
-            if !isFinal { remember(key, handle) }
+            dump(key, handle, isFinal: isFinal, to: &output)
+            if !isFinal, handle.peekCollection()?.hasFieldDeadlines == true { feed.note(key) }
         }
     }
 
+    private func dump(_ key: WaitedKey, _ handle: KeyHandle, isFinal: Bool, to output: inout ByteBuffer) {
+        guard handle.exists else { return }
+        value.removeAll()
+        if let text = string(of: handle) {
+            value.append(DumpPayload.typeString)
+            text.withView { RDBString.append($0, to: &value) }
+        } else if let hash = handle.peekCollection(), hash.hasFieldDeadlines, isFinal {
+            RDBCollectionForm.append(fieldsOf: hash, to: &value)
+            hasDumpedFieldDeadlines = true
+        } else if let collection = handle.peekCollection() {
+            encode(collection)
+        }
+        layout.append(
+            key: handle.name, value.view, database: key.database, deadline: handle.deadlineMilliseconds, to: &output)
+        if !isFinal { remember(key, handle) }
+    }
+
+    /// Whether it is a CRDT copy of a strong key, which a conversion makes or leaves for a while.
+    private func isHidden(_ key: WaitedKey) -> Bool {
+        node.cluster.keyspaces.generation != 0
+            && key.name.withView { node.cluster.keyspaces.map.keyspace(of: $0, database: key.database) } != nil
+    }
+
     func send(_ key: WaitedKey, _ visit: PartitionVisit) {
-        guard let change = feed.take(key, in: visit.partition.pointee.index) else { return }
+        guard let change = feed.take(key, in: visit.partition.pointee.index), !isHidden(key) else { return }
         key.name.withView { name in
             switch key.database {
             case StoredCode.database where name == StoredCode.libraries.key:
@@ -88,7 +98,8 @@ final class KeyEncoder {
             case Limits.databasesMax...: break
             default:
                 let handle = visit.key(name, database: key.database)
-                if !sendElements(change, key, handle) { sendWhole(key, handle) }
+                let names = change.elements.sorted { $0.lexicographicallyPrecedes($1) }
+                if change.type != handle.type || !sendElements(names, key, handle) { sendWhole(key, handle) }
                 remember(key, handle)
             }
         }
@@ -96,67 +107,16 @@ final class KeyEncoder {
 
     // MARK: Strong keys
 
-    func dump(_ key: WaitedKey, _ dump: KeyFetcher.Dump, isFinal: Bool, to output: inout ByteBuffer)
-        throws(ReplicaFailure)
-    {
-        let deadlines = try encode(dump, of: key, keepsFieldDeadlines: isFinal)
-        key.name.withView {
-            layout.append(key: $0, value.view, database: key.database, deadline: dump.deadline, to: &output)
-        }
-        if isFinal, !deadlines.isEmpty { hasDumpedFieldDeadlines = true }
-        if !isFinal { send(deadlines, of: key) }
+    func dump(strongKey handle: KeyHandle, isFinal: Bool, to output: inout ByteBuffer) {
+        let key = WaitedKey(database: handle.database, name: handle.name.array)
+        dump(key, handle, isFinal: isFinal, to: &output)
+        if !isFinal, handle.peekCollection()?.hasFieldDeadlines == true { sendWhole(key, handle) }
     }
 
-    /// `dump` is nil for a key that does not exist.
-    func send(_ key: WaitedKey, _ dump: KeyFetcher.Dump?) throws(ReplicaFailure) {
-        commands.select(key.database)
-        guard let dump else { return commands.append("DEL", key.name) }
-        if dump.payload.count >= Self.largeBytesMin { hasReadLargeKey = true }
-        let deadlines = try encode(dump, of: key, keepsFieldDeadlines: false)
-        restore(key, deadline: dump.deadline)
-        send(deadlines, of: key)
-    }
-
-    private func send(_ deadlines: [[UInt8]: Int64], of key: WaitedKey) {
-        for (field, deadline) in deadlines.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
-            commands.select(key.database)
-            commands.expire(field, of: key.name, at: deadline)
-        }
-    }
-
-    /// Sets `value`, in the oldest format if DUMP has used a later one. Returns the deadlines of a hash's fields.
-    private func encode(_ dump: KeyFetcher.Dump, of key: WaitedKey, keepsFieldDeadlines: Bool) throws(ReplicaFailure)
-        -> [[UInt8]: Int64]
-    {
-        value.removeAll()
-        let bodyBytes = dump.payload.count - DumpPayload.footerBytes
-        if bodyBytes > 0, dump.payload[bodyBytes] == DumpPayload.versionWritten {
-            dump.payload.withView { value.append($0.slice(0, bodyBytes)) }
-            return [:]
-        }
-        let read = dump.payload.withView { payload in
-            key.name.withView { try? RDBReader.read(payload: payload, of: $0) }
-        }
-        guard let (item, reader) = read, case .collection(let type, let partsPerElement) = item else {
-            throw ReplicaFailure("the reply to DUMP of a strong key is unreadable")
-        }
-        var parts = [[UInt8]]()
-        var deadlines = [[UInt8]: Int64]()
-        var count = 0
-        NameList.forEach(in: reader.value) { part in
-            count += 1
-            guard partsPerElement == 3, count % 3 == 0 else { return parts.append(part.array) }
-            if let deadline = part.canonicalInteger, deadline > 0 { deadlines[parts[parts.count - 2]] = deadline }
-        }
-        withExtendedLifetime(reader) {}
-        if keepsFieldDeadlines, !deadlines.isEmpty {
-            RDBCollectionForm.append(fields: parts, deadlines, to: &value)
-        } else {
-            RDBCollectionForm.append(type, parts: parts.count, to: &value) { show in
-                for part in parts { part.withView(show) }
-            }
-        }
-        return deadlines
+    func send(_ copy: KeyCopy, strongKey handle: KeyHandle) {
+        let key = WaitedKey(database: handle.database, name: copy.key.name)
+        if copy.kind != .changes || !sendElements(copy.elements.map(\.name), key, handle) { sendWhole(key, handle) }
+        remember(key, handle)
     }
 
     // MARK: Values
@@ -187,10 +147,7 @@ final class KeyEncoder {
         let collection = handle.peekCollection()
         let outline = collection.flatMap { $0.count >= Self.largeCountMin ? Outline($0) : nil }
         if outline != nil || !outlines.isEmpty { outlines[key] = outline }
-        guard let description = handle.describe(), let deadline = description.deadlineMilliseconds,
-            description.stamp.unixMilliseconds >= deadline
-        else { return }
-        dueKeys[key] = deadline
+        if let deadline = handle.deadlineWithSurvivors { dueKeys[key] = deadline }
     }
 
     private func sendWhole(_ key: WaitedKey, _ handle: KeyHandle) {
@@ -210,14 +167,14 @@ final class KeyEncoder {
     }
 
     /// False if the key has to be sent whole, which replaces anything that this has sent.
-    private func sendElements(_ change: KeyChange, _ key: WaitedKey, _ handle: KeyHandle) -> Bool {
-        guard let outline = outlines[key], change.type == outline.type,
+    private func sendElements(_ names: [[UInt8]], _ key: WaitedKey, _ handle: KeyHandle) -> Bool {
+        guard let outline = outlines[key],
             outline.deadline ?? .max > handle.nowMilliseconds, let collection = handle.peekCollection(),
             collection.type == outline.type, !collection.isContested
         else { return false }
         commands.select(key.database)
         let update = CollectionUpdate(
-            key: key.name, collection: collection, changed: change.elements.sorted { $0.lexicographicallyPrecedes($1) },
+            key: key.name, collection: collection, changed: names,
             commands: commands)
         guard update.send(since: outline) else { return false }
         let deadline = handle.deadlineMilliseconds

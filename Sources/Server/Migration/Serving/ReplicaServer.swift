@@ -149,10 +149,9 @@ public final class ReplicaServer {
                 }
             }
         }
-        try strongKeys?.forEachKey { (key, dump) throws(ReplicaFailure) in
-            if let dump { try encoder.dump(key, dump, isFinal: request.scope != .stream, to: &output) }
-            try spoolIfFull()
-        }
+        try strongKeys?.forEachKey(
+            { encoder.dump(strongKey: $1, isFinal: request.scope != .stream, to: &output) }, afterBatch: spoolIfFull)
+        try strongKeys?.check()
         output.append(RDBLayout.endMarker)
         try ReplicaFailure.wrapping { try file.append(output.view) }
         return file
@@ -209,10 +208,7 @@ public final class ReplicaServer {
                 try flushIfFull()
             }
         }
-        try strongKeys?.forEachChanged { (key, dump) throws(ReplicaFailure) in
-            try encoder.send(key, dump)
-            try flushIfFull()
-        }
+        try strongKeys?.forEachChanged(encoder.send)
         try flush()
         host.announceWrites()
         return true

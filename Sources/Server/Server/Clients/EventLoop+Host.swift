@@ -83,6 +83,8 @@ extension EventLoop {
             switch message {
             case .adopt(let descriptor, let client): adopt(descriptor, client)
             case .adoptReader(let descriptor, let client): adopt(descriptor, client, as: node.users.replicaReader)
+            case .ownerCall(let call, let reply):
+                if !isStopping { keyspaces.start(call, now: steadyMilliseconds, completion: reply.post) }
             case .query(let query): answer(query)
             case .reply(let pending, let bytes, let closes): complete(pending, with: bytes, closes: closes)
             case .monitorLine(let line): for slot in monitors.slots { push(to: slot) { $0.buffer.append(line) } }

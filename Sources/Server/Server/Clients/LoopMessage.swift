@@ -4,12 +4,15 @@ import A2Commands
 import A2Consensus
 import A2NodeState
 import A2Replication
+import A2Strong
 
 enum LoopMessage: Sendable {
     /// A connection that another loop has accepted.
     case adopt(descriptor: Int32, client: UInt64)
     /// A connection from this process, for `UserDirectory.replicaReader`.
     case adoptReader(descriptor: Int32, client: UInt64)
+    /// Another thread has a request for the owner of a keyspace.
+    case ownerCall(OwnerCall, reply: Mailbox<[UInt8]?>)
     /// Add this loop's clients to the answer.
     case query(ClientQuery)
     /// See `PendingReply.complete`.

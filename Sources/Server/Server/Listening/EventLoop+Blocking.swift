@@ -20,6 +20,7 @@ extension EventLoop {
     /// The executor has put the waiter into its keys' queues.
     func block(_ waiter: Waiter, _ connection: UnsafeMutablePointer<Connection>) {
         blocked.count += 1
+        waiter.startMilliseconds = steadyMilliseconds
         // Add one, because the current millisecond is partly over.
         let until = steadyMilliseconds + min(waiter.timeoutMilliseconds, 1 << 60) + 1
         scheduler.suspend(

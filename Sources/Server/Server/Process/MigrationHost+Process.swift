@@ -40,7 +40,22 @@ extension MigrationHost {
                 shared.clientCount.add(1, ordering: .relaxed)
                 let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
                 shared.mailboxes[0].post(.adoptReader(descriptor: socket, client: client))
-            })
+            }, keyspaces: KeyspaceAccess(shared))
+    }
+}
+
+extension KeyspaceAccess {
+    fileprivate init(_ shared: ProcessState) {
+        self.init(
+            callOwner: { call in
+                guard let reply = try? Mailbox<[UInt8]?>(WakeUp()) else { return nil }
+                shared.mailboxes[0].post(.ownerCall(call, reply: reply))
+                while true { if let first = reply.waitAndTakeAll().first { return first } }
+            },
+            followedGeneration: {
+                for mailbox in shared.mailboxes { mailbox.wakeUp.signal() }
+                return shared.followedKeyspaceGeneration
+            }, requestSync: { shared.log?.mailbox.post(.sync) })
     }
 }
 

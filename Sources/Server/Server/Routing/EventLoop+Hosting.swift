@@ -100,7 +100,8 @@ extension EventLoop {
     private func runHosted(
         _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
-        if command.pointee.hasSingleKey, !command.pointee.isContainer {
+        if command.pointee.hasSingleKey, !command.pointee.isContainer, !connection.session.pointee.spread.isRoutedAgain
+        {
             let key = arguments[command.pointee.firstKey]
             let partition = Slots.partition(of: key)
             let hash = node.partitions[partition].pointee.hash(of: key)
@@ -111,7 +112,7 @@ extension EventLoop {
         return runSlowPath(command, arguments: arguments, connection: connection)
     }
 
-    private func followWait(of client: HostedClient) {
+    func followWait(of client: HostedClient) {
         if let quorum = client.connection.pointee.quorum, quorum.isAboutToAsk {
             for slot in client.session.laterSlots {
                 quorum.expectCommand(in: PartitionSet(Int(slot) / Slots.perPartition))
@@ -120,6 +121,9 @@ extension EventLoop {
         switch (client.phase, client.connection.pointee.suspension) {
         case (.cancelled, _): return cancelHosted(client)
         case (.running, .keys(let waiter)): hosted.post(HostedSession.blocked(waiter), to: client.key)
+        case (.running, .remote(isBlocked: true)):
+            let timeout = remote.timeoutMilliseconds(of: client.connection.session.pointee.id)
+            hosted.post(.blocked(timeoutMilliseconds: timeout, body: []), to: client.key)
         case (.running, .peers): hosted.post(.blocked(timeoutMilliseconds: 0, body: []), to: client.key)
         default: return
         }

@@ -97,9 +97,9 @@ extension EventLoop {
     }
 
     /// Suspends the client until its open batch has completed.
-    func sendBatch(of connection: UnsafeMutablePointer<Connection>) {
+    func sendBatch(of connection: UnsafeMutablePointer<Connection>, waitedMilliseconds: Int64 = 0) {
         usesOtherNodes = true
-        remote.send(from: connection.caller, now: steadyMilliseconds)
+        remote.send(from: connection.caller, waitedMilliseconds: waitedMilliseconds, now: steadyMilliseconds)
         scheduler.suspend(connection, for: .remote(isBlocked: false))
     }
 
@@ -110,9 +110,11 @@ extension EventLoop {
             if let connection = connections[client] { deliver(event, to: connection) }
         }
         for link in exchange(&spread.routes.silentLinks, with: []) { links.suspect(link) }
-        guard exchange(&spread.routes.hasLostTracking, with: false), node.listeners.tracking.clientCount > 0 else {
-            return
-        }
+        if exchange(&spread.routes.hasLostTracking, with: false) { invalidateAllCaches() }
+    }
+
+    private func invalidateAllCaches() {
+        guard node.listeners.tracking.clientCount > 0 else { return }
         for case let connection? in connections.slots where !connection.session.pointee.spread.isHosted {
             invalidate(nil, for: connection.session.pointee.place)
         }
@@ -124,6 +126,7 @@ extension EventLoop {
         case .blocked(let untilMilliseconds):
             scheduler.suspend(connection, for: .remote(isBlocked: true), untilMilliseconds: untilMilliseconds)
             sendDeferredPushes(connection)
+            if let hosted = connection.pointee.hosted { followWait(of: hosted) }
             if connection.pointee.peerHasClosed || connection.pointee.hasEnded || connection.pointee.closesAfterReply {
                 abandonWait(connection)
             }
@@ -135,6 +138,7 @@ extension EventLoop {
             scheduler.schedule(connection)
         case .completed(let batch, let output):
             batch.update(&connection.session.pointee)
+            connection.pointee.hosted?.session.restitution = batch.restitution
             deliver(reply: output, to: connection)
             monitors.publish(scriptCalls: batch.scriptCalls)
             let prefix: [UInt8]? = connection.session.pointee.tracking?.mode == .broadcast ? [] : nil
@@ -282,14 +286,38 @@ extension EventLoop {
         let generation = node.cluster.keyspaces.generation
         guard generation != counters.keyspaceGeneration.load(ordering: .relaxed) else { return }
         let map = node.cluster.keyspaces.map
+        let hasConverted = keyspaces.followedEpoch != map.epoch
+        var waiterCount = 0
         for case let connection? in connections.slots {
             guard case .keys(let waiter) = connection.pointee.suspension else { continue }
             let keys = waiter.keys + (waiter.destination.map { [$0] } ?? [])
             let isAffected = keys.contains { key in
                 key.name.withView { map.keyspace(of: $0, database: key.database) } != nil
             }
-            if isAffected { cancelWait(of: connection, .error(.keyspaceNotOpen)) }
+            if isAffected, !keyspaces.faults.contains(.leavesWaiters) { move(waiter, of: connection, by: map) }
+            if !waiter.isClaimed { waiterCount += 1 }
+        }
+        if hasConverted {
+            // An element that was popped for a client that has gone must be back before its key is copied.
+            guard waiterCount == blocked.count, blocked.unreached.isEmpty else { return }
+            keyspaces.followedEpoch = map.epoch
+            invalidateAllCaches()
         }
         counters.keyspaceGeneration.store(generation, ordering: .releasing)
+    }
+
+    /// Continues the wait in the keyspace, with the time that is left.
+    private func move(_ waiter: Waiter, of connection: UnsafeMutablePointer<Connection>, by map: KeyspaceMap) {
+        waiter.command.forEach { command, arguments in
+            switch KeyspaceRoute.of(command, arguments, connection.session.pointee, in: map) {
+            case .keyspace(let keyspace):
+                guard withdraw(waiter) else { return }
+                remote.append(
+                    command, arguments, route: .propose(keyspace), from: connection.caller, executor: &executor)
+                sendBatch(of: connection, waitedMilliseconds: steadyMilliseconds - waiter.startMilliseconds)
+            case .refused(let error): cancelWait(of: connection, .error(error))
+            case .local, .spanning: break
+            }
+        }
     }
 }

@@ -3,11 +3,19 @@ import A2Base
 import A2Commands
 import A2Consensus
 import A2Execution
+import A2Migration
 import A2NodeState
 import A2OS
 import A2RESP
 import A2Strong
 import Synchronization
+
+extension ProcessState {
+    /// No loop runs a command that it admitted under an earlier `KeyspaceDirectory.generation`.
+    var followedKeyspaceGeneration: UInt64 {
+        counters.map { $0.keyspaceGeneration.load(ordering: .acquiring) }.min() ?? 0
+    }
+}
 
 final class CatalogDriver {
     let keeper: CatalogKeeper
@@ -33,8 +41,8 @@ final class CatalogDriver {
     }
 
     func step(_ executor: inout Executor<PartitionLocks>, mayWrite: Bool, now: Int64) {
-        let adopted = shared.counters.map { $0.keyspaceGeneration.load(ordering: .acquiring) }.min() ?? 0
-        keeper.step(&executor, adoptedGeneration: adopted, mayWrite: mayWrite, now: now)
+        keeper.step(&executor, adoptedGeneration: shared.followedKeyspaceGeneration, mayWrite: mayWrite, now: now)
+        keeper.conversions.unstarted.removeAll { Converter.start($0, MigrationHost(shared)) }
         if exchange(&keeper.wantsSync, with: false), shared.node.diskGate == nil { shared.log?.mailbox.post(.sync) }
         for (ticket, reply) in exchange(&keeper.answers, with: []) {
             tickets.removeValue(forKey: ticket)?.complete { writer in

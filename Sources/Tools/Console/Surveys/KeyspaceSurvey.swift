@@ -30,7 +30,7 @@ struct KeyspaceReading {
 
     var name: String { reply.text("name") }
     var owner: Int64? { reply.number("owner") }
-    var isCreating: Bool { reply.text("state") == "creating" }
+    var isCreating: Bool { ["creating", "adopting"].contains(reply.text("state")) }
     /// Further node failures that leave a quorum; negative without one.
     var spareNodes: Int64 { reply.number("spare-nodes") ?? 0 }
     var isAvailable: Bool { reply.amount("quorum") > 0 }
@@ -48,6 +48,9 @@ struct KeyspaceReading {
     }
 
     var condition: ViewCell {
+        if let copied = reply.number("copied-keys") {
+            return ViewCell("\(reply.text("state")), \(ViewNumber.count(copied)) keys copied", .warning)
+        }
         if isCreating { return ViewCell("being created", .warning) }
         if reply.text("state") == "loading" { return ViewCell("loading", .warning) }
         guard isAvailable else { return ViewCell("no quorum", .bad) }

@@ -220,7 +220,7 @@ struct Comparison {
             let value = cells.removeValue(forKey: key)?.state.visible(at: now) ?? []
             key.element.withView { field in value.withView { catalog.add(field: field, value: $0) } }
         }
-        for definition in catalog.entries.filter(\.isOpen).compactMap(\.definition) {
+        for definition in catalog.entries.filter(\.holdsKeys).compactMap(\.definition) {
             place.element = Array(definition.name.utf8)
             let text = "database \(definition.database), commit \(definition.scope), prefix "
             cells[place] = KeyedState(summary: Array(text.utf8) + definition.prefix, deadline: nil)

@@ -45,7 +45,7 @@ final class DirectorySnapshot: SnapshotSource {
         node = try ScratchNode(identity, start.snapshot)
         origin = node.origin
         try replay(start, log: log, as: latest, identity: identity, tool: tool)
-        for keyspace in try OpenKeyspace.all(in: node.state(OpenKeyspace.catalogPartition)) {
+        for keyspace in try OpenKeyspace.all(in: node.state(OpenKeyspace.catalogPartition), refusesConversion: true) {
             if let (database, key) = only, !key.withView({ keyspace.contains(CellPlace(database: database, key: $0)) })
             {
                 continue

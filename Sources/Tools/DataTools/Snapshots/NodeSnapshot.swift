@@ -78,7 +78,7 @@ final class NodeSnapshot: SnapshotSource {
     func holding() -> Holding { origin.holding }
 
     func keyspaces() throws(ToolFailure) -> [OpenKeyspace] {
-        try OpenKeyspace.all(in: try crdtState(OpenKeyspace.catalogPartition))
+        try OpenKeyspace.all(in: try crdtState(OpenKeyspace.catalogPartition), refusesConversion: true)
     }
 
     /// Each keyspace is exported at one moment, by its owner.

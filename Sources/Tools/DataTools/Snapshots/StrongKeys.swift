@@ -20,7 +20,7 @@ struct OpenKeyspace: Equatable {
     static let catalogPartition = Slots.partition(of: KeyspaceCatalog.key)
 
     /// The open keyspaces in a state of `catalogPartition`.
-    static func all(in state: [UInt8]) throws(ToolFailure) -> [OpenKeyspace] {
+    static func all(in state: [UInt8], refusesConversion: Bool = false) throws(ToolFailure) -> [OpenKeyspace] {
         guard !state.isEmpty else { return [] }
         var catalog = KeyspaceCatalog()
         var losses = Losses()
@@ -30,7 +30,12 @@ struct OpenKeyspace: Equatable {
                 cell.value.withView { catalog.add(field: cell.place.element, value: $0) }
             }
         }
-        return catalog.entries.filter(\.isOpen).compactMap { entry in
+        for entry in catalog.entries where refusesConversion && entry.isLive && entry.order != nil {
+            // The keys exist twice, and only the keyspace's log knows which copy counts.
+            guard !entry.outcomes.keys.contains(where: entry.isFinished) else { continue }
+            throw .refused("keyspace \(entry.definition?.name ?? "") is being converted: try again when that has ended")
+        }
+        return catalog.entries.filter(\.holdsKeys).compactMap { entry in
             entry.definition.map { OpenKeyspace(id: entry.id, definition: $0) }
         }
     }

@@ -1,0 +1,121 @@
+/// Answers the `OwnerCall`s at a keyspace's owner: it writes the keys of an adoption, and feeds those of a release and
+/// of Redis replicas. A feed does not outlast its owner.
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2NodeState
+
+final class OwnerTransfers {
+    private final class Feed {
+        let node: UInt8
+        let reader: UInt64
+        let keys: KeyFeed
+        var sentCount = 0
+        var last = CopyBatch()
+        var usedMilliseconds: Int64 = 0
+
+        init(node: UInt8, reader: UInt64, keys: KeyFeed) {
+            self.node = node
+            self.reader = reader
+            self.keys = keys
+        }
+
+        var isOfRelease: Bool { reader == 0 }
+    }
+
+    var steadyMilliseconds: Int64 = 0
+    private let state: KeyspaceState
+    private let scope: KeyspaceScope
+    private var coordinator = ConversionCoordinator()
+    private var feeds: [Feed] = [] { didSet { scope.feeds = feeds.map(\.keys.changes) } }
+
+    private static let unusedMillisecondsMax: Int64 = 60_000
+
+    init(_ state: KeyspaceState, _ scope: KeyspaceScope) {
+        self.state = state
+        self.scope = scope
+    }
+
+    var releasedKeyCount: Int { feeds.filter(\.isOfRelease).reduce(0) { $0 + $1.keys.walkedCount } }
+
+    func review(_ runner: RequestExecutor) {
+        if state.conversion.isUnderWay {
+            coordinator.review(
+                &state.conversion, owner: runner.node.id, knownMembers: runner.node.memberNodes, now: steadyMilliseconds
+            )
+        }
+        if feeds.isEmpty { return }
+        feeds.removeAll {
+            $0.isOfRelease
+                ? !state.conversion.isUnderWay : steadyMilliseconds - $0.usedMilliseconds > Self.unusedMillisecondsMax
+        }
+    }
+
+    /// Any committed state is good enough for a member that takes part already, because no later attempt begins without it.
+    func handle(_ queued: QueuedRequest, _ runner: RequestExecutor) -> (outcome: Outcome, needsRound: Bool) {
+        queued.request.body.withView { body in
+            var reader = ByteReader(body)
+            var answer = OwnerAnswer()
+            guard queued.request.intent == .convert else {
+                let request = FeedRequest(reading: &reader)
+                guard reader.isValid, request.reader != 0, !state.conversion.holdsClients else {
+                    return (.cancelled, true)
+                }
+                answer.batch = read(request, for: queued.id.node, partitions: .all, runner)
+                return (.done(replies: answer.encoded), request.sequence == 0)
+            }
+            let report = ConversionReport(reading: &reader)
+            guard reader.isValid else { return (.cancelled, true) }
+            follow(report, queued.id, runner, answer: &answer)
+            review(runner)
+            answer.state = state.conversion
+            if report.stage == .frozen || report.stage <= .copying && report.feed == nil {
+                answer.barrier = coordinator.barrier(in: state.conversion)
+            }
+            return (.done(replies: answer.encoded), report.stage == .new)
+        }
+    }
+
+    private func follow(
+        _ report: ConversionReport, _ id: RequestID, _ runner: RequestExecutor, answer: inout OwnerAnswer
+    ) {
+        let isNew = coordinator.take(
+            report, from: id.node, number: id.number, state: &state.conversion, now: steadyMilliseconds)
+        guard state.conversion.isUnderWay, report.order.attempt == state.conversion.attempt else { return }
+        if state.isClosed { return coordinator.abort(&state.conversion, because: "the keyspace is being dropped") }
+        if let request = report.feed {
+            answer.batch = read(
+                request, for: id.node, partitions: state.conversion.partitions(copiedBy: id.node), runner)
+        }
+        guard isNew, report.order.isAdoption else { return }
+        for copy in report.batch.copies {
+            let isWritten = runner.visit { report.batch.write(copy, database: state.definition.database, in: $0) }
+            if !isWritten { answer.missing.append(copy.key.name) }
+        }
+        if !answer.missing.isEmpty { coordinator.revokeDone(of: id.node) }
+    }
+
+    private func read(_ request: FeedRequest, for node: UInt8, partitions: PartitionSet, _ runner: RequestExecutor)
+        -> CopyBatch
+    {
+        func isWanted(_ feed: Feed) -> Bool { feed.node == node && feed.reader == request.reader }
+        if request.sequence == 0, !feeds.contains(where: isWanted) {
+            let keys = KeyFeed(state.definition, partitions: partitions, isOfKeyspace: true)
+            feeds.append(Feed(node: node, reader: request.reader, keys: keys))
+            runner.enter(state, scope)
+        }
+        guard let feed = feeds.first(where: isWanted) else {
+            var lost = CopyBatch()
+            lost.failure = "the keyspace has got another owner"
+            return lost
+        }
+        feed.usedMilliseconds = steadyMilliseconds
+        guard request.sequence == feed.sentCount else { return feed.last }
+        feed.keys.copyAgain(request.missing)
+        feed.last = feed.keys.next(includesChanges: request.includesChanges, nowMilliseconds: state.timeMilliseconds) {
+            runner.visit($1)
+        }
+        feed.sentCount += 1
+        return feed.last
+    }
+}

@@ -1,0 +1,50 @@
+/// Looks for commands that would get CROSSKEYSPACE once a keyspace has adopted its keys.
+import A2Base
+import A2Commands
+import A2Consensus
+import A2NodeState
+
+struct AdoptionTrial {
+    private let id: KeyspaceID
+    private let map: KeyspaceMap
+    /// The places that the running command and its scripts have used.
+    private var route: KeyspaceRoute
+
+    init(_ keyspace: Keyspace) {
+        id = keyspace.id
+        // No session has this epoch. A session does not know its watched keys, so they are left out.
+        map = KeyspaceMap([keyspace], epoch: -1)
+        route = KeyspaceRoute(map, database: 0)
+    }
+
+    @inline(never)
+    mutating func examine(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
+    ) {
+        route = KeyspaceRoute(map, database: session.pointee.database)
+        guard session.pointee.isAuthenticated, session.pointee.strong.gathered == nil,
+            command.pointee.accepts(argumentCount: arguments.count)
+        else { return }
+        route.add(command, arguments)
+        guard case .refused = KeyspaceRoute.of(command, arguments, session.pointee, in: map) else { return }
+        var names = [command.pointee.fullName]
+        if command.pointee.flags.contains(.runsTransaction) {
+            names = (session.pointee.transaction?.queue.prefix(8) ?? []).map(\.command.pointee.fullName) + names
+        }
+        note(names.joined(separator: ", ").uppercased(), session, on: node)
+    }
+
+    @inline(never)
+    mutating func examineScriptCall(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
+    ) {
+        route.add(command, arguments)
+        guard case .refused = route.atomicResult else { return }
+        note(command.pointee.fullName.uppercased() + " in a script", session, on: node)
+    }
+
+    private func note(_ commands: String, _ session: UnsafeMutablePointer<Session>, on node: Node) {
+        let text = "\(commands) from \(session.pointee.address.text)"
+        node.cluster.keyspaces.obstacles.withLock { $0[id] = $0[id] ?? text }
+    }
+}

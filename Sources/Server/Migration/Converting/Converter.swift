@@ -1,0 +1,330 @@
+/// The thread that does this member's part in one attempt to adopt or release a keyspace; see `ConversionCoordinator`.
+///
+/// It reports to the owner until the keyspace's log has the outcome. If the keys are then strong, it deletes the hidden
+/// CRDT keys under the prefix.
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Strong
+
+public final class Converter {
+    private let host: MigrationHost
+    private let node: Node
+    private let id: KeyspaceID
+    private let definition: KeyspaceDefinition
+    private let client: DirectClient<HostLocking>
+    private let faults = StrongFaults.injected
+    private let startMilliseconds = SystemClock.monotonicMilliseconds
+    private var report: ConversionReport
+    private var state = ConversionState()
+    private var copiers: [UInt8] = []
+    /// The CRDT keys of the partitions that this node copies in an adoption.
+    private var source: KeyFeed?
+    /// Notices a flush, which would remove only one of a key's two copies.
+    private let flushes = ChangeFeed { _ in false }
+
+    /// How long commands are watched for CROSSKEYSPACE before an adoption.
+    private static let trialMilliseconds: Int64 = 2000
+    private static let clockLeadMillisecondsMax: Int64 = 30_000
+
+    /// Returns whether the thread has started.
+    public static func start(_ entry: KeyspaceCatalog.Entry, _ host: MigrationHost) -> Bool {
+        guard let definition = entry.definition, let order = entry.order else { return true }
+        return (try? Thread.start(name: "a2-convert") { Converter(entry.id, definition, order, host: host).run() })
+            != nil
+    }
+
+    private init(_ id: KeyspaceID, _ definition: KeyspaceDefinition, _ order: ConversionOrder, host: MigrationHost) {
+        self.id = id
+        self.definition = definition
+        self.host = host
+        node = host.node
+        client = host.client(replaysPrimary: false)
+        report = ConversionReport(order)
+    }
+
+    /// Nil once the keyspace is dropped.
+    private var entry: KeyspaceCatalog.Entry? {
+        node.cluster.keyspaces.contents.catalog[id].flatMap { $0.isOpen ? $0 : nil }
+    }
+    private var mayWrite: Bool { node.shutGate == nil && host.mayWrite(SystemClock.wallMilliseconds) }
+
+    private func run() {
+        node.listeners.replicas.add(flushes)
+        let learned = takePart()
+        node.listeners.replicas.remove(flushes)
+        if let changes = source.take()?.changes { node.listeners.replicas.remove(changes) }
+        node.cluster.keyspaces.obstacles.withLock { $0[id] = nil }
+        guard var outcome = learned else { return }
+        node.cluster.keyspaces.setStance(outcome.isReturned ? .returned : nil, on: id)
+        _ = host.keyspaces.followedGeneration()
+        let verb = report.order.isAdoption ? "adopted" : "released"
+        if outcome.failure.isEmpty {
+            host.notice("keyspace \(definition.name) has \(verb) its keys")
+        } else {
+            host.warn("keyspace \(definition.name) has not \(verb) its keys, because \(outcome.failure)")
+        }
+        record(outcome)
+        guard !outcome.isCleanedUp, faults.contains(.skipsCleanup) || cleanUp() else { return }
+        outcome.isCleanedUp = true
+        record(outcome)
+    }
+
+    // MARK: The attempt
+
+    /// Nil if the keyspace is dropped, or a later attempt has begun.
+    private func takePart() -> ConversionOutcome? {
+        prepare()
+        while let entry {
+            if entry.isReturned { return entry.outcome }
+            check()
+            let bytes = host.keyspaces.callOwner(report.call(to: id))
+            let hasSentKeys = !exchange(&report.batch, with: CopyBatch()).copies.isEmpty
+            guard let answer = bytes?.withView(OwnerAnswer.init(decoding:)) else {
+                fail("a request to the keyspace got no answer; try again")
+                if faults.contains(.thawsAlone) { node.cluster.keyspaces.setStance(.servesUntilFreeze, on: id) }
+                MigrationHost.sleep(milliseconds: 100)
+                continue
+            }
+            if answer.state.attempt > report.order.attempt { return nil }
+            guard answer.state.isUnderWay else {
+                let end = answer.state
+                return ConversionOutcome(attempt: end.attempt, isReturned: end.phase == .returned, failure: end.failure)
+            }
+            let stage = report.stage
+            let wasFrozen = exchange(&state, with: answer.state).phase == .frozen
+            report.stage = max(stage, .copying)
+            copiers = state.copiers
+            if report.failure.isEmpty, !copiers.isEmpty, state.attempt == report.order.attempt {
+                if report.order.isAdoption { adopt(answer) } else { release(answer, wasFrozen: wasFrozen) }
+            }
+            let isWalking = stage == .copying && (hasSentKeys || !answer.batch.copies.isEmpty)
+            if report.stage == stage, !isWalking { MigrationHost.sleep(milliseconds: state.phase == .frozen ? 2 : 10) }
+        }
+        return nil
+    }
+
+    private func prepare() {
+        let contents = node.cluster.keyspaces.contents
+        report.held = node.cluster.holdings.view.own.held
+        // The log of a restored backup does not know that the attempt is over.
+        if let outcome = entry?.outcome, !report.order.isAdoption { fail(outcome.failure) }
+        if report.order.isAdoption {
+            guard contents.stances[id] == nil, !faults.contains(.admitsLatecomers) else { return }
+            return fail("the process has started after the adoption; try again")
+        }
+        if contents.declared.contains(where: definition.overlaps) {
+            fail("the option strong declares these keys; remove it first")
+        }
+        // A deletion of hidden keys must not meet the new copies.
+        if let last = entry?.outcomes[node.id], !last.isCleanedUp {
+            fail("an earlier conversion has not finished; try again")
+        }
+        report.versions = versions
+    }
+
+    private func fail(_ reason: String) { if report.failure.isEmpty { report.failure = reason } }
+
+    private func check() {
+        let holding = node.cluster.holdings.view.own
+        report.members = node.memberNodes
+        if holding.held != report.held || holding.takingClients != holding.held || !holding.unconfirmed.isEmpty {
+            fail("partitions are moving; try again when A2.PLACEMENT shows no moves")
+        }
+        if let reason = flushes.breakReason { fail(reason) }
+        if node.isLoading || node.shutGate != nil { fail("writes are refused") }
+        if node.memory.isFullForStrongKeys { fail("maxmemory leaves no room for a second copy of the keys") }
+        if let commands = node.cluster.keyspaces.obstacles.withLock({ $0[id] }) {
+            fail(
+                "a client uses these keys together with others (\(commands)), and would get CROSSKEYSPACE; "
+                    + "adopt a prefix that covers all of them, or add FORCE")
+        }
+    }
+
+    private func adopt(_ answer: OwnerAnswer) {
+        let copied = state.partitions(copiedBy: node.id)
+        let keys = source ?? KeyFeed(definition, partitions: copied, isOfKeyspace: false)
+        if exchange(&source, with: keys) == nil { node.listeners.replicas.add(keys.changes) }
+        keys.copyAgain(answer.missing)
+        if !answer.missing.isEmpty { report.stage = min(report.stage, .frozen) }
+        if state.phase == .frozen, report.stage < .frozen {
+            // From now on the commands go to the owner, who holds them.
+            node.cluster.keyspaces.setStance(nil, on: id)
+            let generation = node.cluster.keyspaces.generation
+            guard waitBriefly(until: { host.keyspaces.followedGeneration() >= generation }) else { return }
+            reportFrozen()
+        }
+        // Each batch takes a round trip, during which the barrier could not be seen.
+        guard state.phase == .copying || report.stage == .frozen && hasPassed(answer.barrier, in: copied) else {
+            return
+        }
+        report.batch = keys.next(includesChanges: true, nowMilliseconds: SystemClock.wallMilliseconds, visit: visit)
+        fail(report.batch.failure)
+        guard report.batch.isDrained else { return }
+        if report.stage == .frozen {
+            report.stage = .done
+        } else if report.order.isForced
+            || SystemClock.monotonicMilliseconds - startMilliseconds >= Self.trialMilliseconds
+        {
+            report.stage = .caughtUp
+        }
+    }
+
+    /// `wasFrozen`: the batch was asked for after the freeze.
+    private func release(_ answer: OwnerAnswer, wasFrozen: Bool) {
+        let copied = state.partitions(copiedBy: node.id)
+        if report.stage >= .frozen {
+            if report.stage == .frozen, hasPassed(answer.barrier, in: report.held), sync() { report.stage = .done }
+        } else if copied.isEmpty {
+            if state.phase == .frozen { reportFrozen() } else { report.stage = .caughtUp }
+        } else if report.feed == nil {
+            if hasPassed(answer.barrier, in: copied) { report.feed = FeedRequest(reader: 0) }
+        } else {
+            let missing = write(answer.batch)
+            report.feed?.sequence += 1
+            report.feed?.missing = missing
+            guard answer.batch.isDrained, missing.isEmpty else { return }
+            if wasFrozen { reportFrozen() } else { report.stage = .caughtUp }
+        }
+    }
+
+    /// Returns the keys that have to come again.
+    private func write(_ batch: CopyBatch) -> [[UInt8]] {
+        fail(batch.failure)
+        let latest = Stamp(tick: batch.tick, replica: node.replica)
+        if latest.unixMilliseconds > SystemClock.wallMilliseconds + Self.clockLeadMillisecondsMax {
+            fail("the clock is far behind the time of the keyspace")
+        }
+        if !waitBriefly(until: { mayWrite }) { fail("writes wait for the disk") }
+        guard report.failure.isEmpty else { return [] }
+        node.backlog.log?.reserve(latest)
+        var missing: [[UInt8]] = []
+        for copy in batch.copies {
+            visit(copy.key.name.withView(Slots.partition(of:))) { target in
+                if !target.partition.pointee.phase.takesClients
+                    || !batch.write(copy, database: definition.database, in: target)
+                {
+                    missing.append(copy.key.name)
+                }
+            }
+        }
+        host.announceWrites()
+        return missing
+    }
+
+    private func reportFrozen() {
+        let last = versions
+        guard sync() else { return }
+        report.versions = last
+        report.stage = .frozen
+        report.feed = nil
+    }
+
+    private func visit(_ partition: Int, _ body: (PartitionVisit) -> Void) {
+        client.visit(partition) { visit in
+            // Read under the lock, so that it is no earlier than an expiry that was announced.
+            client.setClock(SystemClock.wallMilliseconds)
+            body(visit)
+        }
+    }
+
+    private var versions: [VersionVector] {
+        (0..<Slots.partitionCount).map { index in
+            report.held.contains(index) ? client.visit(index) { $0.partition.pointee.versions } : VersionVector()
+        }
+    }
+
+    private func hasPassed(_ barrier: [VersionVector], in partitions: PartitionSet) -> Bool {
+        if barrier.isEmpty { return partitions.isEmpty }
+        return faults.contains(.skipsBarrier)
+            || partitions.array.allSatisfy { index in
+                client.visit(index) { visit in
+                    barrier[index].stamps.allSatisfy { visit.partition.pointee.causal.hasPassed($0) }
+                }
+            }
+    }
+
+    /// Puts all that this node has applied on its disk.
+    private func sync() -> Bool {
+        guard node.backlog.log != nil, !faults.contains(.reportsBeforeSync) else { return true }
+        // The log reports positions of its own writes only, so one has to follow the frames of the peers.
+        guard mayWrite else { return false }
+        set(.heard, to: [report.stage.rawValue])
+        let position = node.backlog.end
+        host.keyspaces.requestSync()
+        return waitBriefly { node.isOnDisk(position) }
+    }
+
+    /// Gives up before the owner would take this member for silent.
+    private func waitBriefly(until isReady: () -> Bool) -> Bool {
+        let end = SystemClock.monotonicMilliseconds + 3000
+        while !isReady() {
+            if SystemClock.monotonicMilliseconds > end { return false }
+            MigrationHost.sleep(milliseconds: 1)
+        }
+        return true
+    }
+
+    // MARK: Afterwards
+
+    /// Returns false if the keyspace is dropped first.
+    private func awaitWritable() -> Bool {
+        while entry != nil, !mayWrite { MigrationHost.sleep(milliseconds: 20) }
+        return entry != nil
+    }
+
+    private func record(_ outcome: ConversionOutcome) {
+        guard awaitWritable(), entry?.outcomes[node.id]?.attempt ?? 0 <= outcome.attempt else { return }
+        set(.outcome, to: outcome.encoded)
+        host.keyspaces.requestSync()
+    }
+
+    private func set(_ field: KeyspaceCatalog.Field, to value: [UInt8]) {
+        visit(StoredUsers.partition) { visit in
+            client.openDraft()
+            let fields = visit.key(KeyspaceCatalog.key, database: StoredUsers.database).makeCollection(.hash)
+            field.name(of: id, node: node.id).withView { name in
+                value.withView { fields?.elementToChange(name).set(.bytes($0)) }
+            }
+        }
+        host.announceWrites()
+    }
+
+    /// The copiers go first, so that the other holders rarely find a key.
+    private func cleanUp() -> Bool {
+        let own = copiers.indices.filter { copiers[$0] == node.id }
+        guard own.allSatisfy(deleteHiddenKeys) else { return false }
+        let earlier = Set(copiers).filter { own.isEmpty || $0 < node.id }
+        _ = waitBriefly { earlier.allSatisfy { entry?.isFinished(by: $0) != false } }
+        return (0..<Slots.partitionCount).allSatisfy(deleteHiddenKeys)
+    }
+
+    private func deleteHiddenKeys(in partition: Int) -> Bool {
+        var position: UInt64? = 0
+        while position != nil {
+            // After a later order, the keys under the prefix may be the new copies.
+            guard awaitWritable(), entry?.order?.attempt == report.order.attempt else { return false }
+            var names: [[UInt8]] = []
+            visit(partition) { visit in
+                guard visit.partition.pointee.phase.takesClients else { return position = nil }
+                for _ in 0..<32 {
+                    position = position.flatMap { start in
+                        visit.visitKeys(definition.database, from: start) {
+                            if definition.contains($0.name) { names.append($0.name.array) }
+                        }
+                    }
+                }
+                client.openDraft()
+                for name in names { _ = name.withView { visit.key($0, database: definition.database).delete() } }
+            }
+            if !names.isEmpty { host.announceWrites() }
+        }
+        return true
+    }
+}
