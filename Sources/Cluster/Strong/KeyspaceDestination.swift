@@ -97,7 +97,9 @@ public final class KeyspaceDestination: RemoteDestination {
         request.mayWrite = batch.pieces.contains(where: \.mayWrite)
         let needsOwner = request.mayWrite || usesWatch || batch.blockingCommand != nil || request.intent != .run
         request.allowsStaleState = mode != .consistent && !needsOwner
-        request.minimumIndex = slots[slot].seenIndexes[id] ?? 0
+        if request.allowsStaleState {
+            request.minimumIndex = max(slots[slot].seenIndexes[id] ?? 0, batch.tokens.known.indexes[id] ?? 0)
+        }
         request.reportsReads = batch.needsReadKeys
         request.events = node.listeners.audience.events
         request.isOriginFull = node.memory.isFullForStrongKeys
@@ -222,6 +224,7 @@ public final class KeyspaceDestination: RemoteDestination {
             case .answered(let reply):
                 slots[slot].seenIndexes[id] = max(slots[slot].seenIndexes[id] ?? 0, reply.index)
                 if reply.index > 0 { node.cluster.keyspaces.noteKeyCount(reply.keyCount, of: id, atIndex: reply.index) }
+                if batch.pieces.contains(where: \.mayWrite) { batch.tokens.known.add(index: reply.index, of: id) }
                 if case .returned = reply.outcome { node.cluster.keyspaces.setStance(.returned, on: id) }
                 take(reply, for: slots[slot].pieces, of: batch, client)
                 batch.isSlow = now - batch.startMilliseconds >= Self.slowMilliseconds

@@ -58,6 +58,27 @@ public final class Database: Sendable {
         return commands.isEmpty ? [] : try await pool.run(Request(commands, timeout: timeout ?? self.timeout))
     }
 
+    /// Runs a pipeline that sees the writes of `token`, in whichever region they were made, and adds its own to it.
+    ///
+    /// A user's token is nil at first, and fits into a cookie. If its writes do not arrive in time, this throws before
+    /// any command has run.
+    public func pipeline(_ commands: [[Bytes]], token: inout String?, timeout: Duration? = nil) async throws -> [Reply]
+    {
+        let patience = Bytes(min((timeout ?? self.timeout).milliseconds / 2, 60_000))
+        let wait: [[Bytes]] = token.map { [["A2.AWAIT", Bytes($0), patience]] } ?? []
+        if !wait.isEmpty {
+            _ = try await pool.run(Request(wait, onlyReads: true, timeout: timeout ?? self.timeout))[0].successful()
+        }
+        // The pipeline may get another connection, or after a failure another node.
+        let replies = try await pipeline(wait + commands + [["A2.TOKEN"]], timeout: timeout)
+        for case .error(let text) in replies.prefix(wait.count) + replies.suffix(1) {
+            throw DatabaseError.outcomeUnknown(text)
+        }
+        guard case .bytes(let next) = replies.last else { throw Self.unexpected }
+        token = String(decoding: next.array, as: UTF8.self)
+        return Array(replies.dropFirst(wait.count).dropLast())
+    }
+
     /// Gives `body` a client with one connection of its own, for WATCH, SELECT and WAIT. Its calls fail once that
     /// connection is lost.
     public func withConnection<Value>(

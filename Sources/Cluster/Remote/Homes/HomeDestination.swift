@@ -368,10 +368,12 @@ public final class HomeDestination: RemoteDestination {
             if piece.mayWrite {
                 written.formUnion(piece.partition.map { PartitionSet($0) } ?? part.extent.scope ?? written)
             }
-            if case .link = piece.target {
+            if case .routedAgain = piece.target, piece.mayWrite { batch.tokens.written = .all }
+            if case .link = piece.target, batch.mayBlock {
                 client.noteConfirmed(ReplyMerge.integer(in: batch.reply(to: piece)) ?? 0, on: part.link)
             }
         }
+        batch.tokens.written.formUnion(written)
         if !written.isEmpty { client.noteWrite(to: written, on: part.link) }
         if count > 0, reply.database != batch.context.database { batch.database = reply.database }
         return count

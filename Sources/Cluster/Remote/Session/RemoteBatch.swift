@@ -79,7 +79,15 @@ public final class RemoteBatch {
         var missingCount: Int64
     }
 
+    private enum TokenUse {
+        case collects(cluster: UInt64)
+        case awaits(SessionToken)
+    }
+
     public let purpose: Purpose
+    /// The session's, with the effects of the batch so far.
+    public var tokens: TokenSession
+    private var tokenUse: TokenUse?
     public private(set) var context: SessionContext
     public private(set) var readMode = ReadMode.consistent
     /// The keyspace in which the client was watching keys when the batch began.
@@ -135,6 +143,7 @@ public final class RemoteBatch {
         self.context = context
         self.statistics = statistics
         database = context.database
+        tokens = caller.session.pointee.tokens
         readMode = caller.session.pointee.strong.readMode
         watchedKeyspace = caller.session.pointee.strong.watch
         isOfPlainSession = !caller.session.pointee.needsSlowPath
@@ -145,6 +154,7 @@ public final class RemoteBatch {
 
     init(undoing batch: RemoteBatch) {
         purpose = .restitution
+        tokens = TokenSession()
         context = SessionContext()
         context.database = batch.context.database
         statistics = batch.statistics
@@ -212,6 +222,13 @@ public final class RemoteBatch {
             appendWhole(.writtenHomes(writtenHere: exchange(&session.pointee.spread.written, with: PartitionSet())))
             item.merge = .lowest
             mayBlock = true
+        case .forward(.token):
+            let awaited =
+                arguments.count > 1 ? (try? VisibilityWait(arguments, on: executor.node))?.token ?? SessionToken() : nil
+            let partitions = awaited?.partitions ?? session.pointee.tokens.written
+            appendWhole(partitions.isEmpty ? .link(.loopback, partitions) : .partitions(partitions))
+            tokenUse = awaited.map { .awaits($0) } ?? .collects(cluster: executor.node.tokenCluster)
+            item.merge = .allSucceed
         default: preconditionFailure("a command for this node was forwarded")
         }
         // CLIENT CACHING applies to one command or transaction.
@@ -518,15 +535,36 @@ public final class RemoteBatch {
     /// Applies a completed batch to its client's session.
     public func update(_ session: inout Session) {
         session.database = database
+        session.tokens = tokens
         if case .gathering = purpose, !pieces.isEmpty { session.strong.gathered = pieces.map { reply(to: $0).array } }
     }
 
     /// The bytes for the client, once every piece has its reply; nil if they need too much memory.
     func takeOutput(_ random: inout SeededRandom) -> [UInt8]? {
         if hasOverflowed { return nil }
+        if let tokenUse { conclude(tokenUse) }
         var output = takeOutput(itemCount: items.count, &random)
         output += localReplies
         return output
+    }
+
+    /// The first piece's reply becomes the union of the homes' tokens.
+    private func conclude(_ use: TokenUse) {
+        let answers = pieces.map { reply(to: $0).array }
+        guard !answers.contains(where: { $0.first == UInt8(ascii: "-") }) else { return }
+        switch use {
+        case .awaits(let token): tokens.known.formUnion(token)
+        case .collects(let cluster):
+            for answer in answers {
+                let text = Array(answer.drop { $0 != 10 }.dropFirst().dropLast(2))
+                if let token = text.withView({ try? SessionToken(text: $0, cluster: cluster) }) {
+                    tokens.known.formUnion(token)
+                }
+            }
+            tokens.written = PartitionSet()
+            let text = tokens.known.text(cluster: cluster)
+            answer(0, with: Array("$\(text.count)\r\n".utf8) + text + [13, 10])
+        }
     }
 
     /// Removes the replies to the commands before the first pending piece. Nil if there are no such commands.

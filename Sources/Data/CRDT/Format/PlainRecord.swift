@@ -98,7 +98,7 @@ extension PlainRecord {
     /// Decodes the next record. Returns nil for any other shape, and leaves the reader unusable.
     @inline(__always)
     public init?(_ reader: inout ByteReader) {
-        let flags = RecordCodec.Flags(rawValue: reader.byte())
+        let flags = RecordCodec.Flags(rawValue: reader.byte()).subtracting(.database)
         let known: RecordCodec.Flags = [.clear, .base, .baseDeadline, .increment, .lifetime, .extra]
         guard flags.isSubset(of: known), !flags.isEmpty, flags != .extra, flags != .baseDeadline else { return nil }
         clears = flags.contains(.clear)

@@ -12,13 +12,14 @@ extension RecordCodec {
     /// Shares key names between records, for callers that retain a frame's records.
     public static func decode(_ reader: inout ByteReader, sharing names: inout SharedKeyNames) -> Record? {
         let flags = Flags(rawValue: reader.byte())
-        if flags.contains(.database) {
+        if flags == .database {
             let database = reader.byte()
-            guard flags == .database, reader.isValid, database < Limits.storedDatabases else { return failed(&reader) }
+            guard reader.isValid, database < Limits.storedDatabases else { return failed(&reader) }
             return .clearDatabase(Int(database))
         }
         let place = reader.cellPlace()
-        guard reader.isValid, let delta = decodeDelta(flags, &reader), reader.isValid, !delta.isEmpty,
+        guard reader.isValid, let delta = decodeDelta(flags.subtracting(.database), &reader), reader.isValid,
+            !delta.isEmpty,
             delta.suits(place)
         else { return failed(&reader) }
         return .key(names.key(of: place), delta)

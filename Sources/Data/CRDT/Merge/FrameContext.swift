@@ -74,6 +74,12 @@ public struct Faults: OptionSet, Sendable {
     /// A new replica id treats the previous one's last write as its own.
     public static let inheritsFormerWrites = Faults(rawValue: 1 << 50)
 
+    // Bits 52 to 55 disable the rules of `ClaimJournal`.
+    public static let countsConflictsOnBothSides = Faults(rawValue: 1 << 52)
+    public static let ignoresClaimMarks = Faults(rawValue: 1 << 53)
+    public static let ignoresTakenDots = Faults(rawValue: 1 << 54)
+    public static let ignoresIndirectOrder = Faults(rawValue: 1 << 55)
+
     // Bits 56 and up, 18 and 47 disable the rules of `LifetimeRules`.
     public static let noKeptDeadline = Faults(rawValue: 1 << 56)
     public static let keptDeadlinesCompete = Faults(rawValue: 1 << 57)

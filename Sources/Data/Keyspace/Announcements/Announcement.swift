@@ -18,11 +18,12 @@ public enum Announcement {
     case event(StaticString, KeyEvents, database: Int, key: [UInt8])
     /// PUBLISH, SPUBLISH.
     case message(channel: [UInt8], payload: [UInt8], isSharded: Bool)
+    case conflict(Conflict)
 
     /// Whether it survives a rollback of the draft: a key that has expired meanwhile stays expired.
     public var outlastsUndo: Bool {
         switch self {
-        case .written, .changed: true
+        case .written, .changed, .conflict: true
         case .event(_, let kind, _, _): kind == .expired
         case .flushed, .message: false
         }

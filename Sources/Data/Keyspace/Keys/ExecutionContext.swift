@@ -24,6 +24,8 @@ public struct ExecutionContext: ~Copyable {
     public var announcements: [Announcement] = []
     /// Nil unless the context applies frames from connected peers.
     public var streamReceipts: StreamReceipts?
+    /// False while the log is replayed, whose conflicts have been counted before.
+    public var reportsConflicts = false
     public let audience: Audience
     public var random: SeededRandom
     public var access = AccessClock()

@@ -37,6 +37,8 @@ struct WatchList {
         isEmpty = false
     }
 
+    func hashes(of client: UInt64) -> [UInt64] { hashesByClient[client] ?? [] }
+
     mutating func remove(client: UInt64) {
         for hash in hashesByClient.removeValue(forKey: client) ?? [] {
             watchesByHash[hash]?.removeAll { $0.client == client }

@@ -82,6 +82,14 @@ public struct CausalState: ~Copyable {
         stamp <= latestStamp(of: stamp.replica) || stamp <= cut || fences.covers(stamp)
     }
 
+    /// Whether all writes of the stamp's replica up to it have been applied on this node.
+    public func isBehindFence(_ stamp: Stamp) -> Bool {
+        stamp.replica == replica || stamp <= cut || fences.covers(stamp)
+    }
+
+    /// The latest write of each replica, unless every member has it.
+    public var unstableStamps: [Stamp] { isStandalone ? [] : versions.stamps.filter { $0 > cut } }
+
     /// The highest tick that this partition has issued or seen.
     public var latestTick: UInt64 { clock.tick }
 
@@ -245,6 +253,8 @@ public struct CausalState: ~Copyable {
 
     /// Notes that the partition holds writes with these stamps.
     mutating func noteSeen(_ stamps: VersionVector) { ahead.formUnion(stamps) }
+
+    func mayHoldAhead(_ stamp: Stamp) -> Bool { holdsAhead && ahead.covers(stamp) }
 
     /// Whether a key may hold a write that the version vector does not cover.
     public var showsMore: Bool {

@@ -15,6 +15,11 @@ struct FrameMerger {
     func merge(_ records: ByteView) -> MergeOutcome {
         precondition(partition.pointee.draftStamp.isZero, "a frame arrived while one is being drafted")
         partition.pointee.causal.receiver.versions.advance(to: partition.pointee.latestOwnStamp)
+        if frame.stamp < partition.pointee.claims.latestStamp
+            || partition.pointee.faults.contains(.countsConflictsOnBothSides)
+        {
+            conflicts.compareWithClaims(records)
+        }
         let notifies = context.pointee.audience.events.contains(.fromPeers)
         guard notifies ? applyAndNotify(records) : apply(records) else { return .malformed }
         partition.pointee.noteWrittenKeys(records)
@@ -23,6 +28,8 @@ struct FrameMerger {
         partition.pointee.causal.noteMerged(frame.stamp)
         return .applied
     }
+
+    private var conflicts: ConflictSearch { ConflictSearch(frame: frame, partition: partition, context: context) }
 
     @inline(never)
     private func applyAndNotify(_ records: ByteView) -> Bool {
@@ -242,6 +249,9 @@ struct FrameMerger {
         key.withPlace { place in
             if place.type.rules.hasStreamCells, delta.base != nil { context.pointee.streamReceipts?.note(place) }
             let handle = partition.handle(place, context)
+            if let base = delta.base, !base.yields, base.scoreMark == nil {
+                conflicts.compare(base.value, with: handle)
+            }
             if delta.base == nil, let group = handle.place.groupName, let stream = handle.collection {
                 partition.pointee.noteOvertaken(group.array, in: stream, by: frame)
             }

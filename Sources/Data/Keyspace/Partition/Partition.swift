@@ -28,6 +28,7 @@ public struct Partition: ~Copyable {
     var compaction = Compaction()
 
     public var causal: CausalState
+    public var claims = ClaimJournal()
     /// Tracks keys whose stamps do not reveal an earlier remove.
     var resurrectedKeys = ResurrectedKeys()
     /// Keys in general form, to be settled when the cut moves.
@@ -201,6 +202,7 @@ public struct Partition: ~Copyable {
     public mutating func adopt(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
         causal.adopt(cut: cut, settleCut: settleCut, fences: fences)
         resurrectedKeys.settle(settleCut)
+        claims.trim(upTo: cut)
     }
 
     /// For a partition that never has peers: its next export keeps the stamp of every key; see `ResurrectedKeys`.
@@ -240,6 +242,7 @@ public struct Partition: ~Copyable {
     /// the next frame must not count as a write of that collection.
     @inline(__always)
     public mutating func closeEmptyDraft() {
+        claims.dropDrafted()
         settleTouched(.zero)
     }
 

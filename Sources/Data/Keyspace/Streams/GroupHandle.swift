@@ -144,6 +144,14 @@ public struct GroupHandle {
         cell.withView { _ = stream.removeCell($0) }
     }
 
+    /// Call for a first delivery; see `ClaimJournal`.
+    public func claimDelivery(_ id: StreamID, by client: UInt64) {
+        if stream.cells.key.isStandalone { return }
+        StreamName.pending.prefix(name, then: id.bytes).withView {
+            stream.cells.key.claim(.taken, element: $0, by: client)
+        }
+    }
+
     /// The entry must be pending.
     public func redeliver(_ id: StreamID, _ claim: StreamClaim) {
         stream.write(claim, as: StreamName.reclaimed.prefix(name, then: id.bytes))

@@ -105,6 +105,8 @@ extension InfoReport {
             ("a2_log_peers", "\(cluster.peersOnLog)"),
             ("a2_log_frames_served", "\(cluster.framesServedFromLog)"),
             ("a2_log_bytes_served", "\(cluster.bytesServedFromLog)"),
+            ("a2_conflicts", "\(node.health.conflicts.rows.reduce(0) { $0 + $1.count })"),
+            ("a2_conflicts_unchecked", "\(node.health.conflicts.uncheckedCount)"),
             ("a2_keys_repaired", "\(cluster.keysRepaired)"), ("a2_keys_diverged", "\(cluster.divergedKeys)"),
             ("a2_frames_merged_in_parallel", "\(cluster.framesMergedInParallel)"),
             ("a2_relayed_bytes", "\(cluster.bytesRelayed)"), ("a2_relay_resent_bytes", "\(cluster.bytesResent)"),

@@ -20,6 +20,7 @@ public enum HostRequest {
     case sleep(milliseconds: Int)
     /// WAIT and WAITAOF.
     case waitForPeers(PeerWaitRequest)
+    case awaitVisibility(VisibilityWait)
     /// A request for the peer thread. The reply is OK.
     case peers(PeerRequest)
     indirect case invite(Invitation)

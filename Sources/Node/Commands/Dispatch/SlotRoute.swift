@@ -24,6 +24,8 @@ public enum SlotRoute {
     case scan(partition: Int)
     /// At the nodes on which the connection has written.
     case writtenHomes
+    /// A2.TOKEN and A2.AWAIT: at the homes of the token's partitions.
+    case token
     case refused(CommandError)
 
     private static var sharedTag: ByteView { ByteView("a2") }
@@ -49,7 +51,7 @@ public enum SlotRoute {
     /// Whether it names no key, and covers the partitions of `SpreadSession.scope`.
     public static func takesScope(_ command: Command.Reference) -> Bool {
         switch command.pointee.spread {
-        case .everyHome, .scan, .clusterScan, .slotScan, .wait: true
+        case .everyHome, .scan, .clusterScan, .slotScan, .wait, .token: true
         default: false
         }
     }
@@ -122,6 +124,7 @@ public enum SlotRoute {
             return ScanCursor.partition(ofClusterScan: arguments).map { .scan(partition: $0) } ?? .nodeAsked
         case .slotScan: return (try? arguments.slot(2)).map { .scan(partition: $0 / Slots.perPartition) } ?? .nodeAsked
         case .wait: return .writtenHomes
+        case .token: return .token
         case .keys, .quota, .sort, .copy, .keyless: return nested(command, arguments)
         }
     }
@@ -136,7 +139,7 @@ public enum SlotRoute {
             let slotRoute = ofKeys(command, arguments)
             guard case .slot(let slot) = slotRoute else { return slotRoute }
             return slot / Slots.perPartition == StoredCode.partition ? .shared(slot: slot) : slotRoute
-        case .everyHome, .scan, .clusterScan, .slotScan, .wait:
+        case .everyHome, .scan, .clusterScan, .slotScan, .wait, .token:
             return .refused(
                 .built(
                     "ERR '\(command.pointee.fullName)' needs several nodes while copies is set, "

@@ -34,11 +34,12 @@ let hashCommands: [Command] = [
         since: "2.0.0", group: "hash", conflict: "may succeed in both regions; the later value wins",
         handler: setIfAbsent),
     Command(
-        name: "HGET", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key field",
+        name: "HGET", arity: 3, flags: [.readOnly, .guardsScriptWrites, .fast], keys: [.one("RO ACCESS")],
+        arguments: "key field",
         summary: "Reads one field of a hash. Replies null if the field or the key is missing.", since: "2.0.0",
         group: "hash", handler: get),
     Command(
-        name: "HMGET", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
+        name: "HMGET", arity: -3, flags: [.readOnly, .guardsScriptWrites, .fast], keys: [.one("RO ACCESS")],
         arguments: "key field [field ...]",
         summary: "Reads the named fields of a hash, in the order given. A missing field yields null.", since: "2.0.0",
         group: "hash", complexity: "O(1) per field.", handler: getSeveral),
@@ -101,6 +102,7 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
     let hash = try call.collectionToFill(1, .hash)
     let arguments = call.arguments
     guard hash.setIfMissing(arguments[2], to: { arguments.value(3) }) else { return call.reply.integer(0) }
+    hash.key.claim(.granted, element: arguments[2], by: call.clientID)
     call.notify(.hash, "hset")
     call.reply.integer(1)
 }

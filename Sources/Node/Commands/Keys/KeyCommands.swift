@@ -37,7 +37,8 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "EXISTS", arity: -2, flags: [.readOnly, .fast, .relayable], spread: .split(.sum, step: 1),
+        name: "EXISTS", arity: -2, flags: [.readOnly, .guardsScriptWrites, .fast, .relayable],
+        spread: .split(.sum, step: 1),
         keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
         summary: "Counts how many of the given keys are present. A key that is named twice counts twice.",

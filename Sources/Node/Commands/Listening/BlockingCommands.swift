@@ -155,6 +155,7 @@ extension Invocation {
     fileprivate func pop(_ places: [Int], _ end: ListEnd, from source: CollectionHandle, inPairs: Bool) {
         for place in places {
             let element = source.element(at: place)
+            source.claim(element, by: clientID)
             if source.type == .list {
                 replyValue(element.value)
                 continue

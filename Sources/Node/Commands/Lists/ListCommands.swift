@@ -135,7 +135,9 @@ private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) 
     }
     if let wanted { return call.pop(min(wanted, list.count), end, from: list) }
     let place = end == .left ? 0 : list.count - 1
-    call.replyValue(list.element(at: place).value)
+    let element = list.element(at: place)
+    call.replyValue(element.value)
+    list.claim(element, by: call.clientID)
     list.remove(place..<place + 1)
     list.notifyPop(end)
 }
@@ -149,6 +151,7 @@ extension Invocation {
             replyValue($0)
             return true
         }
+        list.claim(places, by: clientID)
         list.remove(places)
         if count > 0 { list.notifyPop(end) }
     }
@@ -177,6 +180,7 @@ private func range(_ call: inout Invocation) throws(CommandError) {
     let start = try call.arguments.integer(2)
     let stop = try call.arguments.integer(3)
     guard let list = try call.collection(1, .list) else { return call.reply.array(0) }
+    call.session.rangeKeyHash = list.key.hash
     let places = Range(from: start, through: stop, of: list.count)
     call.reply.array(places.count)
     list.visitValues(places) {
@@ -214,6 +218,9 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.integer(0) }
     let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
     let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0).sorted(by: >)
+    for place in places where call.session.rangeKeyHash == list.key.hash {
+        list.claim(place..<place + 1, by: call.clientID)
+    }
     // Remove from the back, so that earlier indexes stay valid.
     for index in list.batch(places.indices) { list.remove(places[index]..<places[index] + 1) }
     if !places.isEmpty { list.notify("lrem") }

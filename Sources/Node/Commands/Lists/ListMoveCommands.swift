@@ -61,6 +61,7 @@ extension Invocation {
         if case .wrongType = key(2).peekCollection(.list) { throw .wrongType }
         let element = source.element(at: place)
         replyValue(element.value)
+        source.claim(element, by: clientID)
         var value = ByteBuffer(capacity: 64)
         element.withBytes { value.append($0) }
         // Push first, so that a peer that has applied half of the move sees the element in both lists, not neither.

@@ -75,6 +75,7 @@ private func move(_ call: inout Invocation) throws(CommandError) {
     let member = source.element(call.arguments[3])
     if call.arguments[1] == call.arguments[2] { return call.reply.integer(member.exists ? 1 : 0) }
     guard member.exists else { return call.reply.integer(0) }
+    source.claim(named: call.arguments[3], by: call.clientID)
     // Add first, so that a peer that has applied half of the move sees the member in both sets, not neither.
     let isNew = try call.collectionToFill(2, .set).add(call.arguments[3])
     _ = source.remove(call.arguments[3])

@@ -32,7 +32,10 @@ private func pop(_ call: inout Invocation) throws(CommandError) {
         return call.reply.set(0)
     }
     var popped = NameList()
-    set.randomElements(wanted) { popped.append($0.name) }
+    set.randomElements(wanted) { element in
+        popped.append(element.name)
+        set.claim(element, by: call.clientID)
+    }
     call.reply.set(popped.count)
     var names = ByteReader(popped.view)
     for _ in set.batch(0..<popped.count) {
@@ -49,6 +52,7 @@ private func popOne(_ call: inout Invocation) throws(CommandError) {
         return call.reply.null()
     }
     call.reply.bulk(element.name)
+    set.claim(element, by: call.clientID)
     set.remove(element)
     set.notify("spop")
 }

@@ -192,6 +192,9 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     guard let members = try call.collectionToChange(1, .sortedSet) else {
         return call.reply.integer(0)
     }
+    for index in 2..<call.arguments.count where call.session.rangeKeyHash == members.key.hash {
+        members.claim(named: call.arguments[index], by: call.clientID)
+    }
     var removed = 0
     for index in members.batch(2..<call.arguments.count) where members.remove(call.arguments[index]) { removed += 1 }
     if removed > 0 { members.notify("zrem") }

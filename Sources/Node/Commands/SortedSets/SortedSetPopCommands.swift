@@ -51,6 +51,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
         // One member is a flat pair in either protocol.
         if wanted == nil { call.reply.array(2) } else { call.reply.beginMembers(places.count, withScores: true) }
         members.visit(places, reversed: end == .right) { member in
+            members.claim(member, by: call.clientID)
             if wanted == nil {
                 call.reply.bulk(member.name)
                 call.reply.double(member.score)
@@ -85,6 +86,7 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
         call.reply.bulk(call.arguments[index])
         call.reply.array(places.count)
         members.visit(places, reversed: !isLowest) { member in
+            members.claim(member, by: call.clientID)
             call.reply.array(2)
             call.reply.bulk(member.name)
             call.reply.double(member.score)

@@ -222,7 +222,10 @@ extension Invocation {
         for entry in offer.entries { show(entry, nil) }
         for (entry, former) in idle { group.redeliver(entry.id, fresh.following(former)) }
         if !offer.entries.isEmpty { group.keep(offer.progress) }
-        for entry in offer.entries where !request.skipsAcknowledging { group.deliver(entry.id, fresh) }
+        for entry in offer.entries where !request.skipsAcknowledging {
+            group.claimDelivery(entry.id, by: clientID)
+            group.deliver(entry.id, fresh)
+        }
         return true
     }
 

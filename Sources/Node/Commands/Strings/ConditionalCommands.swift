@@ -101,5 +101,7 @@ private func deleteIf(_ call: inout Invocation) throws(CommandError) {
 
 private func delete(_ call: inout Invocation, if condition: ValueCondition) throws(CommandError) {
     let key = call.key(1)
-    call.reply.integer(try condition.holds(for: key) && key.deleteAndNotify() ? 1 : 0)
+    guard try condition.holds(for: key), key.deleteAndNotify() else { return call.reply.integer(0) }
+    key.claim(.lost, by: call.clientID)
+    call.reply.integer(1)
 }

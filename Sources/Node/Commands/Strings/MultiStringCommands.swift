@@ -6,7 +6,7 @@ import A2RESP
 
 let multiStringCommands: [Command] = [
     Command(
-        name: "MGET", arity: -2, flags: [.readOnly, .fast], spread: .split(.values, step: 1),
+        name: "MGET", arity: -2, flags: [.readOnly, .guardsScriptWrites, .fast], spread: .split(.values, step: 1),
         keys: [KeySpec(1, -1, "RO ACCESS")],
         arguments: "key [key ...]",
         summary:
@@ -67,6 +67,7 @@ private func setManyIfAbsent(_ call: inout Invocation) throws(CommandError) {
         call.reply.integer(0)
         return
     }
+    for index in stride(from: 1, to: call.arguments.count, by: 2) { call.key(index).claim(.granted, by: call.clientID) }
     setAll(call)
     call.reply.integer(1)
 }

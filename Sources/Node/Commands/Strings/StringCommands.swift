@@ -6,7 +6,8 @@ import A2RESP
 
 let stringCommands: [Command] = [
     Command(
-        name: "GET", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key",
+        name: "GET", arity: 2, flags: [.readOnly, .guardsScriptWrites, .fast], keys: [.one("RO ACCESS")],
+        arguments: "key",
         summary:
             "Reads a string. Replies null if the key is missing, and with the remaining tokens if the key is a quota.",
         since: "1.0.0", group: "string", handler: get),
@@ -122,6 +123,11 @@ private func setWithOptions(_ call: inout Invocation) throws(CommandError) {
         if !options.repliesPrevious { call.reply.null() }
         return
     }
+    switch options.condition {
+    case .ifAbsent: key.claim(.granted, by: call.clientID)
+    case .ifValue: key.claim(.lost, by: call.clientID)
+    case .always, .ifPresent: break
+    }
     call.set(key, toArgument: 2, deadline: change)
     if !options.repliesPrevious { call.reply.ok() }
 }
@@ -201,6 +207,7 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
         return
     }
     key.set(call.arguments.value(2))
+    key.claim(.granted, by: call.clientID)
     key.notify(.string, "set")
     call.reply.integer(1)
 }
@@ -237,6 +244,7 @@ private func getSet(_ call: inout Invocation) throws(CommandError) {
 private func getDelete(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     try call.replyValue(key, key.read())
+    if !key.isStandalone, let dot = key.describe()?.stamp { key.claim(.taken, dot: dot, by: call.clientID) }
     key.deleteAndNotify()
 }
 

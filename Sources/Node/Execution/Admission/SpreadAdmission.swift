@@ -41,7 +41,7 @@ public struct SpreadAdmission {
             if mayRedirect, node.cluster.routing.listsOwnSlots, SlotRoute.isSentToEveryNode(command) { return nil }
             if case .everyHome = slotRoute, !routes.down.isEmpty { return .reject(.clusterDown) }
             return .forward(slotRoute)
-        case .writtenHomes: return .forward(slotRoute)
+        case .writtenHomes, .token: return .forward(slotRoute)
         }
     }
 

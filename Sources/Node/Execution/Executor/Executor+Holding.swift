@@ -56,6 +56,7 @@ extension Executor {
                 return nil
             }
         }
+        session.pointee.tokens.written.formUnion(held)
         commitHeld()
         return nil
     }

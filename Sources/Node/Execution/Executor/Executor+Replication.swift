@@ -169,6 +169,7 @@ extension Executor {
             walk?.finish(limit: limit, context) ?? staged?.install(in: partitions[partition], limit: limit, context)
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
         if case .joined = outcome {
+            partitions[partition].pointee.claims.noteStateTransfer()
             // A node that takes a partition back continues its own frames there.
             if adoptsOwnWrites || partitions[partition].pointee.phase == .filling {
                 partitions[partition].pointee.causal.adoptOwnWrites()

@@ -25,6 +25,10 @@ extension Executor {
         var effects: [PlacedRequest] = []
         let needed = runHolding(named, reply: reply, session: session) { executor in
             if executor.hasFailedWatch(session) { return reply.pointee.nullArray() }
+            session.pointee.watchedPartitions.forEach {
+                executor.partitions[$0].pointee.claimWatchedKeys(
+                    client: session.pointee.id, database: session.pointee.database)
+            }
             effects.removeAll()
             executor.growth = DraftGrowth(requestBytes: transaction.queuedBytes)
             defer { if executor.interruption != nil { effects.removeAll() } }

@@ -10,7 +10,10 @@ extension Executor {
     mutating func undo(
         _ named: PartitionSet, _ reply: UnsafeMutablePointer<ReplyWriter>, to mark: ReplyWriter.Mark
     ) {
-        named.forEach { partitions[$0].pointee.undoDraft(&context.pointee) }
+        named.forEach {
+            partitions[$0].pointee.undoDraft(&context.pointee)
+            partitions[$0].pointee.claims.dropDrafted()
+        }
         context.pointee.quotas.undoDraft()
         context.pointee.endDraft()
         reply.pointee.truncate(to: mark)

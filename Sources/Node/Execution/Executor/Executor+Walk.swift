@@ -30,6 +30,7 @@ extension Executor {
         var call = Invocation(
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node)
+        if command.pointee.flags.mayWrite { session.pointee.tokens.written = .all }
         walk.finish(&call)
     }
 
@@ -53,6 +54,7 @@ extension Executor {
         let compacts = !sweeps && partitions[index].pointee.compact(stepsMax: bucketsMax)
         node.memory.report(partitions[index])
         node.memory.reportArena(partitions[index])
+        node.health.conflicts.noteUnchecked(exchange(&partitions[index].pointee.claims.uncheckedCount, with: 0))
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
         let hasMore = sweeps || drops || moves || frees || compacts
         if !hasMore {

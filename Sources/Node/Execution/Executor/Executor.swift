@@ -70,6 +70,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         context.initialize(
             to: ExecutionContext(random: random, audience: batch == nil ? node.listeners.audience : Audience()))
         context.pointee.keepsLargeRecords = node.backlog.log != nil || batch != nil
+        context.pointee.reportsConflicts = batch == nil
         frames = FrameWriter(backlog: node.backlog, batch: batch)
     }
 
@@ -93,6 +94,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             return runKeyed(command, arguments, reply: reply, session: session)
         }
         invoke(&call)
+        if !partitions[partition].pointee.draftStamp.isZero { session.pointee.tokens.written.insert(partition) }
         commitOne(partition)
         compactionRehearsal.run(in: partitions[partition])
         locking.release(partition)
@@ -134,6 +136,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         } else {
             invokeObserved(&call)
         }
+        if command.pointee.flags.mayWrite { session.pointee.tokens.written.formUnion(held) }
         if case .block(let waiter) = call.effect { enqueue(waiter) }
         commitHeld()
         return call.effect
@@ -256,5 +259,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         node.statistics.hotKeys.sample(
             call.command, arguments: call.arguments, database: call.session.database, partitions: node.partitions,
             pace: &samplePace)
+        if !call.command.pointee.hasSingleKey {
+            node.health.conflicts.notePrefixes(call.command, call.arguments, call.session)
+        }
     }
 }

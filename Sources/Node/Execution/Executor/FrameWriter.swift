@@ -40,6 +40,7 @@ struct FrameWriter: ~Copyable {
         if partition.pointee.draftStamp.isZero { return partition.pointee.closeEmptyDraft() }
         assert(partition.pointee.phase.takesClients || partition.pointee.phase == .leaving, "a write without a base")
         partition.pointee.finishRecords(&context.pointee)
+        partition.pointee.commitClaims(&context.pointee)
         assert(
             partition.pointee.causal.breaksRules || RecordCodec.namesEachCellOnce(context.pointee.records.view),
             "a frame with two records of one cell")

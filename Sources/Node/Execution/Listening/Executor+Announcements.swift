@@ -39,6 +39,7 @@ extension Executor {
                 hasFlushed = true
                 node.listeners.replicas.noteFlush()
                 if partition == Slots.partitionCount - 1 { tellOfFlush() }
+            case .conflict(let conflict): node.health.conflicts.add(conflict, now: node.process.steadyMilliseconds())
             case .event, .message: break
             }
         }
@@ -50,7 +51,7 @@ extension Executor {
                     Topic(isSharded ? .shardChannel : .channel, channel), payload, position: node.backlog.end)
                 node.listeners.channels.deliver(publication)
                 node.listeners.interest.send(publication)
-            case .written, .changed, .flushed: break
+            case .written, .changed, .flushed, .conflict: break
             }
         }
         context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)

@@ -34,6 +34,7 @@ public final class KeyspaceScope {
                 writes.noteWritten(name)
             case .changed(let database, let name, let type, let element):
                 for feed in feeds { feed.note(WaitedKey(database: database, name: name), type: type, element: element) }
+            case .conflict: break
             case .flushed:
                 for feed in feeds { feed.noteFlush() }
                 writes.noteFlush()

@@ -15,6 +15,7 @@ public final class HealthMonitor: Sendable {
     public let forecasts = Guarded((memory: Forecast(), disk: Forecast()))
     public let history = Guarded(FindingHistory())
     public let bigKeys = BigKeys()
+    public let conflicts = ConflictLog()
     /// The report for the peers, and how many there have been.
     private let own = Guarded<(health: NodeHealth, number: Int)?>(nil)
     private let peers = Guarded<[Replica: PeerReport]>([:])

@@ -33,5 +33,5 @@ public enum SpreadRule: Sendable {
     case copy
     case split(Merge, step: Int)
     case everyHome(Merge)
-    case scan, clusterScan, slotScan, wait, keyless
+    case scan, clusterScan, slotScan, wait, token, keyless
 }

@@ -74,6 +74,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let relayable = CommandFlags(rawValue: 1 << 49)
     /// Removes whole keys and does nothing else, so it may use the last segment of the log on a full disk.
     public static let freesDisk = CommandFlags(rawValue: 1 << 50)
+    /// A script that writes what this command has read relies on no other node doing the same; see `ClaimJournal`.
+    public static let guardsScriptWrites = CommandFlags(rawValue: 1 << 52)
     /// Subcommands have these flags if their command has them.
     static let inherited: CommandFlags = [.managesClients, .managesFunctions]
 

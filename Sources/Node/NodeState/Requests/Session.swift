@@ -42,6 +42,9 @@ public struct Session: ~Copyable {
     /// Set by A2.CONSISTENCY; nil for the node's setting.
     public var consistency: Consistency?
     public var spread = SpreadSession()
+    public var tokens = TokenSession()
+    /// The hash of the key of the last ZRANGE or LRANGE. A removal from that key takes a job.
+    public var rangeKeyHash: UInt64 = 0
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
     public var syncRequest = SyncRequest()
     /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST: the option `redirect` decides.
@@ -75,6 +78,7 @@ public struct Session: ~Copyable {
     public mutating func begin(on node: Node) {
         // Read before the user: once loading has finished, the directory has the cluster's users.
         let isLoading = node.isLoading
+        tokens = TokenSession()
         user = node.users.standard
         isAuthenticated = user.admitsAll
         isOnProbation = isLoading && isAuthenticated

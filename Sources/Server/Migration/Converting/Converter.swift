@@ -11,6 +11,7 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2OS
+import A2PeerWire
 import A2Strong
 
 public final class Converter {

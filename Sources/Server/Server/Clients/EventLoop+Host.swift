@@ -7,6 +7,7 @@ import A2NodeState
 import A2OS
 import A2RESP
 import A2Remote
+import A2Strong
 import Synchronization
 
 extension EventLoop {
@@ -37,6 +38,8 @@ extension EventLoop {
             let until = steadyMilliseconds + Int64(milliseconds)
             scheduler.suspend(connection, for: .timer, untilMilliseconds: until)
         case .waitForPeers(let request): wait(request, connection)
+        case .awaitVisibility(let wait):
+            follow(wait, untilMilliseconds: steadyMilliseconds + wait.timeoutMilliseconds, connection)
         case .peers(let request) where request.repliesWhenDone:
             shared.peers.mailbox.post(.request(request, reply: reserveReply(connection)))
         case .peers(let request):

@@ -19,6 +19,7 @@ extension EventLoop {
         case .admission: resume(connection)
         case .walk(let walk, let command): continueWalk(walk, of: command, connection)
         case .tokens: lookAfterTokens(connection)
+        case .visibility(let wait, let until): follow(wait, untilMilliseconds: until, connection)
         case .peers(let wait) where wait.isSatisfied(on: node):
             wait.reply(to: connection, on: node)
             resume(connection)

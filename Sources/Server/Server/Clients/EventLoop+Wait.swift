@@ -1,7 +1,8 @@
-/// WAIT and WAITAOF: clients that wait until peers have the earlier writes.
+/// WAIT, WAITAOF and A2.AWAIT: clients that wait until peers have the earlier writes, or this node has those of peers.
 import A2Backlog
 import A2Base
 import A2Commands
+import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -29,6 +30,28 @@ struct PeerWait {
 }
 
 extension EventLoop {
+    /// Polls, so that merging pays nothing for it, and less often the longer the writes take.
+    func follow(_ wait: VisibilityWait, untilMilliseconds until: Int64, _ connection: UnsafeMutablePointer<Connection>)
+    {
+        var wait = wait
+        for index in wait.unconfirmed.subtracting(executor.reserved).array {
+            guard executor.slice(of: index, { wait.token.isCovered(by: node.partitions[index]) }) else { break }
+            wait.unconfirmed.remove(index)
+        }
+        if wait.unconfirmed.isEmpty {
+            connection.session.pointee.tokens.known.formUnion(wait.token)
+            connection.reply.pointee.ok()
+        } else if steadyMilliseconds >= until || connection.pointee.hasEnded || isStopping {
+            executor.refuse(VisibilityWait.timedOut, connection.reply)
+        } else {
+            let pause = min(1 + (wait.timeoutMilliseconds - (until - steadyMilliseconds)) / 16, 50)
+            return scheduler.suspend(
+                connection, for: .visibility(wait, untilMilliseconds: until),
+                untilMilliseconds: min(steadyMilliseconds + pause, until))
+        }
+        resume(connection)
+    }
+
     func wait(_ request: PeerWaitRequest, _ connection: UnsafeMutablePointer<Connection>) {
         let wait = PeerWait(request: request, position: node.backlog.end)
         if wait.isSatisfied(on: node) { return wait.reply(to: connection, on: node) }

@@ -21,6 +21,8 @@ enum Suspension {
     case keys(Waiter)
     /// Peers have not acknowledged enough.
     case peers(PeerWait)
+    /// A2.AWAIT: writes of other nodes have not arrived.
+    case visibility(VisibilityWait, untilMilliseconds: Int64)
     /// A peer has been asked for tokens of a quota.
     case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
     /// The peer thread has a `QuorumRequest` of the client.
@@ -51,7 +53,7 @@ enum Suspension {
         case .migration: Traits()
         case .walk: Traits(defersPushes: true, trigger: .turn)
         case .timer: Traits(isBlocked: true, defersPushes: true)
-        case .keys, .remote(isBlocked: true): Traits(isBlocked: true)
+        case .keys, .visibility, .remote(isBlocked: true): Traits(isBlocked: true)
         case .peers, .tokens: Traits(isBlocked: true, trigger: .peersAnswered)
         case .quorum(hasWritten: true), .remote(isBlocked: false): Traits(defersPushes: true, delaysClose: true)
         }

@@ -14,6 +14,15 @@ struct HTTPRoute {
     var onlyReads = false
     let respond: ([ReplyValue]) -> HTTPResponse
 
+    /// The same route, whose response also has a session token.
+    var returningToken: HTTPRoute {
+        HTTPRoute(opening: opening, commands: commands + [words("A2.TOKEN")]) { replies in
+            var response = respond(replies.dropLast())
+            if case .bulk(let token) = replies.last { response.token = token.text }
+            return response
+        }
+    }
+
     static func fixed(_ response: HTTPResponse) -> HTTPRoute {
         HTTPRoute(commands: [], isPublic: true) { _ in response }
     }
@@ -26,6 +35,8 @@ enum Gateway {
         .notFound, error: "http-commands is no: this port serves only /metrics, /health and /ready")
 
     static func logIn(_ user: [UInt8], _ password: [UInt8]) -> [[UInt8]] { words("AUTH") + [user, password] }
+
+    static func awaitToken(_ token: String) -> [[UInt8]] { words("A2.AWAIT", token, "2000") }
 
     static func isForMonitoring(_ request: HTTPRequest) -> Bool {
         words("metrics", "health", "healthz", "ready").contains(request.path.first ?? [])

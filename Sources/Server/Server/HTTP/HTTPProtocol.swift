@@ -15,6 +15,7 @@ final class HTTPProtocol: ClientProtocol {
         case awaitsBody(HTTPRequest)
         /// The request is public or refused. Its body is dropped as it arrives, to find the next request.
         case skipsBody(remainingBytes: Int, HTTPRoute)
+        case awaitsToken(HTTPRoute)
         case opens(HTTPRoute)
         case runs(HTTPRoute)
         case closed
@@ -136,8 +137,16 @@ final class HTTPProtocol: ClientProtocol {
         bodyBytes = request.bodyBytes
         do {
             let route = try Gateway.route(request, isHealthy: shared.allLoopsTurn)
-            if let opening = route.opening { start([opening], .opens(route)) } else { run(route) }
+            switch request.fields["a2-token"] {
+            case nil: open(route)
+            case "new": open(route.returningToken)
+            case let token?: start([Gateway.awaitToken(token)], .awaitsToken(route.returningToken))
+            }
         } catch { respond(error) }
+    }
+
+    private func open(_ route: HTTPRoute) {
+        if let opening = route.opening { start([opening], .opens(route)) } else { run(route) }
     }
 
     private func run(_ route: HTTPRoute) {
@@ -167,6 +176,11 @@ final class HTTPProtocol: ClientProtocol {
         switch (state, reply) {
         case (.logsIn(let head), .error): refuse(head, with: HTTPResponse(.unauthorized, ReplyJSON().outcome(reply)))
         case (.logsIn(let head), _): awaitInput(.awaitsBody(head))
+        case (.awaitsToken, .error(let text)):
+            respond(
+                HTTPResponse(
+                    text.starts(with: "TRYAGAIN".utf8) ? .unavailable : .badRequest, ReplyJSON().outcome(reply)))
+        case (.awaitsToken(let route), _): open(route)
         case (.opens, .error): respond(HTTPResponse(.forbidden, ReplyJSON().outcome(reply)))
         case (.opens(let route), _): run(route)
         case (.runs(let route), _):

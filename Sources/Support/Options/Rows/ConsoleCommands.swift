@@ -103,6 +103,10 @@ public struct ConsoleCommand: Sendable {
             "Shows the most used keys of the last seconds. For Redis and Valkey, --monitor samples MONITOR "
                 + "for TIME, which can halve their throughput."),
         ConsoleCommand(
+            "conflicts",
+            "Shows the locks granted twice, jobs taken twice, lost updates and overwritten values by key prefix, with "
+                + "examples and the command that prevents them."),
+        ConsoleCommand(
             "groups", "KEY",
             "Shows the consumer groups of a stream, and each consumer's pending entries on each node."),
         ConsoleCommand(

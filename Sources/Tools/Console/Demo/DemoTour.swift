@@ -94,6 +94,24 @@ struct DemoTour {
             ]
         ),
         (
+            "A lock is granted twice",
+            "mutex: is in no strong keyspace, so two regions can both take the lock. a2 notices, and names the cure.",
+            [
+                .line(":cut ap"), .line("@eu SET mutex:mail eu NX"), .line("@ap SET mutex:mail ap NX"), .line(":heal"),
+                .replication, .line(":conflicts"),
+            ]
+        ),
+        (
+            "One command cures it",
+            "ADOPT makes the keys strong while clients use them, and RELEASE is the way back.",
+            [
+                .line("@eu A2.KEYSPACE ADOPT db0-mutex DB 0 PREFIX mutex:"), .line("@eu SET mutex:bill eu NX"),
+                .line("@ap SET mutex:bill ap NX"), .line("@us DEL mutex:mail mutex:bill"),
+                .line("@eu A2.KEYSPACE RELEASE db0-mutex"),
+                .line("@all A2.CONFLICTS RESET"),
+            ]
+        ),
+        (
             "A mistake replicates too",
             "FLUSHALL in one region empties all of them.",
             [.line("@us FLUSHALL"), .replication, .line("@all EXISTS tickets buyers")]

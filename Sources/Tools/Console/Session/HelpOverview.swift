@@ -16,7 +16,7 @@ enum HelpOverview {
             ":hot": "the keys used most", ":clients": "connected and blocked",
             ":slow": "the slowest commands", ":keyspaces": "owners and voters",
             ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",
-            ":placement": "copies and moves",
+            ":placement": "copies and moves", ":conflicts": "locks granted twice",
             ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its CRDT metadata",
             ":versions": "the version vectors",
         ],

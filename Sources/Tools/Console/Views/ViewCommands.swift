@@ -81,6 +81,7 @@ struct ViewCommand: Sendable {
             "groups", takesKey: true,
             run: { $0.run(GroupSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
         ViewCommand("placement", run: { $0.run(PlacementSurvey(), rowsMax: .max) }),
+        ViewCommand("conflicts", run: { $0.run(ConflictSurvey(), rowsMax: .max) }),
         ViewCommand("keyspaces", run: { $0.run(KeyspaceSurvey(), rowsMax: .max) }),
         ViewCommand(
             "quota", takesKey: true,

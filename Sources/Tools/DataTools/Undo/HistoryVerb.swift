@@ -113,7 +113,7 @@ private struct KeyVersion {
     /// Nil for changes from a snapshot or a repair.
     var stamp: Stamp?
     let events: [String]
-    /// The records of a collection's elements.
+    /// The records of a collection's elements, and that of a value which has lost to a later one.
     var changes: [(cell: DatabaseKey, delta: Delta)] = []
     let look: KeyLook?
 
@@ -122,6 +122,7 @@ private struct KeyVersion {
     var line: String {
         let author = stamp.map { [$0.replica.label, "\($0)"] } ?? []
         let shown = changes.prefix(Self.changesShownMax).compactMap { cell, delta -> String? in
+            if cell.type == .string { return delta.base.map { LogText.shown($0.value) + ", lost to" } }
             // Lists and streams generate their cell names.
             if cell.type == .list { return delta.base.map { LogText.shown($0.value) } }
             if cell.type == .stream {
@@ -226,7 +227,10 @@ private final class KeyHistory {
                 continue
             }
             for name in Self.events(of: delta, at: cell) where !events.contains(name) { events.append(name) }
-            if cell.type != .string, cell.part == .element { changes.append((cell, delta)) }
+            let hasLost =
+                delta.base != nil && cell.type == .string
+                && withHandle { $0.state.cell.bases.contains { $0.dot > header.stamp } }
+            if hasLost || cell.type != .string && cell.part == .element { changes.append((cell, delta)) }
         }
         if events == ["lpush"] || events == ["rpush"], before?.cellCount == look?.cellCount { events = ["lset"] }
         // Groups have no events of their own. Otherwise a write that the remover had not seen keeps the key alive.

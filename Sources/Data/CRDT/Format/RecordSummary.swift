@@ -1,0 +1,42 @@
+/// As much of a record as the detection of conflicts needs. A mark has no effect on the merge.
+import A2Base
+
+public struct RecordSummary {
+    public let place: CellPlace
+    /// The position of the record's flags.
+    public let offset: Int
+    private let flags: RecordCodec.Flags
+
+    /// The record grants a lock or takes a job.
+    public var isMarked: Bool { flags.contains(.database) }
+    public var setsValue: Bool { flags.contains(.base) }
+    public var writesValue: Bool { !flags.isDisjoint(with: [.base, .increment, .patches]) }
+    public var removes: Bool { flags.contains(.clear) && !writesValue }
+
+    @inline(__always)
+    public static func mark(at offset: Int, in records: inout ByteBuffer) {
+        UnsafeMutablePointer(mutating: records.view.start)[offset] |= RecordCodec.Flags.database.rawValue
+    }
+
+    /// Visits the records of values and elements, with the value that each sets. It stops at malformed input.
+    public static func forEach(in records: ByteView, _ body: (RecordSummary, _ value: ByteView) -> Void) {
+        var reader = ByteReader(records)
+        while !reader.isAtEnd {
+            let start = reader
+            func visit(_ place: CellPlace, _ value: ByteView) {
+                guard place.part != .deadline else { return }
+                body(
+                    RecordSummary(place: place, offset: start.offset, flags: .init(rawValue: records[start.offset])),
+                    value)
+            }
+            if let plain = PlainRecord(&reader) {
+                visit(plain.place, plain.value)
+                continue
+            }
+            reader = start
+            guard let record = RecordCodec.decode(&reader) else { return }
+            guard case .key(let key, let delta) = record else { continue }
+            key.withPlace { place in (delta.base?.value ?? []).withView { visit(place, $0) } }
+        }
+    }
+}

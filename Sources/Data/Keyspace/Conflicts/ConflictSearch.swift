@@ -1,0 +1,71 @@
+/// Announces the conflicts of a peer's frame with this node's writes. Both searches run before the merge.
+import A2Base
+import A2CRDT
+
+struct ConflictSearch {
+    let frame: FrameContext
+    let partition: UnsafeMutablePointer<Partition>
+    let context: UnsafeMutablePointer<ExecutionContext>
+
+    @inline(never)
+    func compareWithClaims(_ records: ByteView) {
+        RecordSummary.forEach(in: records) { record, value in
+            let place = record.place
+            guard place.database < min(partition.pointee.databaseCount, Limits.databasesMax), !isKnownIndirectly(place)
+            else { return }
+            let claims = partition.pointee.claims.takeClaims(
+                against: record, in: frame, seed: partition.pointee.hashSeed, faults: partition.pointee.faults)
+            for claim in claims {
+                guard let kind = claim.kind else { continue }
+                let hasValue = record.setsValue && place.type != .stream
+                let own = Conflict.Side(claim.stamp, hasValue ? self.value(at: place, writtenAt: claim.stamp) : nil)
+                let rival = Conflict.Side(frame.stamp, hasValue ? value : nil)
+                announce(Conflict(kind, at: place, own: own, rival: rival, client: claim.client))
+            }
+        }
+    }
+
+    /// `handle` is the cell that the frame sets to `value`.
+    func compare(_ value: [UInt8], with handle: KeyHandle) {
+        let place = handle.place
+        guard context.pointee.reportsConflicts, place.database < Limits.databasesMax,
+            place.type == .string || place.type.hasPairs, place.type != .stream,
+            handle.slot?.entry.stamp ?? .zero > frame.stamp, frame.origin != partition.pointee.replica,
+            let winner = handle.state.cell.bases.max(by: { $0.dot < $1.dot }), winner.dot > frame.stamp,
+            winner.dot.replica == partition.pointee.replica, winner.value != value, !isKnownIndirectly(place)
+        else { return }
+        let conflict = Conflict(
+            .overwritten, at: place, own: winner.value.withView { .init(winner.dot, $0) },
+            rival: value.withView { .init(frame.stamp, $0) }, client: 0)
+        for case .conflict(let claimed) in context.pointee.announcements {
+            // Those of the claims come first.
+            if claimed.kind == .overwritten { break }
+            if claimed.key == conflict.key, claimed.rival.stamp == frame.stamp { return }
+        }
+        announce(conflict)
+    }
+
+    private func announce(_ conflict: Conflict) { context.pointee.announcements.append(.conflict(conflict)) }
+
+    /// Delivery is not causal: a third node's write or a state may have brought the frame's effect first.
+    private func isKnownIndirectly(_ place: CellPlace) -> Bool {
+        if partition.pointee.faults.contains(.ignoresIndirectOrder) { return false }
+        return partition.pointee.causal.mayHoldAhead(frame.stamp)
+            || !partition.pointee.causal.receiver.pendingClears.isEmpty
+                && partition.pointee.causal.receiver.pendingClears.covers(frame.stamp, of: DatabaseKey(place))
+    }
+
+    /// It reads entries directly, because a handle would expire them.
+    private func value(at place: CellPlace, writtenAt stamp: Stamp) -> ByteView? {
+        var isFound = false
+        context.pointee.text.removeAll()
+        partition.pointee.withEntry(at: place) { entry in
+            guard let entry, entry.stamp == stamp, [.bytes, .integer, .marked, .shared].contains(entry.kind) else {
+                return
+            }
+            context.pointee.text.append(Array(entry.text.prefix(64)))
+            isFound = true
+        }
+        return isFound ? context.pointee.text.view : nil
+    }
+}

@@ -1,0 +1,141 @@
+/// A2.CONFLICTS, and the finding that names the cure.
+import A2Base
+import A2Health
+import A2Keyspace
+import A2NodeState
+import A2Options
+import A2RESP
+
+let conflictCommands: [Command] = [
+    Command(
+        name: "A2.CONFLICTS", arity: -1, flags: [.admin, .noScript, .loading, .stale, .readsAllKeys, .relayable],
+        arguments: "[RESET]",
+        summary:
+            "Counts the locks granted twice, jobs taken twice, lost updates and overwritten values by key prefix, with samples. RESET forgets them. Requires read access to all keys.",
+        since: "0.10.0", group: "a2", conflict: "a conflict is counted on the node of the later write",
+        tips: "nondeterministic_output", handler: conflicts)
+]
+
+let conflictRule = FindingRule(
+    code: "conflicts", severity: .warning, isShared: true,
+    meaning:
+        "In the last hour two nodes have granted the same lock, given out the same job, or updated the same value. "
+        + "Keys in strong keyspaces and under the prefixes of conflicts-ignore do not count.",
+    nextStep: "see :conflicts, and make the keys strong with A2.KEYSPACE ADOPT", check: recentConflicts)
+
+extension Invocation {
+    /// The client for which the command runs, which may be a blocked one.
+    @inline(__always)
+    var clientID: UInt64 { serving?.pointee.waiter.client.client ?? session.id }
+
+    /// For a command with `guardsScriptWrites`, before a script calls it.
+    public func claimReadCells() {
+        let group = ByteView(command.pointee.group)
+        let first = key(1)
+        if first.isStandalone { return }
+        if group.equalsIgnoringCase("hash") {
+            for index in 2..<arguments.count {
+                first.claim(.lost, element: arguments[index], needsValue: true, by: clientID)
+            }
+        } else if group.equalsIgnoringCase("string") {
+            for index in 1..<arguments.count { key(index).claim(.lost, needsValue: true, by: clientID) }
+        } else {
+            for index in 1..<arguments.count where !key(index).exists { key(index).claim(.granted, by: clientID) }
+        }
+    }
+}
+
+@Sendable
+private func conflicts(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count == 1 else {
+        guard call.arguments.count == 2, call.arguments.isWord(1, "reset") else { throw .syntax }
+        call.node.health.conflicts.removeAll()
+        return call.reply.ok()
+    }
+    let rows = call.node.health.conflicts.rows
+    let pooled = call.node.cluster.withLock { $0.pooledReplicas }
+    call.reply.array(rows.count)
+    for row in rows {
+        call.reply.map(7)
+        call.reply.field("db", Int64(row.prefix.database))
+        call.reply.bulk("prefix")
+        call.reply.bulk(bytes: row.prefix.name)
+        call.reply.field("kind", "\(row.kind)")
+        call.reply.field("count", Int64(row.count))
+        call.reply.field("last-hour", Int64(row.countOfLastHour(now: call.node.process.steadyMilliseconds())))
+        call.reply.field("cure", row.cure(on: call.node).map(adoptCommand) ?? "")
+        call.reply.bulk("samples")
+        call.reply.array(row.samples.count)
+        for sample in row.samples.reversed() { call.reply.sample(sample, pooledReplicas: pooled) }
+    }
+}
+
+extension ReplyWriter {
+    fileprivate mutating func sample(_ conflict: Conflict, pooledReplicas: [Replica: UInt8]) {
+        map(9)
+        bulk("key")
+        bulk(bytes: conflict.key)
+        bulk("element")
+        bulk(bytes: conflict.element)
+        field("client", Int64(clamping: conflict.client))
+        for (prefix, side) in [("", conflict.own), ("rival-", conflict.rival)] {
+            bulk(prefix + "node")
+            integer(Int(pooledReplicas[side.stamp.replica] ?? side.stamp.replica.impliedNode))
+            bulk(prefix + "time-ms")
+            integer(side.stamp.unixMilliseconds)
+            bulk(prefix + "value")
+            bulk(bytes: side.value)
+        }
+    }
+}
+
+extension ConflictLog.Row {
+    /// The keyspace that would prevent these conflicts; nil if they are harmless, ignored, or cured already.
+    fileprivate func cure(on node: Node) -> KeyspaceDefinition? {
+        let map = node.cluster.keyspaces.map
+        let ignored = node.settings.text(.conflictsIgnore).split(separator: " ")
+        func needsCure(_ key: [UInt8]) -> Bool {
+            key.withView { map.keyspace(of: $0, database: prefix.database) } == nil
+                && !ignored.contains { key.starts(with: $0.utf8) }
+        }
+        guard kind != .overwritten, samples.contains(where: { needsCure($0.key) }) else { return nil }
+        // Keyspaces cannot overlap, so none can take a database that has another.
+        let isAlone =
+            node.health.conflicts.isSelfContained(prefix) || !map.keyspaces(inDatabase: prefix.database).isEmpty
+        return KeyspaceDefinition(database: prefix.database, prefix: isAlone ? prefix.name : [])
+    }
+}
+
+/// The prefix comes from a client, and the command may be pasted into a shell, so it has no byte that one would expand.
+private func adoptCommand(_ keyspace: KeyspaceDefinition) -> String {
+    let letters = keyspace.prefix.map { byte in
+        [byte].withView(KeyspaceDefinition.isName) || "{}/".utf8.contains(byte)
+            ? [byte].text : (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
+    }
+    let prefix = letters.allSatisfy { $0.count == 1 } ? letters.joined() : "\"\(letters.joined())\""
+    let name = keyspace.name.hasSuffix(":") ? String(keyspace.name.dropLast()) : keyspace.name
+    return "A2.KEYSPACE ADOPT \(name) DB \(keyspace.database)" + (prefix.isEmpty ? "" : " PREFIX " + prefix)
+}
+
+@Sendable
+private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
+    let now = facts.node.process.steadyMilliseconds()
+    let open = facts.node.health.conflicts.rows.compactMap { row in
+        row.cure(on: facts.node).map { (row: row, cure: $0, count: row.countOfLastHour(now: now)) }
+    }
+    return Dictionary(grouping: open.filter { $0.count > 0 }, by: \.cure.database).sorted { $0.key < $1.key }.map {
+        database, rows in
+        let texts: [(Conflict.Kind, noun: String, rest: String)] = [
+            (.granted, "lock", " granted twice"), (.taken, "job", " taken twice"), (.lost, "update", " lost"),
+        ]
+        let counts = texts.compactMap { kind, noun, rest in
+            let count = rows.filter { $0.row.kind == kind }.reduce(0) { $0 + $1.count }
+            return count > 0 ? countText(count, noun) + rest : nil
+        }
+        let worst = rows.first { $0.cure.prefix.isEmpty } ?? rows.max { $0.count < $1.count } ?? rows[0]
+        return Observation(
+            evidence: "at least \(counts.joined(separator: ", ")) in the last hour; see :conflicts",
+            subject: "db\(database)",
+            nextStep: adoptCommand(worst.cure), key: worst.row.samples.last?.key)
+    }
+}
