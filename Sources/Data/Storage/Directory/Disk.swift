@@ -106,6 +106,7 @@ extension Disk {
 
     /// Replaces a file atomically and durably: writes a temporary file, syncs it, renames it and syncs the directory.
     /// A temporary file that exists is overwritten, so that space allocated for it in advance is used.
+    @inline(never)  // Swift 6.3 crashes when it propagates a constant view into the closure.
     func replace(_ path: String, in directory: String, with bytes: ByteView) throws(StorageError) {
         try replace(path) { _ in bytes }
         try syncDirectory(directory)
