@@ -77,6 +77,25 @@ extension EndToEnd {
         @Test("No tool counts or prints system records as keys")
         func systemRecords() throws { try runSteps("system_records", of: "operation.py") }
 
+        @Test("Undo takes a converted key from the side that had it at that time")
+        func undoAcrossConversions() throws {
+            let scratch = try TemporaryDirectory()
+            let directory = scratch.file("data")
+            let server = try start(in: directory)
+            let client = try server.connect()
+            func undo(_ lines: [String], to expected: String) throws {
+                for line in lines { try #require(try client.run(line) == .ok) }
+                try client.run("WAITAOF 1 0 0")
+                let versions = try tool("inspect history v:k --data-dir \(directory)").split(separator: "\n")
+                let stamp = try #require(versions.last { $0.contains("wrong") }).components(separatedBy: "  ")[2]
+                try tool("snapshot restore \(directory) --until \(stamp) --key v:k --overwrite --into :\(server.port)")
+                #expect(try client.run("GET v:k") == .text(expected))
+            }
+            try undo(["SET v:k first", "SET v:k wrong", "A2.KEYSPACE ADOPT v PREFIX v: FORCE"], to: "first")
+            // SAVE keeps the mistake out of the millisecond in which the release ends.
+            try undo(["A2.KEYSPACE RELEASE v", "SET v:k released", "SAVE", "SET v:k wrong"], to: "released")
+        }
+
         @Test("Undo restores strong keys after a flush and after one write, and lists their history")
         func undo() throws {
             let scratch = try TemporaryDirectory()

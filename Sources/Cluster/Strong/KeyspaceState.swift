@@ -263,6 +263,7 @@ public final class KeyspaceState {
 public struct KeyspaceEntry {
     public var timeMilliseconds: Int64 { head.timeMilliseconds }
     public var offsetMilliseconds: Int64 { head.offsetMilliseconds }
+    public var conversion: ConversionState { head.conversion }
     public var frames: LoggedFrames
     fileprivate let head: KeyspaceState.Head
     fileprivate let rows: ByteView

@@ -33,6 +33,8 @@ public struct ConversionState: Equatable, Sendable {
     public init() {}
 
     public var isUnderWay: Bool { phase == .copying || phase == .frozen }
+    /// Otherwise the CRDT keys count.
+    public var holdsKeys: Bool { phase == .serving || isUnderWay && attempt > 0 }
     var holdsClients: Bool { phase == .frozen || phase == .copying && attempt == 0 }
 
     public func partitions(copiedBy node: UInt8) -> PartitionSet {

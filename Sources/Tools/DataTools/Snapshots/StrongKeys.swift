@@ -16,6 +16,8 @@ import A2ToolSupport
 struct OpenKeyspace: Equatable {
     let id: KeyspaceID
     let definition: KeyspaceDefinition
+    /// An export notices by it that a release has begun and failed meanwhile.
+    var release: ConversionOrder?
 
     static let catalogPartition = Slots.partition(of: KeyspaceCatalog.key)
 
@@ -32,11 +34,13 @@ struct OpenKeyspace: Equatable {
         }
         for entry in catalog.entries where refusesConversion && entry.isLive && entry.order != nil {
             // The keys exist twice, and only the keyspace's log knows which copy counts.
-            guard !entry.outcomes.keys.contains(where: entry.isFinished) else { continue }
-            throw .refused("keyspace \(entry.definition?.name ?? "") is being converted: try again when that has ended")
+            guard entry.isConverting || !entry.outcomes.values.allSatisfy(\.isCleanedUp) else { continue }
+            throw .refused(
+                "keyspace \(entry.definition?.name ?? "") is being converted at that moment: use a later or an earlier one"
+            )
         }
         return catalog.entries.filter(\.holdsKeys).compactMap { entry in
-            entry.definition.map { OpenKeyspace(id: entry.id, definition: $0) }
+            entry.definition.map { OpenKeyspace(id: entry.id, definition: $0, release: entry.release) }
         }
     }
 

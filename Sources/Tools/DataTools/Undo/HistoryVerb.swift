@@ -32,13 +32,24 @@ public enum HistoryVerb {
             if tool.isJSON { tool.printJSON { version.write(to: &$0) } } else { tool.print(version.line) }
         }
         let archive = try LogArchive(tool.dataDirectory, on: SystemDisk())
-        let keyspace = try KeyspaceHistory.all(in: tool.dataDirectory) {
+        let keyspaces = try KeyspaceHistory.all(in: tool.dataDirectory) {
             $0.database == key.database && key.key.withView($0.contains)
-        }.first
-        if let keyspace {
-            try replay(keyspace, key, show)
-        } else {
+        }
+        let periods = keyspaces.map { $0.periodWithKeys ?? .min ..< .max }
+        if keyspaces.isEmpty {
             try replay(archive, key: key, from: from, tool: tool, show: show)
+        } else if periods == [.min ..< .max] {
+            try replay(keyspaces[0], key, show)
+        } else {
+            // Each side has the versions of its own time. Its others are the copies that a conversion makes and deletes.
+            var versions: [KeyVersion] = []
+            try replay(archive, key: key, from: from, tool: tool) { version in
+                if !periods.contains(where: { $0 ~= version.unixMilliseconds }) { versions.append(version) }
+            }
+            for (keyspace, period) in zip(keyspaces, periods) {
+                try replay(keyspace, key) { if period ~= $0.unixMilliseconds { versions.append($0) } }
+            }
+            versions.sorted { $0.unixMilliseconds < $1.unixMilliseconds }.forEach(show)
         }
         guard count > 0 else {
             let since = from == .min ? "" : " since \(TimeText.utc(from))"

@@ -104,6 +104,27 @@ struct KeyspaceHistory {
         if let failure { throw corruption(failure) }
     }
 
+    /// The Unix times between its adoption and its release; nil if the history has no conversion.
+    var periodWithKeys: Range<Int64>? {
+        var isConverted = definition.adoption != nil
+        var start: Int64?
+        var end: Int64?
+        var isFirst = true
+        folder.forEachEntry { payload, _ in
+            payload.withView { payload in
+                guard let entry = try? KeyspaceEntry(payload) else { return }
+                let time = entry.timeMilliseconds - entry.offsetMilliseconds
+                if entry.conversion.holdsKeys { start = start ?? (isFirst ? .min : time) }
+                if entry.conversion.phase == .returned { end = end ?? time }
+                isConverted = isConverted || entry.conversion.attempt > 0
+                isFirst = false
+            }
+        }
+        guard isConverted else { return nil }
+        let first = start ?? (isFirst ? .min : .max)
+        return first..<max(first, end ?? .max)
+    }
+
     private func corruption(_ failure: ReplayFailure) -> ToolFailure {
         .corrupt("keyspace \(definition.name) contains \(failure)")
     }
@@ -154,6 +175,7 @@ extension KeySelection {
 /// The strong keys at a moment, and the writes to them since.
 struct PastStrongKeys {
     private(set) var keys = StrongKeys()
+    private(set) var hasConversions = false
     /// The keyspaces whose history reaches back to the moment.
     private var keyspaces: [(definition: KeyspaceDefinition, later: LaterWrites)] = []
 
@@ -164,7 +186,9 @@ struct PastStrongKeys {
                 later.note($0.header.stamp, $0.records, of: selection)
             }
             guard let state else { continue }
-            try keys.add(keyspace: state)
+            let period = history.periodWithKeys
+            hasConversions = hasConversions || period != nil
+            if period?.contains(moment.end.unixMilliseconds) != false { try keys.add(keyspace: state) }
             keyspaces.append((history.definition, later))
         }
     }

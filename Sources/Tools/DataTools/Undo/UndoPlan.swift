@@ -4,6 +4,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
+import A2NodeState
 import A2OS
 import A2Options
 import A2Storage
@@ -61,7 +62,7 @@ struct UndoPlan {
         self.past = past
         overwrites = tool.has("overwrite")
         needsStrongKeys = try target.present.keyspaces().contains {
-            past.keys.overlaps($0.definition) && past.strong.covers($0.definition)
+            past.keys.overlaps($0.definition) && (past.strong.covers($0.definition) || $0.definition.adoption != nil)
         }
         examplesMax = try tool.arguments.integer("limit", in: 0...Int.max) ?? 5
         payloadBytesMax = try target.connection.setting("proto-max-bulk-len").flatMap { Int($0) } ?? Limits.bulkBytesMax

@@ -33,6 +33,9 @@ enum UndoVerb {
             }
         }
         let past = try PastSnapshot(archive: archive, histories: histories, moment: moment, keys: keys, tool: tool)
+        if past.strong.hasConversions {
+            _ = try OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition), refusesConversion: true)
+        }
         for keyspace in try target?.present.keyspaces()
             ?? OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition))
         where keys.overlaps(keyspace.definition) && !past.strong.covers(keyspace.definition) {
