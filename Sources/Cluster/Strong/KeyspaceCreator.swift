@@ -202,7 +202,8 @@ struct KeyspaceCreator {
             creation.deadlineMilliseconds = min(creation.deadlineMilliseconds, now + 2000)
             guard isLate || open.heardBy.isSuperset(of: open.votes.keys) else { return nil }
             return open.firstVoters?.voters.count == 2
-                ? "+OK two voters: the keyspace stops if either fails, so add a third node" : "+OK"
+                ? "+OK two voters: the keyspace stops if either fails, so add a third "
+                    + (definition.scope == .global ? "region" : "node") : "+OK"
         }
         if let wish = creation.wish {
             guard catalog[wish]?.isDropped == true else {

@@ -67,6 +67,7 @@ public final class HostedSession {
         offset = 0
         ending = nil
         session.pointee.spread.scope = request.extent.scope
+        session.pointee.spread.strongAtOrigin = request.context.strongConverted
         session.pointee.spread.isRoutedAgain = request.isRoutedAgain
         session.pointee.spread.seesWholeKeyspace = !request.isRelayed
         guard restorer.restore(request.context, to: session, reply: reply) else { return ending = .finished }

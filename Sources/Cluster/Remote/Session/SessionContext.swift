@@ -1,7 +1,9 @@
 /// The state of a client's session that another node needs to run its commands. Every request carries it.
 ///
 ///     context = database(1) protocol(1) consistency(1) flags(1) quietClient address user hashes texts codeVersions
+///               [count keyspace(8) …]
 import A2Base
+import A2Consensus
 import A2NodeState
 import A2RESP
 
@@ -22,6 +24,8 @@ public struct SessionContext {
     public var scriptTexts: [[UInt8]] = []
     /// For FCALL: the writes to the stored libraries that the receiver must have applied.
     public var codeVersions = VersionVector()
+    /// See `SpreadSession.strongAtOrigin`.
+    var strongConverted: [KeyspaceID] = []
 
     public init() {}
 
@@ -38,6 +42,9 @@ public struct SessionContext {
         scriptHashes = reader.words()
         scriptTexts = reader.words()
         codeVersions = reader.vector()
+        if flags & 4 != 0 {
+            strongConverted = (0..<reader.count()).map { _ in KeyspaceID(rawValue: reader.littleEndian(UInt64.self)) }
+        }
         if database >= Limits.databasesMax || !(2...3 ~= protocolVersion) { reader.fail() }
     }
 
@@ -45,13 +52,16 @@ public struct SessionContext {
         bytes.append(UInt8(database))
         bytes.append(protocolVersion)
         bytes.append(consistency.rawValue)
-        bytes.append(UInt8(isNoTouch ? 1 : 0) | (reportsCalls ? 2 : 0))
+        bytes.append(UInt8(isNoTouch ? 1 : 0) | (reportsCalls ? 2 : 0) | (strongConverted.isEmpty ? 0 : 4))
         bytes.append(varint: quietClient)
         bytes.appendCounted(address)
         bytes.appendCounted(user)
         bytes.append(words: scriptHashes)
         bytes.append(words: scriptTexts)
         bytes.append(vector: codeVersions)
+        if strongConverted.isEmpty { return }
+        bytes.append(varint: strongConverted.count)
+        for id in strongConverted { bytes.append(littleEndian: id.rawValue) }
     }
 
     /// Remembers the texts that the request has brought. Returns whether all its scripts are known now.

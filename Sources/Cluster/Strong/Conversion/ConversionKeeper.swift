@@ -57,6 +57,13 @@ public struct ConversionKeeper {
                 startedAttempts[entry.id] = order.attempt
                 unstarted.append(entry)
             }
+            // Backups wait for the cleanup, which a former member never finishes.
+            let gone = entry.outcomes.filter { !$0.value.isCleanedUp && !node.memberNodes.contains($0.key) }.keys
+                .sorted()
+            if mayWrite, !gone.isEmpty, entry.isFinished(by: node.id) {
+                edits.append(
+                    .removeCatalogFields(gone.map { KeyspaceCatalog.Field.outcome.name(of: entry.id, node: $0) }))
+            }
             guard entry.isReturned else { continue }
             let since = returned[entry.id] ?? now
             returnedMilliseconds[entry.id] = since
@@ -112,7 +119,9 @@ public struct ConversionKeeper {
         guard isFinished || waitedMilliseconds > (outcome.isReturned ? 2000 : Self.patienceMilliseconds) else {
             return nil
         }
-        return outcome.failure.isEmpty ? "+OK" : "-ERR nothing was changed, because \(outcome.failure)"
+        guard outcome.failure.isEmpty else { return "-ERR nothing was changed, because \(outcome.failure)" }
+        return outcome.isReturned && node.cluster.holdings.isSpread
+            ? "+OK the keys are spread now, so commands across slots get CROSSSLOT; ADOPT undoes that" : "+OK"
     }
 }
 

@@ -61,11 +61,8 @@ private final class TokenWalk: Walk {
     init(isForOtherNode: Bool) { self.isForOtherNode = isForOtherNode }
 
     override func visit(_ visit: inout PartitionVisit) {
-        let partition = visit.partition
-        for stamp in partition.pointee.causal.unstableStamps
-        where isForOtherNode || stamp.replica == partition.pointee.replica {
-            found.add(stamp, in: partition.pointee.index)
-        }
+        guard let partition else { return }
+        for stamp in visit.unstableStamps(ofAllReplicas: isForOtherNode) { found.add(stamp, in: partition) }
         advance()
     }
 

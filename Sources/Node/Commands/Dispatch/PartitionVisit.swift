@@ -22,6 +22,10 @@ public struct PartitionVisit {
     var hasData: Bool { partition.pointee.phase.hasData }
     var accessClock: AccessClock { context.pointee.access }
 
+    func unstableStamps(ofAllReplicas: Bool) -> [Stamp] {
+        partition.pointee.causal.unstableStamps.filter { ofAllReplicas || $0.replica == partition.pointee.replica }
+    }
+
     func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
     public func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
     func position(of key: WalkedKey) -> UInt64 { partition.pointee.hash(of: key.name) }

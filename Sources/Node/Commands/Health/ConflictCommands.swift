@@ -102,17 +102,15 @@ extension ConflictLog.Row {
         // Keyspaces cannot overlap, so none can take a database that has another.
         let isAlone =
             node.health.conflicts.isSelfContained(prefix) || !map.keyspaces(inDatabase: prefix.database).isEmpty
-        return KeyspaceDefinition(database: prefix.database, prefix: isAlone ? prefix.name : [])
+        // The prefix comes from a client. It ends before any byte that the console and a shell would read differently.
+        let quotable = prefix.name.prefix { 32..<127 ~= $0 && !"'\\".utf8.contains($0) }
+        return KeyspaceDefinition(database: prefix.database, prefix: isAlone ? Array(quotable) : [])
     }
 }
 
-/// The prefix comes from a client, and the command may be pasted into a shell, so it has no byte that one would expand.
 private func adoptCommand(_ keyspace: KeyspaceDefinition) -> String {
-    let letters = keyspace.prefix.map { byte in
-        [byte].withView(KeyspaceDefinition.isName) || "{}/".utf8.contains(byte)
-            ? [byte].text : (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
-    }
-    let prefix = letters.allSatisfy { $0.count == 1 } ? letters.joined() : "\"\(letters.joined())\""
+    let isPlain = keyspace.prefix.isEmpty || keyspace.prefix.withView(KeyspaceDefinition.isName)
+    let prefix = isPlain ? keyspace.prefix.text : "'\(keyspace.prefix.text)'"
     let name = keyspace.name.hasSuffix(":") ? String(keyspace.name.dropLast()) : keyspace.name
     return "A2.KEYSPACE ADOPT \(name) DB \(keyspace.database)" + (prefix.isEmpty ? "" : " PREFIX " + prefix)
 }

@@ -1,5 +1,6 @@
 /// The result list of KEYS and SCAN.
 import A2Base
+import A2Consensus
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -71,11 +72,18 @@ extension Invocation {
     /// Nil for all keys.
     var listableKeys: ListableKeys? { withoutHiddenKeys(session.access?.listableKeys(command, arguments)) }
 
+    /// As the client's own node sees them.
+    var strongConverted: [KeyspaceID] {
+        session.spread.scope == nil ? node.cluster.keyspaces.contents.strongConverted : session.spread.strongAtOrigin
+    }
+
     func withoutHiddenKeys(_ keys: ListableKeys?) -> ListableKeys? {
         guard node.cluster.keyspaces.generation != 0, !partitions.isSingle else { return keys }
         let database = session.database
         var visible = keys ?? .all
-        visible.hidden = node.cluster.keyspaces.contents.hiding(on: node.id).filter { $0.database == database }
+        visible.hidden = node.cluster.keyspaces.contents.hiding(on: node.id, strong: strongConverted).filter {
+            $0.database == database
+        }
         return visible.hidden.isEmpty ? keys : visible
     }
 }

@@ -237,9 +237,12 @@ private final class RandomKeyWalk: Walk {
 private func databaseSize(_ call: inout Invocation) throws(CommandError) {
     let walk = CountWalk(database: call.session.database).limited(to: call.listedPartitions)
     walk.visible = call.withoutHiddenKeys(nil)
-    for report in call.partitions.isSingle || !walk.coversStrongKeys ? [] : KeyspaceReport.all(on: call.node)
+    let countsStrongKeys = !call.partitions.isSingle && walk.coversStrongKeys
+    for report in countsStrongKeys ? KeyspaceReport.all(on: call.node, includesAdopting: true) : []
     where report.keyspace.definition.database == call.session.database {
-        walk.count += report.summary.keys
+        if report.conversion == nil || call.strongConverted.contains(report.keyspace.id) {
+            walk.count += report.summary.keys
+        }
     }
     call.effect = .walk(walk)
 }

@@ -1,5 +1,6 @@
 /// The part of a client's session that concerns data which is spread over several nodes.
 import A2Base
+import A2Consensus
 
 public struct SpreadSession: Sendable {
     /// The keys that the running script or transaction may use.
@@ -25,6 +26,9 @@ public struct SpreadSession: Sendable {
     public var isRoutedAgain = false
     /// For such a session: the partitions that a command without keys, such as KEYS or WAIT, has to cover.
     public var scope: PartitionSet?
+    /// With a `scope`: the converted keyspaces whose keys the origin takes to be strong. During a conversion this node may
+    /// not agree, and all parts of a KEYS need the same view.
+    public var strongAtOrigin: [KeyspaceID] = []
     /// For such a session: the id of its client, if that is a client of this node.
     public var loopbackClient: UInt64?
 

@@ -31,9 +31,12 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
             }
         }
 
-        /// The keyspaces under whose prefixes this node may have CRDT keys that no client must see.
-        public func hiding(on node: UInt8) -> [KeyspaceDefinition] {
-            converted.filter { routes($0) && !$0.isFinished(by: node) }.compactMap(\.definition)
+        /// Those of `converted` whose keys are strong here.
+        public var strongConverted: [KeyspaceID] { converted.filter(routes).map(\.id) }
+
+        /// Those of the `strong` keyspaces under whose prefixes this node may have CRDT keys that no client must see.
+        public func hiding(on node: UInt8, strong: [KeyspaceID]) -> [KeyspaceDefinition] {
+            converted.filter { !$0.isFinished(by: node) && strong.contains($0.id) }.compactMap(\.definition)
         }
 
         fileprivate func routes(_ entry: KeyspaceCatalog.Entry) -> Bool {
@@ -100,7 +103,8 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
             let routed = edited.catalog.entries.filter(edited.routes)
             let before = Set(contents.catalog.entries.filter { $0.isOpen && contents.routes($0) }.map(\.id))
             let hasConverted =
-                routed.contains { $0.order != nil && !before.contains($0.id) } || !before.isSubset(of: routed.map(\.id))
+                routed.contains { $0.order != nil && !before.contains($0.id) }
+                || before.subtracting(routed.map(\.id)).contains { edited.catalog[$0]?.isOpen == true }
             edited.map = KeyspaceMap(
                 routed, declared: edited.declared, epoch: contents.map.epoch + (hasConverted ? 1 : 0))
             edited.generation += 1

@@ -25,6 +25,7 @@ public final class Converter {
     private var report: ConversionReport
     private var state = ConversionState()
     private var copiers: [UInt8] = []
+    private var swept = PartitionSet()
     /// The CRDT keys of the partitions that this node copies in an adoption.
     private var source: KeyFeed?
     /// Notices a flush, which would remove only one of a key's two copies.
@@ -117,7 +118,7 @@ public final class Converter {
         // The log of a restored backup does not know that the attempt is over.
         if let outcome = entry?.outcome, !report.order.isAdoption { fail(outcome.failure) }
         if report.order.isAdoption {
-            guard contents.stances[id] == nil, !faults.contains(.admitsLatecomers) else { return }
+            guard contents.stances[id] == nil else { return }
             return fail("the process has started after the adoption; try again")
         }
         if contents.declared.contains(where: definition.overlaps) {
@@ -185,7 +186,7 @@ public final class Converter {
         } else if copied.isEmpty {
             if state.phase == .frozen { reportFrozen() } else { report.stage = .caughtUp }
         } else if report.feed == nil {
-            if hasPassed(answer.barrier, in: copied) { report.feed = FeedRequest(reader: 0) }
+            if hasPassed(answer.barrier, in: copied), sweep(copied) { report.feed = FeedRequest(reader: 0) }
         } else {
             let missing = write(answer.batch)
             report.feed?.sequence += 1
@@ -193,6 +194,17 @@ public final class Converter {
             guard answer.batch.isDrained, missing.isEmpty else { return }
             if wasFrozen { reportFrozen() } else { report.stage = .caughtUp }
         }
+    }
+
+    /// Deletes hidden keys that have arrived after the last cleanup, as those of an expelled copier can. Returns whether
+    /// it is done; otherwise a report is due first.
+    private func sweep(_ partitions: PartitionSet) -> Bool {
+        let end = SystemClock.monotonicMilliseconds + 1000
+        for partition in partitions.subtracting(swept).array where !faults.contains(.skipsCleanup) {
+            guard SystemClock.monotonicMilliseconds < end, deleteHiddenKeys(in: partition) else { return false }
+            swept.insert(partition)
+        }
+        return true
     }
 
     /// Returns the keys that have to come again.

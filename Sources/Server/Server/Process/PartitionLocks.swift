@@ -2,6 +2,7 @@
 ///
 /// Lock and partition share a cache line, so taking the lock also loads the partition's first fields.
 import A2Base
+import A2CRDT
 import A2Commands
 import A2Execution
 import A2Keyspace
@@ -23,6 +24,9 @@ struct PartitionLocks: PartitionLocking, @unchecked Sendable {
             (cell + Self.partitionOffset).bindMemory(to: Partition.self, capacity: 1).initialize(
                 to: Partition(
                     index: index, replica: replica, databases: databases, hashSeed: hashSeed, pages: pages))
+            #if DEBUG
+                array[index].pointee.leaveOut(.injected)
+            #endif
         }
     }
 

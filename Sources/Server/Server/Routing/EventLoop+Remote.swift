@@ -287,10 +287,19 @@ extension EventLoop {
         guard generation != counters.keyspaceGeneration.load(ordering: .relaxed) else { return }
         let map = node.cluster.keyspaces.map
         let hasConverted = keyspaces.followedEpoch != map.epoch
+        let trials = node.cluster.keyspaces.contents.adopting.filter { $0.definition.adoption?.isForced == false }
         var waiterCount = 0
         for case let connection? in connections.slots {
             guard case .keys(let waiter) = connection.pointee.suspension else { continue }
             let keys = waiter.keys + (waiter.destination.map { [$0] } ?? [])
+            // An `AdoptionTrial` sees only new commands.
+            for trial in trials where trial.definition.database == waiter.database {
+                guard 1..<keys.count ~= keys.count(where: { $0.name.withView(trial.definition.contains) }) else {
+                    continue
+                }
+                let text = "a blocking command from \(connection.session.pointee.address.text)"
+                node.cluster.keyspaces.obstacles.withLock { $0[trial.id] = text }
+            }
             let isAffected = keys.contains { key in
                 key.name.withView { map.keyspace(of: $0, database: key.database) } != nil
             }

@@ -20,7 +20,7 @@ final class ConflictSurvey: Survey {
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         guard node.isAnswering else { return [] }
         guard let ids = wantedClients[node.address] else { return [request("A2.CONFLICTS")] }
-        return [request("CLIENT LIST ID " + ids.map(String.init).joined(separator: " "))]
+        return [request("CLIENT LIST ID " + ids.map { "\($0)" }.joined(separator: " "))]
     }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
@@ -32,7 +32,7 @@ final class ConflictSurvey: Survey {
             return ids.isEmpty ? nil : 0
         }
         var clients: [Int64: String] = [:]
-        for line in (replies[0].bytes ?? []).text.split(separator: "\n") {
+        for line in String(decoding: replies[0].bytes ?? [], as: UTF8.self).split(separator: "\n") {
             func field(_ name: String) -> Substring {
                 line.split(separator: " ").first { $0.hasPrefix(name) }?.dropFirst(name.count) ?? ""
             }

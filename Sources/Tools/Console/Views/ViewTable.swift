@@ -96,7 +96,12 @@ extension ViewLine {
     fileprivate func wrapped(_ style: ViewStyle) -> [ViewLine] {
         guard width > style.width, cells.count == 1, let cell = cells.first else { return [self] }
         var lines = [""]
-        for word in ViewNumber.words(of: cell.text) {
+        var words = ViewNumber.words(of: cell.text).map { String($0) }
+        // A command is pasted, and its first part alone may mean something else.
+        if let next = words.lastIndex(of: "Next:"), words[next...].dropFirst().starts(with: ["A2.KEYSPACE", "ADOPT"]) {
+            words = words[...next] + [words[(next + 1)...].joined(separator: " ")]
+        }
+        for word in words {
             let last = lines[lines.count - 1]
             if ViewText.width(last) + 1 + ViewText.width(word) <= style.width || last.isEmpty {
                 lines[lines.count - 1] += last.isEmpty ? word : " \(word)"
