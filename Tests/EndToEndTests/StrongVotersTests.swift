@@ -167,7 +167,9 @@ private final class CountingCluster {
             if isLost {
                 try FileManager.default.removeItem(atPath: cluster.path(node))
             } else {
-                try Data("damage".utf8).write(to: URL(filePath: folder + "/checkpoint"))
+                for name in ["/checkpoint", "/checkpoint.copy"] {
+                    try Data("damage".utf8).write(to: URL(filePath: folder + name))
+                }
             }
             try cluster.start(node)
             try cluster.wait("a new voter") { try cluster.voters(at: 1)[node].map { $0 != before[node] } == true }

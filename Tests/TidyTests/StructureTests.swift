@@ -8,7 +8,7 @@ import Testing
 
     @Test(
         "Only Batch takes the event loop, and no type takes another thread's state",
-        arguments: [("EventLoop", ["Batch"]), ("VotingThread", []), ("RunnerPool", [])] as [(String, Set<String>)])
+        arguments: [("EventLoop", ["Batch"]), ("VotingThread", [])] as [(String, Set<String>)])
     func coupling(owner: String, allowed: Set<String>) {
         let files = SourceTree.swift.filter { !$0.isTest && $0.text.contains(owner) }
         #expect(!files.isEmpty)

@@ -107,7 +107,7 @@ import Testing
             #expect(chunks == (oldest == 0 ? [] : [[UInt8(oldest)]]))
             #expect(payloads == (1...100).dropFirst(20 * oldest).map(payload))
             #expect(try disk.list("/strong/\(keyspace)/snapshot").count == 6 - max(oldest, 1))
-            #expect(try disk.list("/strong/\(keyspace)/log").count <= 4 * (5 - oldest) + 3)
+            #expect(try disk.list("/strong/\(keyspace)/log").count { $0 != "summary" } <= 4 * (5 - oldest) + 3)
         }
     }
 

@@ -1,11 +1,12 @@
 """Runs Sidekiq, Celery and BullMQ on a strong database of three regions, 40 ms apart, and counts each job's runs.
 
-    job_queues.py A2 [--jobs N] [--faults] [sidekiq] [celery] [bullmq]
+    job_queues.py A2 [--jobs N] [--faults | --cure] [sidekiq] [celery] [bullmq]
 
 Producers and workers use all three nodes. With --faults they use two, and the third, which is pinned as the owner,
-is killed, paused and cut off in turn. Needs Debian's ruby-sidekiq, and celery[redis] and bullmq from PyPI.
+is killed, paused and cut off in turn. With --cure they begin on the CRDT keys of two nodes, and the command that the
+finding names has to stop jobs from running twice. Needs Debian's ruby-sidekiq, and celery[redis] and bullmq from PyPI.
 """
-import argparse, collections, contextlib, itertools, os, shutil, signal, sys, tempfile, threading, time
+import argparse, collections, contextlib, itertools, os, re, shutil, signal, subprocess, sys, tempfile, threading, time
 
 import redis
 from nodes import Cluster, Process, cleanup
@@ -62,9 +63,9 @@ APPLICATIONS = {
 
 
 class Regions(Cluster):
-    def __init__(self):
-        flags = '--region region-{number} --threads 1 --enable-debug-command yes --strong 0:'
-        super().__init__(3, flags, peers='all', is_plain=True)
+    def __init__(self, count=3, strong='--strong 0:'):
+        flags = '--region region-{number} --threads 1 --enable-debug-command yes ' + strong
+        super().__init__(count, flags, peers='all', is_plain=True)
         self.numbered = {node.number: node for node in self.nodes}
 
     def call(self, node, *words):
@@ -125,17 +126,60 @@ def run(name, cluster, jobs, has_faults):
     return lost == repeated == 0 and len(injected) >= (3 if has_faults else 0)
 
 
+def cure(name, cluster, a2):
+    file, text, interpreter, worker, _ = APPLICATIONS[name]
+    runs, enqueued = os.path.abspath('runs'), 0
+    for path, contents in (file, text), (runs, ''):
+        with open(path, 'w') as output: output.write(contents)
+    for node in cluster.numbered: cluster.call(node, 'A2.READY')
+    cluster.set_links(1, 'DELAY', 20)
+    variables = {number: {'REDIS_URL': f'redis://127.0.0.1:{node.port}', 'RUNS': runs} for number, node in cluster.numbered.items()}
+    for node in variables: Process([], f'log-worker-{node}', command=worker, variables=variables[node])
+    def counts():
+        with open(runs) as lines: return collections.Counter(map(int, lines))
+    def produce():
+        nonlocal enqueued
+        for own in variables.values():
+            subprocess.run([interpreter, file, str(enqueued), str(enqueued + 50)], env=os.environ | own, check=True, capture_output=True)
+            enqueued += 50
+    def console(line):
+        return subprocess.run([a2, 'console', '-p', str(cluster.numbered[1].port), '-c', line], capture_output=True, text=True).stdout
+    def drain():
+        end = time.monotonic() + 120
+        while len(counts()) < enqueued and time.monotonic() < end: time.sleep(0.5)
+        time.sleep(3)
+        return [number for number, count in counts().items() if count > 1]
+    for _ in range(4):
+        produce()
+        if before := drain(): break
+    advice = re.search(r'A2\.KEYSPACE ADOPT.*', console(':top'))
+    command, replies = advice[0] if advice else 'A2.KEYSPACE ADOPT db0', []
+    adoption = threading.Thread(target=lambda: replies.append(console(command).strip()))
+    adoption.start()
+    while adoption.is_alive(): produce()
+    first_cured = enqueued
+    produce()
+    after = [number for number in drain() if number >= first_cured]
+    errors = [line for node in variables for line in open(f'log-worker-{node}') if re.search('CROSSKEYSPACE|TRYAGAIN|UNCERTAIN|NOQUORUM|ERR ', line)]
+    lost = enqueued - len(counts())
+    print(f'{name}: {len(before)} jobs ran twice; advice: {advice and command}: {replies}; '
+          f'then {len(after)} ran twice, {lost} of {enqueued} lost, errors: {errors[:3]}', flush=True)
+    return (advice or not before) and replies == ['OK'] and not (after or lost or errors)
+
+
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-parser.add_argument('a2')
+parser.add_argument('a2', type=os.path.abspath)
 parser.add_argument('applications', nargs='*')
 parser.add_argument('--jobs', type=int, default=20_000)
 parser.add_argument('--faults', action='store_true')
+parser.add_argument('--cure', action='store_true')
 arguments, status = parser.parse_intermixed_args(), 0
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 for name in arguments.applications or APPLICATIONS:
     folder = tempfile.mkdtemp(prefix=f'a2-{name}-')
     with contextlib.chdir(folder), cleanup:
-        is_passed = run(name, Regions(), arguments.jobs, arguments.faults)
+        if arguments.cure: is_passed = cure(name, Regions(2, strong=''), arguments.a2)
+        else: is_passed = run(name, Regions(), arguments.jobs, arguments.faults)
     if is_passed: shutil.rmtree(folder)
     else:
         print(f'{name}: the logs are in {folder}')

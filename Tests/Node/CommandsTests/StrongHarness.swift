@@ -57,7 +57,8 @@ final class StrongHarness {
         let statistics = base.executor.statistics
         destination = KeyspaceDestination(node: base.node, loop: 0, leaseMilliseconds: 1)
         remoteSession = RemoteSession(
-            node: base.node, destinations: [destination], statistics: statistics, random: SeededRandom(seed: 1))
+            node: base.node, destinations: [destination, HomeDestination(node: base.node)], statistics: statistics,
+            random: SeededRandom(seed: 1))
         destination.faults = faults
         var catalog = KeyspaceCatalog()
         let voter = A2Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")

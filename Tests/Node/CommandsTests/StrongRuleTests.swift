@@ -28,6 +28,27 @@ import Testing
         }
     }
 
+    @Test("A retry after a release gets its outcome, instead of running again on the CRDT keys") func rowsAfterRelease()
+        throws
+    {
+        try check(without: .returnsWithoutRows, expecting: ":1") { world, client, _ in
+            world.start(client, "INCR n")
+            try world.deliverRequests()
+            world.replies = []
+            var report = ConversionReport(ConversionOrder())
+            report.order.attempt = 1
+            report.held = .all
+            for stage in [ConversionReport.Stage.new, .caughtUp, .done] {
+                report.stage = stage
+                world.destination.start(report.call(to: StrongHarness.id), now: world.steadyMilliseconds) { _ in }
+                world.pass(milliseconds: 0)
+                try world.settle()
+            }
+            try world.makeOwner(1)
+            return try world.finish(client)
+        }
+    }
+
     @Test("Rows survive a snapshot") func rowsInSnapshot() throws {
         try check(without: [], expecting: ":1") { world, client, _ in
             world.start(client, "INCR n")

@@ -12,7 +12,7 @@ struct Scenario: Sendable {
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
-        case watch, quotas
+        case watch, quotas, conversions
     }
 
     var layout: Layout
@@ -65,7 +65,11 @@ extension Scenario {
             if fault == .clockLeap, other == fault { return [fault] }
             return [.blackout, .expel, .replace].contains(fault) || random.below(3) > 0 ? [fault] : [fault, other]
         }
-        if layout.copies != 1, layout.regions != [1], random.below(3) == 0 { loseMember() }
+        if layout.copies != 1, layout.regions != [1], random.below(3) == 0 {
+            loseMember()
+        } else if layout.regions.reduce(0, +) > 2 || !faults.joined().contains(.replace) {
+            clients.append(.conversions)
+        }
         // Only busy nodes send batches and use relays.
         if layout.copies == nil, layout.regions.count > 1, layout.regions[0] > 1 { thinkMilliseconds = 15 }
     }
@@ -103,6 +107,7 @@ extension SimulatedCluster {
         case .linearizable: LinearizableWorkload(on: self)
         case .quotas: QuotaWorkload(on: self)
         case .watch: WatchWorkload(on: self)
+        case .conversions: ConversionWorkload(on: self)
         }
     }
 

@@ -38,6 +38,7 @@ final class SimulatedNode {
     var isBusy = false
     /// With a name, the cluster assigns the node id.
     var name: String?
+    var options: [String] = []
 
     init(_ machine: SimMachine, region: Int) {
         self.machine = machine
@@ -195,7 +196,7 @@ final class SimulatedCluster {
         options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" }
         if let copies = layout.copies { options.append("copies=\(copies)") }
         if hasSecret { options += ["peer-secret-file=/secret", "peer-plaintext"] }
-        return ["serve"] + (options + layout.options).map { "--" + $0 }
+        return ["serve"] + (options + layout.options + node.options).map { "--" + $0 }
     }
 
     func start(_ node: SimulatedNode) {

@@ -1,0 +1,293 @@
+/// A2.KEYSPACE ADOPT and RELEASE under clients and faults.
+import A2Base
+import A2NodeState
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2Strong
+import A2TestSupport
+import Testing
+
+private let adopt = "A2.KEYSPACE ADOPT v PREFIX v:"
+private let release = "A2.KEYSPACE RELEASE v"
+private let regions = Layout(regions: [1, 1, 1])
+
+extension SimulatedCluster {
+    func expect(_ line: String, at node: Int, gives start: String) {
+        let reply = client(node).call(line)
+        let text = reply.errorText ?? reply.leaves.joined(separator: " ")
+        expect(
+            start.isEmpty ? text.isEmpty : text.hasPrefix(start),
+            "node \(node) answers \(line) with \(text.prefix(300))")
+    }
+
+    /// Runs `body` while a client of the node increments a counter, and checks that each increment counts once.
+    fileprivate func counting(at node: Int, _ body: () -> Void) {
+        var isCounting = true
+        var count: Int64 = 0
+        let writer = client(node)
+        let join = concurrently { [self] in
+            while isCounting {
+                count += 1
+                let reply = writer.call("INCR v:count")
+                expect(reply == .integer(count), "increment \(count) gives \(reply.leaves)")
+                pass(milliseconds: 3)
+            }
+        }
+        body()
+        pass(milliseconds: 200)
+        isCounting = false
+        join()
+    }
+
+    /// Starts an adoption, and returns once the node has frozen.
+    fileprivate func adoptUntilFrozen(at node: Int, giving reply: String) -> () -> Void {
+        let join = concurrently { self.expect(adopt + " FORCE", at: 1, gives: reply) }
+        let observer = client(node)
+        while observer.call("A2.KEYSPACE OF v:").isNull { pass(milliseconds: 1) }
+        return join
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct ConversionTests {
+    @Test(
+        "All types, TTLs and consumer groups go there and back",
+        arguments: [Layout(regions: [1]), regions, Layout(copies: 2)])
+    func allTypes(layout: Layout) {
+        simulate(layout) { cluster in
+            let many = (0..<1200).map { "\($0)" }.joined(separator: " ")
+            for node in cluster.nodes {
+                let lines = [
+                    "SET v:lock me EX 900", "RPUSH v:list " + many, "EXPIRE v:list 900", "SADD v:set " + many,
+                    "ZADD v:due " + many,
+                    "HSET v:hash b 1 a 2", "HEXPIRE v:hash 900 FIELDS 1 a", "PFADD v:seen \(node.id)",
+                    "XADD v:log * f 1", "SET other 1",
+                ]
+                _ = cluster.ask(node, lines.map(\.words))
+                cluster.awaitAgreement()
+            }
+            for line in ["XGROUP CREATE v:log g 0", "XREADGROUP GROUP g w STREAMS v:log >"] {
+                cluster.ask(cluster[1], line)
+            }
+            let reads = [
+                "GET v:lock", "PEXPIRETIME v:lock", "LRANGE v:list 0 -1", "PEXPIRETIME v:list", "SORT_RO v:set",
+                "ZRANGE v:due 0 -1 WITHSCORES", "HGETALL v:hash", "HPEXPIRETIME v:hash FIELDS 2 a b", "PFCOUNT v:seen",
+                "XRANGE v:log - +", "XPENDING v:log g", "XREADGROUP GROUP g w STREAMS v:log >", "DBSIZE",
+            ].map(\.words)
+            let before = cluster.ask(cluster[1], reads)
+            for (line, keyspace) in [(adopt, "v"), (adopt, "v"), (release, ""), (release, ""), (adopt, "v")] {
+                cluster.expect(line, at: 1, gives: "OK")
+                for node in cluster.nodes {
+                    cluster.expect("A2.KEYSPACE OF v:lock", at: node.id, gives: keyspace)
+                    for (index, reply) in cluster.ask(node, reads).enumerated() {
+                        cluster.expect(
+                            reply == before[index], "\(line) changes \(reads[index]) to \(reply.leaves.prefix(9))")
+                    }
+                }
+            }
+        }
+    }
+
+    @Test("Clients see no error and lose no write", arguments: [regions, Layout(copies: 2)]) func underLoad(
+        layout: Layout
+    ) {
+        simulate(layout) { cluster in
+            cluster.serving([.conversions], thinkMilliseconds: 20) { cluster.pass(milliseconds: 6000) }
+        }
+    }
+
+    @Test("A blocked client keeps waiting, with the time that it has left", arguments: [regions, Layout(copies: 2)])
+    func blockedClients(layout: Layout) {
+        simulate(layout, mutation: StrongFaults.leavesWaiters, symptom: "BLPOP") { cluster in
+            for line in [adopt + " FORCE", release] {
+                let start = cluster.nowMilliseconds
+                let workers = [
+                    cluster.concurrently { cluster.expect("BLPOP v:jobs 4", at: 2, gives: "v:jobs one") },
+                    cluster.concurrently { cluster.expect("XREAD BLOCK 6000 STREAMS v:log $", at: 3, gives: "v:log") },
+                    cluster.concurrently { cluster.expect("BLPOP v:idle 5", at: 3, gives: "") },
+                ]
+                cluster.pass(milliseconds: 1000)
+                cluster.expect(line, at: 1, gives: "OK")
+                for write in ["RPUSH v:jobs one", "XADD v:log * f 1"] { cluster.ask(cluster[1], write) }
+                for join in workers { join() }
+                cluster.expect(5000..<5300 ~= cluster.nowMilliseconds - start, "the timeout has changed")
+            }
+        }
+    }
+
+    @Test("A WATCH from before a conversion fails its transaction", arguments: [regions, Layout(copies: 2)])
+    func watches(layout: Layout) {
+        simulate(layout) { cluster in
+            let client = cluster.client(2)
+            let transaction = ["MULTI", "INCR v:k", "EXEC"].map(\.words)
+            for line in [adopt + " FORCE", release] {
+                client.call("WATCH v:k")
+                cluster.expect(line, at: 1, gives: "OK")
+                cluster.expect(client.run(transaction)[2].isNull, "a watch outlasts \(line)")
+                cluster.expect(
+                    client.run([["WATCH", "v:k"]] + transaction)[3].elements?.count == 1, "a new watch fails")
+            }
+        }
+    }
+
+    @Test("KEYS lists each spread key once while the nodes change sides one by one") func listing() {
+        simulate(Layout(copies: 2, delayMicroseconds: 5000)) { cluster in
+            _ = cluster.ask(cluster[1], (0..<30).map { ["SET", "v:\($0)", "1"] })
+            var isDone = false
+            let readers = cluster.nodes.map { node in
+                cluster.concurrently {
+                    while !isDone { cluster.expect(cluster.ask(node, "KEYS *").leaves.count == 30, "KEYS is wrong") }
+                }
+            }
+            for line in [adopt + " FORCE", release] { cluster.expect(line, at: 1, gives: "OK") }
+            isDone = true
+            for join in readers { join() }
+        }
+    }
+
+    @Test("A conversion that cannot work says why, and changes nothing") func refusals() {
+        simulate(Layout()) { cluster in
+            for mixed in ["MSET v:k 1 other 1", "EVAL redis.call('get','v:k')redis.call('get','other') 0"] {
+                let join = cluster.concurrently {
+                    cluster.expect(
+                        adopt, at: 1, gives: "ERR nothing was changed, because on node 2 a client uses these keys")
+                }
+                cluster.pass(milliseconds: 1000)
+                cluster.ask(cluster[2], mixed)
+                join()
+            }
+            let worker = cluster.concurrently { cluster.expect("BRPOP v:jobs jobs 2", at: 2, gives: "") }
+            cluster.pass(milliseconds: 100)
+            cluster.expect(adopt, at: 1, gives: "ERR nothing was changed, because on node 2 a client uses these keys")
+            worker()
+            cluster.expect("MGET v:k other", at: 3, gives: "1 1")
+            cluster.stop(cluster[3])
+            cluster.expect(adopt, at: 1, gives: "ERR node 3 ")
+        }
+    }
+
+    @Test("The freeze holds all commands", arguments: [adopt, release]) func freeze(line: String) {
+        simulate(regions, mutation: StrongFaults.servesWhileFrozen, symptom: "increment") { cluster in
+            if line == release { cluster.ask(cluster[1], "A2.KEYSPACE CREATE v PREFIX v:") }
+            cluster.counting(at: 3) { cluster.expect(line, at: 1, gives: "OK") }
+        }
+    }
+
+    /// A link from the writer to the copier is slow, and neither is the owner, whose messages would take the same way.
+    @Test("The last writes reach their destination before the conversion ends", arguments: [adopt, release])
+    func barrier(line: String) {
+        simulate(Layout(regions: [3, 1], copies: 1), mutation: StrongFaults.skipsBarrier, symptom: "lacks") { cluster in
+            if line == release { cluster.ask(cluster[1], "A2.KEYSPACE CREATE v PREFIX v: VOTERS 1") }
+            for path in [2, 3].flatMap({ cluster.paths(cluster[$0], cluster[4]) }) { path.delayMicroseconds = 300_000 }
+            var isDone = false
+            let join = cluster.concurrently {
+                cluster.expect(line + (line == adopt ? " VOTERS 1 FORCE" : ""), at: 1, gives: "OK")
+                isDone = true
+            }
+            let writer = cluster.client(4)
+            for count in (Int64(1)...).lazy.prefix(while: { _ in !isDone }) {
+                let replies = writer.run((0..<8).map { ["INCR", "v:\($0)"] })
+                cluster.expect(replies.allSatisfy { $0 == .integer(count) }, "a counter lacks writes: \(replies)")
+                cluster.pass(milliseconds: 20)
+            }
+            join()
+        }
+    }
+
+    @Test("Released keys are on the disks before the keyspace gives them up") func durableRelease() {
+        simulate(Layout(regions: [1], fsync: "everysec"), mutation: StrongFaults.reportsBeforeSync, symptom: "GET") {
+            cluster in
+            for line in ["A2.KEYSPACE CREATE v PREFIX v:", "SET v:k kept"] { cluster.ask(cluster[1], line) }
+            cluster[1].machine.syncMicroseconds = 20_000
+            cluster.concurrently { cluster.client(1).call(release) }
+            let observer = cluster.client(1)
+            while !observer.call("A2.KEYSPACE OF v:").isNull { cluster.pass(milliseconds: 1) }
+            cluster.crash([cluster[1]], losesPower: true)
+            cluster.expect("GET v:k", at: 1, gives: "kept")
+        }
+    }
+
+    @Test("A member that dies in the freeze holds the clients for PAUSE only") func deadMember() {
+        simulate(regions, mutation: StrongFaults.pausesWithoutLimit, symptom: "increment") { cluster in
+            cluster.counting(at: 2) {
+                let join = cluster.adoptUntilFrozen(
+                    at: 3, giving: "ERR nothing was changed, because node 3 was not ready")
+                cluster[3].process?.kill()
+                join()
+            }
+        }
+    }
+
+    @Test("A frozen member that hears no outcome accepts no write") func isolatedMember() {
+        simulate(regions, mutation: StrongFaults.thawsAlone, symptom: "SET") { cluster in
+            let join = cluster.adoptUntilFrozen(at: 3, giving: "OK")
+            // The owner gets its reports, and nothing returns.
+            cluster.pass(milliseconds: 50)
+            cluster.cutting([1, 2].map { cluster.network.path(from: $0, to: 3) }) {
+                cluster.pass(milliseconds: 8000)
+                cluster.expect(cluster.client(3).call("SET v:k late").isError, "SET succeeds on a hidden key")
+            }
+            join()
+        }
+    }
+
+    @Test("A restart of the copier aborts, because it has missed deletions") func restartedCopier() {
+        simulate(Layout()) { cluster in
+            cluster.ask(cluster[1], "SET v:k 1")
+            cluster.concurrently { cluster.client(1).call(adopt + " VOTERS 1") }
+            cluster.pass(milliseconds: 1000)
+            cluster.crash([cluster[1]], losesPower: false) { cluster.ask(cluster[2], "DEL v:k") }
+            cluster.pass(milliseconds: 5000)
+            cluster.expect("EXISTS v:k", at: 2, gives: "0")
+        }
+    }
+
+    @Test("The first report of a process aborts a copy that has begun", arguments: [[], StrongFaults.admitsLatecomers])
+    func latecomer(faults: StrongFaults) {
+        var coordinator = ConversionCoordinator()
+        coordinator.faults = faults
+        var state = ConversionState()
+        state.phase = .copying
+        state.copiers = Array(repeating: 1, count: Slots.partitionCount)
+        _ = coordinator.take(ConversionReport(ConversionOrder()), from: 1, number: 1, state: &state, now: 0)
+        #expect(state.phase == (faults.isEmpty ? .returned : .copying))
+    }
+
+    @Test("A key that was deleted while it was strong does not return") func hiddenKeys() {
+        simulate(Layout(), mutation: StrongFaults.skipsCleanup, symptom: "EXISTS") { cluster in
+            for line in ["SET v:k 1", adopt + " FORCE", "DEL v:k", release] { cluster.ask(cluster[1], line) }
+            cluster.expect("EXISTS v:k", at: 2, gives: "0")
+        }
+    }
+
+    @Test("The option strong adopts existing keys") func declared() {
+        simulate(Layout(regions: [1])) { cluster in
+            cluster.ask(cluster[1], "SET v:k old")
+            cluster.restart(cluster[1]) { cluster[1].options = ["strong=0:v:"] }
+            cluster.expect("A2.GET v:k", at: 1, gives: "old")
+            cluster.expect(
+                "A2.KEYSPACE RELEASE db0-v:", at: 1,
+                gives: "ERR nothing was changed, because on node 1 the option strong")
+        }
+    }
+
+    @Test(
+        "Neither a report of an earlier attempt nor a joiner's sponsor ends a conversion",
+        arguments: [StrongFaults.ignoresAttempt, .ignoresJoiners])
+    func reports(rule: StrongFaults) {
+        for faults in [[], rule] {
+            var coordinator = ConversionCoordinator()
+            coordinator.faults = faults
+            var state = ConversionState()
+            state.attempt = 2
+            state.phase = .frozen
+            var report = ConversionReport(ConversionOrder())
+            report.order.attempt = rule == .ignoresAttempt ? 1 : 2
+            report.members = rule == .ignoresJoiners ? [1, 2] : [1]
+            report.stage = .done
+            _ = coordinator.take(report, from: 1, number: 1, state: &state, now: 0)
+            coordinator.review(&state, owner: 1, knownMembers: [1], now: 0)
+            #expect(state.phase == (faults.isEmpty ? .frozen : .returned))
+        }
+    }
+}
