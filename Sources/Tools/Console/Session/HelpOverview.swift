@@ -37,8 +37,10 @@ enum HelpOverview {
             let lines = rows.map {
                 ViewLine([ViewCell(" " + ViewText.padded($0.key, to: 14), .name), ViewCell($0.value)])
             }
-            let height = style.width >= 80 ? (lines.count + 1) / 2 : lines.count
-            return [ViewLine(title, .strong)] + Array(lines[..<height]).beside(Array(lines[height...]), width: 40)
+            // An odd row stands beside the title, so that the overview fits 24 lines.
+            let height = style.width >= 80 ? lines.count / 2 : lines.count
+            let right = (lines.count - height > height ? [] : [ViewLine("", .plain)]) + lines[height...]
+            return ([ViewLine(title, .strong)] + lines[..<height]).beside(right, width: 40)
         }
             + [ViewLine("Every view takes --json. Tab completes, Ctrl-R searches, Ctrl-X Ctrl-E edits.", .dim)].wrapped(
                 style)

@@ -77,11 +77,11 @@ struct ViewCommand: Sendable {
         ViewCommand("clients", flags: ["all", "blocked"], valued: ["by"], run: SurveyCommands.clients),
         ViewCommand("memory", flags: ["all"], valued: ["limit"], run: SurveyCommands.memory),
         ViewCommand("hot", flags: ["all"], valued: ["monitor"], run: SurveyCommands.hot),
+        ViewCommand("conflicts", run: { $0.run(ConflictSurvey(), rowsMax: .max) }),
         ViewCommand(
             "groups", takesKey: true,
             run: { $0.run(GroupSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
         ViewCommand("placement", run: { $0.run(PlacementSurvey(), rowsMax: .max) }),
-        ViewCommand("conflicts", run: { $0.run(ConflictSurvey(), rowsMax: .max) }),
         ViewCommand("keyspaces", run: { $0.run(KeyspaceSurvey(), rowsMax: .max) }),
         ViewCommand(
             "quota", takesKey: true,
