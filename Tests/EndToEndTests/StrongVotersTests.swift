@@ -173,7 +173,7 @@ private final class CountingCluster {
             }
             try cluster.start(node)
             try cluster.wait("a new voter") { try cluster.voters(at: 1)[node].map { $0 != before[node] } == true }
-            #expect(isLost || cluster.log(node).contains(".damaged."))
+            #expect(isLost || cluster.log(node).contains(".damaged once"))
         }
         try cluster.start(4)
         try cluster.wait("the pinned owner") { try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok }
