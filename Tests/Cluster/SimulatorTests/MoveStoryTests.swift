@@ -218,7 +218,9 @@
             Rule(
                 "passedOn", .forgetsPassedStates,
                 "34:34 t8 1:34 t1 4>1 t6 2>34 3>1 2+0 t4 1>3 3=1 t1 3>1 1=3 t2 1>3 3=1 t1 1>4 4=1 t4 2#4 1=4 t6 1=3"),
-            Rule("staying", .countsLeavingHolders, "1+0 3:23 t8 1:23 2:13 3:12 t3 4>123 t6 123>123 4=123 t2"),
+            Rule(
+                "staying", .countsLeavingHolders,
+                "1+0 3:23 t8 123>123 1:23 2:13 3:12 t2 123=123 t1 123>4 t6 4>123 123=4 t4 123>123 4=123 t3"),
             Rule("newName", .keepsNameAfterLoss, "1+0 3:23 t8 13>2 1-0 t2 1:23 1# 1=2 t20"),
         ]
 
