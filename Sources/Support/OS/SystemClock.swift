@@ -42,12 +42,33 @@ public struct TickScale: Sendable {
 
     /// Calibrates by spinning for `milliseconds`; 5 ms gives an error below 0.01%.
     public init(measuringForMilliseconds milliseconds: Int64 = 5) {
-        let firstTime = SystemClock.monotonicNanoseconds
-        let firstTick = SystemClock.ticks
-        var lastTime = firstTime
-        while lastTime - firstTime < milliseconds * 1_000_000 { lastTime = SystemClock.monotonicNanoseconds }
-        let ticks = max(SystemClock.ticks - firstTick, 1)
-        nanosecondsPerTick = UInt64((Double(lastTime - firstTime) / Double(ticks) * 4_294_967_296).rounded())
+        self.init(
+            measuringForMilliseconds: milliseconds, clock: { SystemClock.monotonicNanoseconds },
+            counter: { SystemClock.ticks })
+    }
+
+    public init(measuringForMilliseconds milliseconds: Int64, clock: () -> Int64, counter: () -> UInt64) {
+        let first = Self.readTogether(clock: clock, counter: counter)
+        while clock() - first.nanoseconds < milliseconds * 1_000_000 {}
+        let last = Self.readTogether(clock: clock, counter: counter)
+        let ratio = Double(last.nanoseconds - first.nanoseconds) / Double(max(last.ticks &- first.ticks, 1))
+        nanosecondsPerTick = UInt64((ratio * 4_294_967_296).rounded())
+    }
+
+    /// The thread can lose its core between two readings, and every later duration would then be wrong by a large
+    /// factor. So the clock is read on both sides of the counter, and the closest of several attempts counts.
+    private static func readTogether(clock: () -> Int64, counter: () -> UInt64) -> (nanoseconds: Int64, ticks: UInt64) {
+        var closest = (nanoseconds: Int64(0), ticks: UInt64(0))
+        var closestGapNanoseconds = Int64.max
+        for _ in 0..<8 {
+            let before = clock()
+            let ticks = counter()
+            let gapNanoseconds = clock() - before
+            guard gapNanoseconds < closestGapNanoseconds else { continue }
+            closestGapNanoseconds = gapNanoseconds
+            closest = (before + gapNanoseconds / 2, ticks)
+        }
+        return closest
     }
 
     @inline(__always)

@@ -22,6 +22,21 @@ import Testing
         #expect(SystemClock.wallMilliseconds > 1_704_067_200_000)
     }
 
+    @Test("The duration of a tick is right wherever the thread loses its core during the calibration")
+    func preemptedCalibration() {
+        for preemptedReading in 0..<600 {
+            var nanoseconds = Int64(0)
+            var readingCount = 0
+            func read() -> Int64 {
+                nanoseconds += readingCount == preemptedReading ? 40_000_000 : 10_000
+                readingCount += 1
+                return nanoseconds
+            }
+            let scale = TickScale(measuringForMilliseconds: 5, clock: read, counter: { UInt64(read()) * 4 })
+            #expect(scale.nanoseconds(4000) == 1000, "reading \(preemptedReading)")
+        }
+    }
+
     @Test("A file is replaced whole, and reads back")
     func files() throws {
         let path = "/tmp/a2-files-\(ProcessFacts.id)-\(Entropy.seed)"
