@@ -15,6 +15,7 @@ let modules: [Module] = [
     .c("Support/C/COpenSSL", .system, links: ["ssl", "crypto"]),
     .c("Support/C/CHTTP2", .system, links: ["nghttp2"]),
     .c("Support/C/CYAML", .system, links: ["yaml"]),
+    .c("Support/C/CCurl", .system),
     .c("Support/C/CEdit", .system, links: ["edit"]),
 
     .swift("Support/Base", .pure, .hot, uses: ["CIntrinsics", "CCrypto"]),
@@ -37,6 +38,7 @@ let modules: [Module] = [
     .swift("Data/Keyspace", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Data/Backlog", .pure, .hot, uses: ["PeerWire", "CIntrinsics"]),
     .swift("Data/Storage", .system, .hot, uses: ["Backlog", "Consensus", "OS", "Zstd", "CIntrinsics"]),
+    .swift("Data/Backup", .system, .cold, uses: ["Storage", "CCurl"]),
 
     .swift(
         "Node/NodeState", .pure, .hot,
@@ -50,11 +52,11 @@ let modules: [Module] = [
     .swift("Cluster/Strong", .pure, .hot, uses: ["Remote"], isOptimizedInTests: false),
 
     .swift("Server/Migration", .system, .warm, uses: ["Strong", "RESPClient"]),
-    .swift("Server/Server", .system, .hot, uses: ["Replication", "Strong", "Storage", "Migration", "GRPC", "CYAML"]),
+    .swift("Server/Server", .system, .hot, uses: ["Replication", "Strong", "Backup", "Migration", "GRPC", "CYAML"]),
 
     .swift("Tools/Client", .system, .warm, uses: ["RESPClient"]),
     .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
-    .swift("Tools/DataTools", .system, .warm, uses: ["ToolSupport", "Migration", "Strong"]),
+    .swift("Tools/DataTools", .system, .warm, uses: ["ToolSupport", "Migration", "Strong", "Backup"]),
     .swift("Tools/Admin", .system, .cold, uses: ["DataTools", "Gzip"]),
     .swift("Tools/LoadGenerator", .system, .hot, uses: ["RESPClient", "GRPC"]),
     .swift("Tools/Linearizability", .pure, .warm, uses: ["Base"]),

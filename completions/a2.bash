@@ -11,7 +11,7 @@ _a2() {
         previous=${COMP_WORDS[COMP_CWORD-2]}
     fi
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words="demo serve cluster console top bench snapshot migrate inspect report certificates generate completions version help --help --version"
+        words="demo serve cluster console top bench backup snapshot migrate inspect report certificates generate completions version help --help --version"
         mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
         return
     fi
@@ -26,7 +26,7 @@ _a2() {
         ;;
     "serve "*)
         case $previous in
-        --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len) return ;;
+        --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --backup-to | --backup-every-seconds | --backup-keep-seconds | --backup-log-seconds | --backup-public-key | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len | --audit-file) return ;;
         --format) words="toml json yaml" ;;
         --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --ephemeral) [[ $current == -* ]] || words="yes no" ;;
@@ -40,6 +40,8 @@ _a2() {
         --peer-secret-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --peer-plaintext) [[ $current == -* ]] || words="yes no" ;;
         --peer-compression) [[ $current == -* ]] || words="yes no" ;;
+        --peer-key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --peer-admission) words="secret invitation" ;;
         --redirect) [[ $current == -* ]] || words="yes no" ;;
         --consistency) words="local quorum reachable" ;;
         --protected-mode) [[ $current == -* ]] || words="yes no" ;;
@@ -71,11 +73,11 @@ _a2() {
         --log-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --pidfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--check-config --json --generate-config --format --generate-unit -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --peer-compression --copies --zone --weight --replace-after --redirect --consistency --login-timeout --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-compression --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --snapshot-keep-ratio --snapshot-keep-bytes --scrub-interval --log-segment-bytes --repair-from-peers --replicaof --masteruser --masterauth --tls-replication --tls-cluster --tls-replication-ca-cert-file --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --conflicts-ignore --strong-commit --strong-timeout --strong-election-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --pidfile"
+        [[ -n $words ]] || words="--check-config --json --generate-config --format --generate-unit -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --peer-compression --peer-key-file --peer-admission --copies --zone --weight --replace-after --redirect --consistency --login-timeout --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-compression --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --snapshot-keep-ratio --snapshot-keep-bytes --scrub-interval --log-segment-bytes --repair-from-peers --backup-to --backup-every-seconds --backup-keep-seconds --backup-log-seconds --backup-public-key --replicaof --masteruser --masterauth --tls-replication --tls-cluster --tls-replication-ca-cert-file --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --conflicts-ignore --strong-commit --strong-timeout --strong-election-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --audit-file --pidfile"
         ;;
     "cluster init")
         case $previous in
-        --address | --node | --user | -a | --password | --sni | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len) return ;;
+        --address | --node | --user | -a | --password | --sni | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --backup-to | --backup-every-seconds | --backup-keep-seconds | --backup-log-seconds | --backup-public-key | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len | --audit-file) return ;;
         --from) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
@@ -93,6 +95,8 @@ _a2() {
         --peer-secret-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --peer-plaintext) [[ $current == -* ]] || words="yes no" ;;
         --peer-compression) [[ $current == -* ]] || words="yes no" ;;
+        --peer-key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --peer-admission) words="secret invitation" ;;
         --redirect) [[ $current == -* ]] || words="yes no" ;;
         --consistency) words="local quorum reachable" ;;
         --protected-mode) [[ $current == -* ]] || words="yes no" ;;
@@ -124,7 +128,7 @@ _a2() {
         --log-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --pidfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--address --no-start --force --json --from --node --user -a --password --askpass --tls --sni --cacert --cacertdir --cert --cert-key --insecure -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --peer-compression --copies --zone --weight --replace-after --redirect --consistency --login-timeout --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-compression --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --snapshot-keep-ratio --snapshot-keep-bytes --scrub-interval --log-segment-bytes --repair-from-peers --replicaof --masteruser --masterauth --tls-replication --tls-cluster --tls-replication-ca-cert-file --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --conflicts-ignore --strong-commit --strong-timeout --strong-election-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --pidfile"
+        [[ -n $words ]] || words="--address --no-start --force --json --from --node --user -a --password --askpass --tls --sni --cacert --cacertdir --cert --cert-key --insecure -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --peer-compression --peer-key-file --peer-admission --copies --zone --weight --replace-after --redirect --consistency --login-timeout --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-compression --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --snapshot-keep-ratio --snapshot-keep-bytes --scrub-interval --log-segment-bytes --repair-from-peers --backup-to --backup-every-seconds --backup-keep-seconds --backup-log-seconds --backup-public-key --replicaof --masteruser --masterauth --tls-replication --tls-cluster --tls-replication-ca-cert-file --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --conflicts-ignore --strong-commit --strong-timeout --strong-election-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --audit-file --pidfile"
         ;;
     "cluster status")
         case $previous in
@@ -145,7 +149,7 @@ _a2() {
         ;;
     "cluster join")
         case $previous in
-        --address | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len) return ;;
+        --address | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --backup-to | --backup-every-seconds | --backup-keep-seconds | --backup-log-seconds | --backup-public-key | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len | --audit-file) return ;;
         --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --ephemeral) [[ $current == -* ]] || words="yes no" ;;
         --unixsocket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -158,6 +162,8 @@ _a2() {
         --peer-secret-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --peer-plaintext) [[ $current == -* ]] || words="yes no" ;;
         --peer-compression) [[ $current == -* ]] || words="yes no" ;;
+        --peer-key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --peer-admission) words="secret invitation" ;;
         --redirect) [[ $current == -* ]] || words="yes no" ;;
         --consistency) words="local quorum reachable" ;;
         --protected-mode) [[ $current == -* ]] || words="yes no" ;;
@@ -189,7 +195,7 @@ _a2() {
         --log-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --pidfile) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--address --no-start --force --json -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --peer-compression --copies --zone --weight --replace-after --redirect --consistency --login-timeout --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-compression --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --snapshot-keep-ratio --snapshot-keep-bytes --scrub-interval --log-segment-bytes --repair-from-peers --replicaof --masteruser --masterauth --tls-replication --tls-cluster --tls-replication-ca-cert-file --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --conflicts-ignore --strong-commit --strong-timeout --strong-election-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --pidfile"
+        [[ -n $words ]] || words="--address --no-start --force --json -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --peer-compression --peer-key-file --peer-admission --copies --zone --weight --replace-after --redirect --consistency --login-timeout --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --data-dir --fsync --snapshot-after-bytes --snapshot-compression --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --snapshot-keep-ratio --snapshot-keep-bytes --scrub-interval --log-segment-bytes --repair-from-peers --backup-to --backup-every-seconds --backup-keep-seconds --backup-log-seconds --backup-public-key --replicaof --masteruser --masterauth --tls-replication --tls-cluster --tls-replication-ca-cert-file --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --conflicts-ignore --strong-commit --strong-timeout --strong-election-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --audit-file --pidfile"
         ;;
     "cluster replace")
         case $previous in
@@ -208,6 +214,29 @@ _a2() {
         esac
         [[ -n $words ]] || words="--force --stopped --yes --no-input --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
+    "cluster config")
+        case $previous in
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="get set unset diff --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        ;;
+    "cluster rotate")
+        case $previous in
+        --overlap | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="password peer-secret certificates --overlap -o --output --force --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        ;;
     "cluster upgrade")
         case $previous in
         --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
@@ -220,7 +249,7 @@ _a2() {
         [[ -n $words ]] || words="--check --yes --no-input --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
     "cluster ")
-        words="init status add join replace remove upgrade help -h --help"
+        words="init status add join replace remove config rotate upgrade help -h --help"
         ;;
     "console "*)
         index=2
@@ -246,7 +275,7 @@ _a2() {
         --eval) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --color) words="auto always never" ;;
         esac
-        [[ -n $words ]] || words="A2.ADMIT A2.AWAIT A2.CONFLICTS A2.CONSISTENCY A2.DEBUG A2.DEL A2.DIGEST A2.EVENTS A2.EXPEL A2.EXPORT A2.FORMAT A2.FORWARD A2.GET A2.GETMTIME A2.HEALTH A2.HISTORY A2.HOT A2.INIT A2.INVITE A2.KEYSPACE A2.LEAVE A2.LINK A2.META A2.METRICS A2.PEERS A2.PLACEMENT A2.READ A2.READY A2.REDEEM A2.RELAY A2.REPORT A2.RESTORE A2.RETIRE A2.SCAN A2.SET A2.SYNC A2.TOKEN A2.UPGRADE A2.VERSIONS ACL APPEND ASKING AUTH BGREWRITEAOF BGSAVE BITCOUNT BITFIELD BITFIELD_RO BITOP BITPOS BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN CL.THROTTLE CLIENT CLUSTER CLUSTERSCAN COMMAND COMMANDLOG CONFIG COPY DBSIZE DEBUG DECR DECRBY DEL DELETE DELEX DELIFEQ DIGEST DISCARD DUMP ECHO EVAL EVALSHA EVALSHA_RO EVAL_RO EXEC EXISTS EXPIRE EXPIREAT EXPIRETIME FCALL FCALL_RO FLUSHALL FLUSHDB FUNCTION GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GEOSEARCHSTORE GET GETBIT GETDEL GETEX GETRANGE GETSET HDEL HELLO HEXISTS HEXPIRE HEXPIREAT HEXPIRETIME HGET HGETALL HGETDEL HGETEX HINCRBY HINCRBYFLOAT HKEYS HLEN HMGET HMSET HOTKEYS HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HRANDFIELD HSCAN HSET HSETEX HSETNX HSTRLEN HTTL HVALS INCR INCRBY INCRBYFLOAT INCREX INFO KEYS LASTSAVE LATENCY LCS LINDEX LINSERT LLEN LMOVE LMPOP LOLWUT LPOP LPOS LPUSH LPUSHX LRANGE LREM LSET LTRIM MEMORY MGET MIGRATE MODULE MONITOR MOVE MSET MSETEX MSETNX MULTI OBJECT PERSIST PEXPIRE PEXPIREAT PEXPIRETIME PFADD PFCOUNT PFDEBUG PFMERGE PFSELFTEST PING PSETEX PSUBSCRIBE PSYNC PTTL PUBLISH PUBSUB PUNSUBSCRIBE QUIT QUOTADEL QUOTAGET QUOTAINCR QUOTASET QUOTATAKE RANDOMKEY READONLY READWRITE RENAME RENAMENX REPLCONF REPLICAOF RESET RESTORE RESTORE-ASKING ROLE RPOP RPOPLPUSH RPUSH RPUSHX SADD SAVE SCAN SCARD SCRIPT SDIFF SDIFFSTORE SELECT SET SETBIT SETEX SETNX SETRANGE SHUTDOWN SINTER SINTERCARD SINTERSTORE SISMEMBER SLAVEOF SLOWLOG SMEMBERS SMISMEMBER SMOVE SORT SORT_RO SPOP SPUBLISH SRANDMEMBER SREM SSCAN SSUBSCRIBE STRLEN SUBSCRIBE SUBSTR SUNION SUNIONSTORE SUNSUBSCRIBE SWAPDB SYNC TIME TOUCH TTL TYPE UNLINK UNSUBSCRIBE UNWATCH WAIT WAITAOF WATCH XACK XACKDEL XADD XAUTOCLAIM XCFGSET XCLAIM XDEL XDELEX XGROUP XIDMPRECORD XINFO XLEN XNACK XPENDING XRANGE XREAD XREADGROUP XREVRANGE XSETID XTRIM ZADD ZCARD ZCOUNT ZDIFF ZDIFFSTORE ZINCRBY ZINTER ZINTERCARD ZINTERSTORE ZLEXCOUNT ZMPOP ZMSCORE ZPOPMAX ZPOPMIN ZRANDMEMBER ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANGESTORE ZRANK ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION ZUNIONSTORE -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -c --command -n --database -4 --ipv4 -6 --ipv6 -t --timeout -2 --resp2 -3 --resp3 -r --repeat -i --interval --eval -x --stdin -X --tag --quoted-input -e --fail --no-fail --read-only --yes --raw --no-raw -d --delimiter -D --reply-delimiter --csv --table --stat --latency --latency-history --memkeys --hotkeys --bigkeys --scan --pattern --count --pipe --json --color -q --quiet --help"
+        [[ -n $words ]] || words="A2.ADMIT A2.AUDIT A2.AWAIT A2.CONFLICTS A2.CONSISTENCY A2.DEBUG A2.DEL A2.DIGEST A2.EVENTS A2.EXPEL A2.EXPORT A2.FILES A2.FORMAT A2.FORWARD A2.GET A2.GETMTIME A2.HEALTH A2.HISTORY A2.HOT A2.INIT A2.INVITE A2.KEYSPACE A2.LEAVE A2.LINK A2.META A2.METRICS A2.PEERS A2.PLACEMENT A2.READ A2.READY A2.RECORDS A2.REDEEM A2.RELAY A2.REPORT A2.RESTORE A2.RETIRE A2.SCAN A2.SET A2.SYNC A2.TOKEN A2.UPGRADE A2.VERSIONS ACL APPEND ASKING AUTH BGREWRITEAOF BGSAVE BITCOUNT BITFIELD BITFIELD_RO BITOP BITPOS BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN CL.THROTTLE CLIENT CLUSTER CLUSTERSCAN COMMAND COMMANDLOG CONFIG COPY DBSIZE DEBUG DECR DECRBY DEL DELETE DELEX DELIFEQ DIGEST DISCARD DUMP ECHO EVAL EVALSHA EVALSHA_RO EVAL_RO EXEC EXISTS EXPIRE EXPIREAT EXPIRETIME FCALL FCALL_RO FLUSHALL FLUSHDB FUNCTION GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GEOSEARCHSTORE GET GETBIT GETDEL GETEX GETRANGE GETSET HDEL HELLO HEXISTS HEXPIRE HEXPIREAT HEXPIRETIME HGET HGETALL HGETDEL HGETEX HINCRBY HINCRBYFLOAT HKEYS HLEN HMGET HMSET HOTKEYS HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HRANDFIELD HSCAN HSET HSETEX HSETNX HSTRLEN HTTL HVALS INCR INCRBY INCRBYFLOAT INCREX INFO KEYS LASTSAVE LATENCY LCS LINDEX LINSERT LLEN LMOVE LMPOP LOLWUT LPOP LPOS LPUSH LPUSHX LRANGE LREM LSET LTRIM MEMORY MGET MIGRATE MODULE MONITOR MOVE MSET MSETEX MSETNX MULTI OBJECT PERSIST PEXPIRE PEXPIREAT PEXPIRETIME PFADD PFCOUNT PFDEBUG PFMERGE PFSELFTEST PING PSETEX PSUBSCRIBE PSYNC PTTL PUBLISH PUBSUB PUNSUBSCRIBE QUIT QUOTADEL QUOTAGET QUOTAINCR QUOTASET QUOTATAKE RANDOMKEY READONLY READWRITE RENAME RENAMENX REPLCONF REPLICAOF RESET RESTORE RESTORE-ASKING ROLE RPOP RPOPLPUSH RPUSH RPUSHX SADD SAVE SCAN SCARD SCRIPT SDIFF SDIFFSTORE SELECT SET SETBIT SETEX SETNX SETRANGE SHUTDOWN SINTER SINTERCARD SINTERSTORE SISMEMBER SLAVEOF SLOWLOG SMEMBERS SMISMEMBER SMOVE SORT SORT_RO SPOP SPUBLISH SRANDMEMBER SREM SSCAN SSUBSCRIBE STRLEN SUBSCRIBE SUBSTR SUNION SUNIONSTORE SUNSUBSCRIBE SWAPDB SYNC TIME TOUCH TTL TYPE UNLINK UNSUBSCRIBE UNWATCH WAIT WAITAOF WATCH XACK XACKDEL XADD XAUTOCLAIM XCFGSET XCLAIM XDEL XDELEX XGROUP XIDMPRECORD XINFO XLEN XNACK XPENDING XRANGE XREAD XREADGROUP XREVRANGE XSETID XTRIM ZADD ZCARD ZCOUNT ZDIFF ZDIFFSTORE ZINCRBY ZINTER ZINTERCARD ZINTERSTORE ZLEXCOUNT ZMPOP ZMSCORE ZPOPMAX ZPOPMIN ZRANDMEMBER ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANGESTORE ZRANK ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION ZUNIONSTORE -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -c --command -n --database -4 --ipv4 -6 --ipv6 -t --timeout -2 --resp2 -3 --resp3 -r --repeat -i --interval --eval -x --stdin -X --tag --quoted-input -e --fail --no-fail --read-only --yes --raw --no-raw -d --delimiter -D --reply-delimiter --csv --table --stat --latency --latency-history --memkeys --hotkeys --bigkeys --scan --pattern --count --pipe --json --color -q --quiet --help"
         ;;
     "top "*)
         case $previous in
@@ -382,6 +411,59 @@ _a2() {
     "bench ")
         words="run load converge linearizable chaos versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
         ;;
+    "backup key")
+        if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
+        [[ -n $words ]] || words="--json -q --quiet -h --help"
+        ;;
+    "backup schedule")
+        case $previous in
+        --every | --keep | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--every --keep --key-file --unencrypted --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        ;;
+    "backup run")
+        case $previous in
+        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        ;;
+    "backup list")
+        [[ -n $words ]] || words="--json -q --quiet -h --help"
+        ;;
+    "backup verify")
+        case $previous in
+        --until | --cluster-id | --without) return ;;
+        --key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--key-file --until --cluster-id --without --all --json -q --quiet -h --help"
+        ;;
+    "backup restore")
+        case $previous in
+        --until | --cluster-id | --without | --into | --user | -a | --password | --sni) return ;;
+        --key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--key-file --until --cluster-id --without --into -o --output --force --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        ;;
+    "backup ")
+        words="key schedule run list verify restore help --json -q --quiet -h --help"
+        ;;
     "snapshot save")
         case $previous in
         --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
@@ -509,10 +591,15 @@ _a2() {
         ;;
     "inspect history")
         case $previous in
-        --db | --from) return ;;
+        --db | --from | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --db --from --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--data-dir --db --from --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect digest")
         case $previous in
@@ -613,10 +700,10 @@ _a2() {
     "generate "*)
         case $previous in
         --region | --regions | --domain) return ;;
-        --out) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        -o | --out) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --man-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="unit dockerfile compose kubernetes dashboard alerts debian proto --out --man-dir --region --regions --domain -h --help"
+        [[ -n $words ]] || words="unit dockerfile compose kubernetes helm dashboard alerts debian proto -o --out --man-dir --region --regions --domain -h --help"
         ;;
     "completions "*)
         [[ -n $words ]] || words="bash zsh fish -h --help"
@@ -625,10 +712,13 @@ _a2() {
         [[ -n $words ]] || words="-h --help"
         ;;
     "help cluster")
-        words="init status add join replace remove upgrade"
+        words="init status add join replace remove config rotate upgrade"
         ;;
     "help bench")
         words="run load converge linearizable chaos versus compare replay"
+        ;;
+    "help backup")
+        words="key schedule run list verify restore"
         ;;
     "help snapshot")
         words="save status verify restore diff convert import-rdb export-rdb"
@@ -640,7 +730,7 @@ _a2() {
         words="authority server client"
         ;;
     "help "*)
-        [[ -n $words ]] || words="demo serve cluster console top bench snapshot migrate inspect report certificates generate completions version help first-cluster connections monitoring backup replace partition undo strong spread upgrade moving-from-redis -h --help"
+        [[ -n $words ]] || words="demo serve cluster console top bench backup snapshot migrate inspect report certificates generate completions version help first-cluster connections monitoring security kubernetes backup replace partition undo strong spread upgrade moving-from-redis -h --help"
         ;;
     esac
     mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")

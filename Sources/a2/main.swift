@@ -25,6 +25,7 @@ private func run(_ words: [String]) -> Int32 {
         case "bench": return BenchMain.run(arguments)
         case "inspect": return InspectMain.run(arguments)
         case "report": return ReportMain.run(arguments)
+        case "backup": return BackupMain.run(arguments)
         case "snapshot": return SnapshotMain.run(arguments)
         case "migrate": return MigrateMain.run(arguments)
         case "cluster": return ClusterMain.run(arguments)

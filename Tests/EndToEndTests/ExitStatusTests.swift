@@ -103,6 +103,18 @@ extension EndToEnd {
             2 cluster upgrade extra
             3 cluster upgrade --check --node NOBODY
             4 cluster upgrade --check --node GUARDED
+            0 cluster config get --node NODE
+            2 cluster config set port 1 --node NODE
+            4 cluster config diff --node GUARDED
+            2 cluster rotate nothing
+            3 cluster rotate password --node NOBODY
+            2 backup key
+            0 backup schedule --node NODE
+            2 backup schedule s3://bucket --node NODE
+            1 backup run --node NODE
+            2 backup list relative
+            2 backup verify
+            2 backup restore s3://bucket
             2 demo extra
             0 demo --no-load -c PING
             0 top NODE

@@ -17,7 +17,10 @@ final class PeerSpeaker {
         self.connection = connection
         self.role = role
         let place = LinkPlace(name: "127.0.0.1:\(port)", socket: "127.0.0.1:\(port)")
-        if !key.isEmpty { opening = LinkOpening(role, key: key, nonce: UInt128(connection.localPort), place: place) }
+        if !key.isEmpty {
+            opening = LinkOpening(
+                role, trust: LinkTrust(secretKeys: [key]), nonce: UInt128(connection.localPort), place: place)
+        }
     }
 
     convenience init(dialling port: Int, key: [UInt8] = []) throws {

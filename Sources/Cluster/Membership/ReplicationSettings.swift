@@ -18,13 +18,10 @@ public struct ReplicationSettings: Sendable {
     public var entrance: Entrance?
     /// Dialled at startup; the rest of the cluster is learned from them.
     public var seeds: [PeerAddress]
-    /// Keys that a dialling node may authenticate with instead of `linkKey`.
-    public var otherLinkKeys: [[UInt8]] = []
     public var demandsEncryption = false
     /// Applies to the links to other regions.
     public var compressesLinks = true
-    /// The key derived from the cluster's secret, see `PeerSecret`; empty if there is none.
-    public var linkKey: [UInt8]
+    public var trust: LinkTrust
 
     /// The highest level that this process reads.
     public var readableLevel = FormatLevel.released
@@ -43,7 +40,7 @@ public struct ReplicationSettings: Sendable {
         self.incarnation = incarnation
         self.advertise = advertise
         self.seeds = seeds
-        self.linkKey = linkKey
+        trust = LinkTrust(secretKeys: [linkKey])
     }
 
     public var replica: Replica { Replica(node: nodeNumber) }

@@ -83,6 +83,8 @@ public struct ProcessInterface: Sendable {
     public var onConfigurationChange: @Sendable (Settings, [Option]) -> Void = { _, _ in }
     /// Called after REPLICAOF, on any node of the cluster.
     public var onSourceChange: @Sendable () -> Void = {}
+    /// Called when the `ClusterRecords` have changed, with their partition locked.
+    public var onRecordsChange: @Sendable () -> Void = {}
     /// Writes a line to the server log, at a Redis log level from 0 to 3.
     public var log: @Sendable (_ level: Int, _ text: String) -> Void = { _, _ in }
     /// Recent log events.

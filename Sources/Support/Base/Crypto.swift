@@ -29,13 +29,19 @@ public enum HMAC {
     }
 }
 
-private func filled(by compute: (UnsafeMutableRawPointer) -> Void) -> [UInt8] {
-    var bytes = [UInt8](repeating: 0, count: 32)
+func filled(count: Int = 32, by compute: (UnsafeMutableRawPointer) -> Void) -> [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: count)
     compute(&bytes)
     return bytes
 }
 
 extension [UInt8] {
+    public init?(hexadecimal text: String) {
+        let digits = text.compactMap(\.hexDigitValue)
+        guard digits.count == text.utf8.count, digits.count % 2 == 0 else { return nil }
+        self = stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
+    }
+
     /// Two digits a byte, in lower case.
     public var hexadecimal: String {
         let digits = ByteView("0123456789abcdef")

@@ -15,6 +15,11 @@ public final class PrivateKey {
         handle = try read(path) { PEM_read_bio_PrivateKey($0, nil, nil, &password) }
     }
 
+    public init(pem: String) throws(TLSFailure) {
+        var password: [UInt8] = [0]
+        handle = try read(text: pem) { PEM_read_bio_PrivateKey($0, nil, nil, &password) }
+    }
+
     deinit { EVP_PKEY_free(handle) }
 
     public var pem: [UInt8] { written { PEM_write_bio_PrivateKey($0, handle, nil, nil, 0, nil, nil) } }
@@ -23,6 +28,8 @@ public final class PrivateKey {
 public final class Certificate {
     public enum Purpose {
         case authority
+        /// An authority that may also sign other authorities.
+        case issuer(name: String)
         /// Host names and addresses.
         case server(names: [String])
         case client(user: String)
@@ -39,20 +46,39 @@ public final class Certificate {
         handle = try read(path) { PEM_read_bio_X509($0, nil, nil, nil) }
     }
 
+    /// Reads the first certificate of the text.
+    public init(pem: String) throws(TLSFailure) {
+        handle = try read(text: pem) { PEM_read_bio_X509($0, nil, nil, nil) }
+    }
+
     /// Self-signed if there is no issuer.
     public init(
         _ purpose: Purpose, for key: PrivateKey, days: Int,
         signedBy issuer: (certificate: Certificate, key: PrivateKey)?
     ) throws(TLSFailure) {
         handle = try require(X509_new(), "a new certificate")
-        let signer = issuer ?? (self, key)
-        defer { withExtendedLifetime((signer, key)) {} }
+        withExtendedLifetime(key) { _ = X509_set_pubkey(handle, key.handle) }
+        try complete(purpose, days: days, signer: issuer ?? (self, key))
+    }
+
+    /// A second certificate for the name and key of `root`, so that a client which trusts only `signer` accepts it.
+    init(crossSigning root: Certificate, days: Int, by signer: (certificate: Certificate, key: PrivateKey))
+        throws(TLSFailure)
+    {
+        handle = try require(X509_new(), "a new certificate")
+        X509_set_pubkey(handle, X509_get0_pubkey(root.handle))
+        try complete(.issuer(name: String(decoding: root.commonName ?? [], as: UTF8.self)), days: days, signer: signer)
+    }
+
+    private func complete(_ purpose: Purpose, days: Int, signer: (certificate: Certificate, key: PrivateKey))
+        throws(TLSFailure)
+    {
+        defer { withExtendedLifetime(signer) {} }
         X509_set_version(handle, Int(X509_VERSION_3))
         ASN1_INTEGER_set_uint64(X509_get_serialNumber(handle), Entropy.seed | 1)
         // Another machine's clock may be behind.
         X509_gmtime_adj(X509_getm_notBefore(handle), -3600)
         X509_gmtime_adj(X509_getm_notAfter(handle), days * 86_400)
-        X509_set_pubkey(handle, key.handle)
         let subject = X509_get_subject_name(handle)
         let name = purpose.commonName
         try require(X509_NAME_add_entry_by_NID(subject, NID_commonName, MBSTRING_FLAG, name, -1, -1, 0), name)
@@ -103,12 +129,24 @@ public final class Certificate {
             .map { Self.bytes(X509_NAME_ENTRY_get_data($0)) }
     }
 
-    public var uris: [[UInt8]] {
+    public var uris: [[UInt8]] { alternativeNames(ofType: GEN_URI) }
+
+    /// The host names and addresses of a server.
+    public var hosts: [String] {
+        let addresses = alternativeNames(ofType: GEN_IPADD).map { bytes in
+            bytes.count == 16
+                ? (0..<8).map { Array(bytes[2 * $0...2 * $0 + 1]).hexadecimal }.joined(separator: ":")
+                : bytes.map { "\($0)" }.joined(separator: ".")
+        }
+        return alternativeNames(ofType: GEN_DNS).map { String(decoding: $0, as: UTF8.self) } + addresses
+    }
+
+    private func alternativeNames(ofType type: Int32) -> [[UInt8]] {
         guard let names = OpaquePointer(X509_get_ext_d2i(handle, NID_subject_alt_name, nil, nil)) else { return [] }
         defer { GENERAL_NAMES_free(names) }
         return (0..<OPENSSL_sk_num(names)).compactMap { index in
             let name = OPENSSL_sk_value(names, index).load(as: GENERAL_NAME.self)
-            return name.type == GEN_URI ? Self.bytes(name.d.uniformResourceIdentifier) : nil
+            return name.type == type ? Self.bytes(name.d.ia5) : nil
         }
     }
 
@@ -122,7 +160,7 @@ extension Certificate.Purpose {
         switch self {
         case .authority: "a2 authority \(Entropy.bytes(4).hexadecimal)"
         case .server(let names): String(names.first?.prefix(64) ?? "")
-        case .client(let user): user
+        case .client(let name), .issuer(let name): name
         }
     }
 
@@ -137,6 +175,7 @@ extension Certificate.Purpose {
         case .server(let names):
             let list = names.map { (isAddress($0) ? "IP:" : "DNS:") + $0 }.joined(separator: ",")
             return leaf + [(NID_ext_key_usage, "serverAuth"), (NID_subject_alt_name, list)]
+        case .issuer: return [(NID_basic_constraints, "critical,CA:TRUE"), (NID_key_usage, "critical,keyCertSign")]
         case .client: return leaf + [(NID_ext_key_usage, "clientAuth")]
         }
     }
@@ -148,6 +187,13 @@ private func read(_ path: String, _ parse: (OpaquePointer) -> OpaquePointer?) th
     let file = try require(BIO_new_file(path, "re"), path)
     defer { BIO_free(file) }
     return try require(parse(file), path)
+}
+
+private func read(text: String, _ parse: (OpaquePointer) -> OpaquePointer?) throws(TLSFailure) -> OpaquePointer {
+    let memory = try require(BIO_new(BIO_s_mem()), "a PEM text")
+    defer { BIO_free(memory) }
+    BIO_puts(memory, text)
+    return try require(parse(memory), "a PEM text")
 }
 
 private func written(_ write: (OpaquePointer?) -> Int32) -> [UInt8] {

@@ -14,6 +14,12 @@ static const unsigned char *const texts[] = {
 #embed "monitoring.txt" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "security.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "kubernetes.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "backup.txt" suffix(, 0)
     },
     (const unsigned char[]){

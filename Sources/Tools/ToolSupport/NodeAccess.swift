@@ -51,6 +51,12 @@ public enum NodeAccess {
         ["node", "host", "port"].contains(where: arguments.has)
     }
 
+    public static func onlyNode(_ arguments: ParsedArguments) throws -> String {
+        let given = try nodes(arguments)
+        guard given.count == 1 else { throw arguments.usage("\(arguments.invoked.path) takes one --node") }
+        return given[0]
+    }
+
     /// For a verb whose only operands are nodes.
     public static func operandOrNodes(_ arguments: ParsedArguments) throws -> [String] {
         if arguments.operands.isEmpty { return try nodes(arguments) }

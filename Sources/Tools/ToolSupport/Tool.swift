@@ -46,6 +46,19 @@ public struct Tool {
         Terminal.print(rows.map { $0.0.padded(to: width) + "  " + $0.1 + "\n" }.joined())
     }
 
+    /// The first row has the titles.
+    public func print(table rows: [[String]]) {
+        let widths = (rows.first ?? []).indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
+        for row in rows {
+            print((zip(row, widths.dropLast()).map { $0.padded(to: $1) } + row.suffix(1)).joined(separator: "  "))
+        }
+    }
+
+    public func printJSON(document: JSONValue) {
+        let head: JSONValue = ["schema_version": .number(Self.schemaVersion)]
+        Terminal.write(Array((head.adding(document).text + "\n").utf8), to: 1)
+    }
+
     /// For people only, on standard error.
     public func note(_ text: String) { if !isQuiet { Terminal.printError("a2: \(text)\n") } }
 

@@ -9,11 +9,11 @@ private let key = [UInt8](1...32)
 private let place = LinkPlace(name: "two:16379", socket: "10.0.0.2:16379")
 
 private func dialler(_ key: [UInt8] = key, nonce: UInt128 = 11, place: LinkPlace = place) -> LinkOpening {
-    LinkOpening(.dialler, key: key, nonce: nonce, place: place)
+    LinkOpening(.dialler, trust: LinkTrust(secretKeys: [key]), nonce: nonce, place: place)
 }
 
 private func acceptor(_ key: [UInt8] = key, nonce: UInt128 = 22, place: LinkPlace = place) -> LinkOpening {
-    LinkOpening(.acceptor, key: key, nonce: nonce, place: place)
+    LinkOpening(.acceptor, trust: LinkTrust(secretKeys: [key]), nonce: nonce, place: place)
 }
 
 private struct Ending {

@@ -33,6 +33,7 @@ EVENTS = {
     r"the links of (\w+) fail": lambda name: set_links(name, "BLOCK"),
     r"a Redis server is running as (\S+)": start_old_redis,
     r"the old server has the password and certificate of the cluster": trust_cluster,
+    r"all machines have mounted (\S+)": lambda path: replacements.update({path: tempfile.mkdtemp(dir=os.getcwd())}),
     r"the network is repaired": lambda: [set_links(name, "UP") for name in list(machines)],
 }
 
@@ -56,7 +57,7 @@ def steps(text):
 
 
 def translated(line, host):
-    line = re.sub(r"(\w+):(/\S+|\S+\.a2s)", lambda file: os.path.join(machine(file[1]).root, machine(file[1]).local(file[2]))
+    line = re.sub(r"(\w+):(/\S+|\S+\.(?:a2s|key))", lambda file: os.path.join(machine(file[1]).root, machine(file[1]).local(file[2]))
                   if line.startswith("scp ") else file[0], line).replace("scp ", "cp ")
     for address, name in HOSTS.items():
         if address in line:
@@ -76,6 +77,9 @@ def shows(output, expected):
 
 
 def perform(name, line, expected, status):
+    # These need a Kubernetes. The nightly step runs their like, in kubernetes.py.
+    if line.startswith(("helm ", "kubectl ")):
+        return
     host = machine(name)
     line, expected = translated(line, host), [host.local(each) for each in expected]
     end = time.monotonic() + (40 if READS.search(line) else 0)

@@ -14,7 +14,7 @@ def tokens():
     assert "no such invitation" in thief(command.replace(secret, secret[::-1]), 4)
     assert "incomplete" in thief(command[:-1], 2)
     # Another server gets no byte of the secret, and neither that nor a local mistake uses the token up.
-    impostor = Node()
+    impostor = Node(f"--peer-secret-file {write('secret', os.urandom(16).hex())} --peer-key-file key")
     assert "another certificate" in thief(command.replace(str(eu.port), str(impostor.tls_port)), 4)
     assert b"redeem" not in impostor.call("INFO commandstats")
     assert "another port" in us(f"{command} --port {eu.port}", 3)
@@ -25,7 +25,7 @@ def tokens():
     settings = open(us.files + "/a2.toml").read()
     assert "replicaof" not in settings and "window-bytes" in settings
     assert "gets no password" in thief("a2 cluster init --region x --masterauth secret", 2)
-    for name in "password", "peer-secret", "ca.key", "node.key":
+    for name in "password", "peer-secret", "peer.key", "issuer.pem", "node.key":
         assert stat.S_IMODE(os.stat(f"{us.files}/{name}").st_mode) == 0o600, name
     kept = eu("a2 console SLOWLOG GET 128").encode() + b"".join(path.read_bytes() for path in pathlib.Path(eu.state).rglob("*") if path.is_file())
     assert b"A2.REDEEM" in kept and b"was redeemed" in kept
@@ -33,10 +33,10 @@ def tokens():
         assert text.encode() not in kept, text
     assert "NOAUTH" in eu(f"a2 console -p {eu.port} --insecure A2.INVITE n {fingerprint} 9 x", 4)
     assert impostor.call(f"A2.INVITE n {hashlib.sha256(b's').hexdigest()} 1 payload") == b"OK"
-    assert "only over TLS" in impostor.call("A2.REDEEM s")
+    assert "only over TLS" in impostor.call("A2.REDEEM s", "0" * 128)
     # The passing of time is what is tested, and more of it changes nothing.
     time.sleep(1.01)
-    assert "no such invitation" in Client(impostor.tls_port, tls=True)("A2.REDEEM s")
+    assert "no such invitation" in Client(impostor.tls_port, tls=True)("A2.REDEEM s", "0" * 128)
     assert "between 1 and" in impostor.call(f"A2.INVITE n {fingerprint} {2**63 - 1} x")
 
 

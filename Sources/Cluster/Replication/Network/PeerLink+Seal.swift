@@ -11,6 +11,8 @@ final class SealedConnection {
     }
 
     private(set) var state: State
+    /// Nil until the link is open.
+    private(set) var credentials: LinkCredentials?
     /// Bytes ready for the connection.
     let outgoing: UnsafeMutablePointer<ByteBuffer>
     /// Received and verified messages; the last may be incomplete.
@@ -68,6 +70,7 @@ final class SealedConnection {
         switch step {
         case .send(let answer): outgoing.pointee.append(answer)
         case .opened(let seal, let answer):
+            credentials = opening.credentials
             if let answer { outgoing.pointee.append(answer) }
             state = .open(seal)
         case .refused(_, _, let answer): if let answer { outgoing.pointee.append(answer) }

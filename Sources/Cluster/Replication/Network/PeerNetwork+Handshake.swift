@@ -50,11 +50,41 @@ extension PeerNetwork {
 
     /// Nil where the cluster has no secret.
     func sealedConnection(_ role: HandshakeRole, _ place: LinkPlace) -> SealedConnection? {
-        if settings.linkKey.isEmpty { return nil }
-        var opening = LinkOpening(role, key: settings.linkKey, nonce: newNonce(), place: place)
-        opening.otherKeys = settings.otherLinkKeys
+        if settings.trust.secretKeys.isEmpty { return nil }
+        // A waiting node needs the promise of members that have joined since its invitation, whose keys it learns only
+        // with the data. It exchanges nothing but introductions, so the secret is enough.
+        var trust = settings.trust
+        if formation.isWaiting { trust.demandsInvitation = false }
+        var opening = LinkOpening(role, trust: trust, nonce: newNonce(), place: place)
         opening.demandsEncryption = settings.demandsEncryption
         return SealedConnection(opening)
+    }
+
+    func adopt(_ trust: LinkTrust) {
+        settings.trust = trust
+        for link in links where link.isEstablished && !isAdmitted(link) { close(link) }
+    }
+
+    private func isAdmitted(_ link: PeerLink) -> Bool {
+        guard let sealed = link.sealed else { return true }
+        return sealed.credentials.map(settings.trust.verdict) == .admitted
+    }
+
+    /// Answers a node whose key was revoked, only so that it learns of its removal. Nothing that it says is recorded.
+    private func turnAway(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {
+        guard link.handshake.role == .acceptor, link.sealed?.credentials.map(settings.trust.verdict) == .revoked
+        else { return close(link) }
+        switch link.handshake.receive(message, facts) {
+        case .send(let challenge): return link.send(challenge)
+        case .introduced(let theirs) where members.isRetired(name: theirs.identity.name):
+            introduce(link, to: theirs.identity.name)
+        case .refused(_, _, let answer): if let answer { link.send(answer) }
+        case .established, .introduced, .unrelated:
+            let text = "the key of the connecting node was revoked: it needs the command that 'a2 cluster add' prints"
+            link.send(.refuse(Refusal(.expelled, text)))
+        }
+        logRefusal("refused \(link.place), whose key was revoked: stop that node", &complaints.refusedPeers, now)
+        close(link)
     }
 
     public func encrypted(link number: Int, binding: [UInt8]) {
@@ -111,6 +141,7 @@ extension PeerNetwork {
     }
 
     func advance(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {
+        guard formation.isWaiting || isAdmitted(link) else { return turnAway(link, message, now) }
         if case .direct(let greeting) = message { return receive(greeting, link) }
         guard directLinks.dialled[link.number] == nil, link.tunnelRequest == nil else { return close(link) }
         // The node may have joined a cluster since it accepted the connection.

@@ -149,6 +149,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         case .raiseFormatLevel(let level): formatLevels.raise(to: level)
         case .retire(let number): network.setRetired(true) { $0.node == number && !$0.status.isGone }
         case .admit(let name): network.setRetired(false) { $0.name == name || $0.shownName == name }
+        case .trust(let trust): network.adopt(trust)
         case .initialize: replicator.initialize(now)
         case .handOver:
             guard network.linksWithPeers else { return }

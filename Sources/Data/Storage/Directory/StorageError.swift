@@ -29,7 +29,7 @@ public struct StorageError: Error, Equatable, Sendable {
     /// Suggested commands, each with what it does.
     public let advice: [String]
 
-    init(_ kind: Kind, _ path: String, at offset: Int? = nil, _ reason: String, advice: [String] = []) {
+    public init(_ kind: Kind, _ path: String, at offset: Int? = nil, _ reason: String, advice: [String] = []) {
         self.kind = kind
         self.path = path
         self.offset = offset

@@ -24,7 +24,8 @@ public struct LogArchive {
         public var snapshotBytes: Int { file?.contents.view.count ?? 0 }
     }
 
-    public let path: String
+    /// For messages. A temporary copy is named after its origin.
+    public var path: String
     public let identity: Identity
     /// Oldest first, like the segments.
     public private(set) var starts: [Start] = []

@@ -282,12 +282,8 @@ extension Invocation {
         else { return }
         var facts: [[UInt8]: Set<UserFact>] = [:]
         usersKey.peekCollection()?.forEach { member in
-            let parts = member.name.array.split(separator: 32, maxSplits: 3, omittingEmptySubsequences: false).map(
-                Array.init)
-            guard parts.count == 4, let life = UInt64(parts[1].text),
-                let field = UserFact.Field(rawValue: parts[2].text)
-            else { return }
-            facts[parts[0], default: []].insert(UserFact(field, parts[3]).inLife(life))
+            guard let (name, fact) = UserFact.parse(member: member.name.array) else { return }
+            facts[name, default: []].insert(fact)
         }
         for conflict in node.users.adopt(facts) { node.process.log(3, conflict) }
     }

@@ -85,6 +85,9 @@ extension Invocation {
                 wrongPasswordOf: Array(name.raw.prefix(AccessLog.textBytesMax)),
                 place: isInTransaction ? .exec : .topLevel)
             node.users.log.withLock { $0.add(event, session, command, nowMilliseconds: nowMilliseconds) }
+            // An unknown name may be a password in the wrong place.
+            let shown = node.users[name.array] == nil ? "(unknown)" : name.string
+            node.users.audit.addFailedLogin(user: shown, session, nowMilliseconds: nowMilliseconds)
             throw .wrongPassword
         }
         let node = node

@@ -12,9 +12,9 @@ let invitationCommands: [Command] = [
             "Keeps a payload in this node's memory until A2.REDEEM fetches it or it expires. Replaces an earlier invitation of the same name. Used by a2 cluster add.",
         since: "0.9.0", group: "a2", conflict: "affects only this node", handler: invite),
     Command(
-        name: "A2.REDEEM", arity: 2, flags: [.noAuth, .noScript, .noMulti, .stateful], arguments: "secret",
+        name: "A2.REDEEM", arity: 3, flags: [.noAuth, .noScript, .noMulti, .stateful], arguments: "secret public-key",
         summary:
-            "Returns the payload of the invitation with this secret, and deletes the invitation. Needs TLS and no password. Used by a2 cluster join.",
+            "Returns the payload of the invitation with this secret, deletes the invitation, and admits the node with this key. Needs TLS and no password. Used by a2 cluster join.",
         since: "0.9.0", group: "a2", conflict: "works only on the node that has the invitation", handler: redeem),
 ]
 
@@ -24,6 +24,7 @@ private func invite(_ call: inout Invocation) throws(CommandError) {
     guard arguments[1].count <= 255, arguments[4].count <= 64 << 10 else {
         throw .fixed("ERR the name or the payload is too long")
     }
+    guard arguments[1].array.isOneWord else { throw .fixed("ERR the name must be one word") }
     let digest = arguments[2].array
     guard digest.count == 64, digest.allSatisfy("0123456789abcdef".utf8.contains) else {
         throw .fixed("ERR the digest must be 64 lower-case hexadecimal digits")
@@ -39,5 +40,8 @@ private func invite(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func redeem(_ call: inout Invocation) throws(CommandError) {
     guard call.session.isEncrypted else { throw .fixed("ERR an invitation can be redeemed only over TLS") }
-    call.effect = .host(.redeem(secretDigest: Array(SHA256.digest(call.arguments[1]).hexadecimal.utf8)))
+    guard call.arguments[2].count == 128, let key = PublicKey(text: call.arguments[2].string) else {
+        throw .fixed("ERR the key must be 128 hexadecimal digits")
+    }
+    call.effect = .host(.redeem(secretDigest: Array(SHA256.digest(call.arguments[1]).hexadecimal.utf8), nodeKey: key))
 }

@@ -24,7 +24,9 @@ public enum HostRequest {
     /// A request for the peer thread. The reply is OK.
     case peers(PeerRequest)
     indirect case invite(Invitation)
-    case redeem(secretDigest: [UInt8])
+    case redeem(secretDigest: [UInt8], nodeKey: PublicKey)
+    /// A2.FILES.
+    indirect case files(FileRequest)
     /// The subcommands of A2.KEYSPACE that change something.
     indirect case keyspaces(KeyspaceRequest)
     /// A2.RELAY. The peer's answer is the reply.
@@ -61,6 +63,11 @@ public struct Invitation: Sendable {
     public let secretDigest: [UInt8]
     public let lifetimeMilliseconds: Int64
     public let payload: [UInt8]
+}
+
+public enum FileRequest: Sendable {
+    case list(sinceUnixMilliseconds: Int64)
+    case read(path: String, Range<Int>)
 }
 
 public enum SaveRequest: Sendable {

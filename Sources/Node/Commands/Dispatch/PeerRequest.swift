@@ -16,6 +16,8 @@ public enum PeerRequest: Sendable, Equatable {
     case retire(node: UInt8), admit(name: String)
     /// CONFIG SET has changed the options that decide where partitions live.
     case place(PlacementOptions, replaceAfterMilliseconds: Int64)
+    /// A key or the peer secret has changed.
+    indirect case trust(LinkTrust)
     /// A2.INIT: create a cluster, unless an existing member answers.
     case initialize
     /// A2.UPGRADE.
@@ -30,7 +32,7 @@ public enum PeerRequest: Sendable, Equatable {
     public var repliesWhenDone: Bool {
         switch self {
         case .leave, .expel, .retire, .admit, .raiseFormatLevel: true
-        case .sync, .link, .place, .initialize, .handOver, .goodbye: false
+        case .sync, .link, .place, .trust, .initialize, .handOver, .goodbye: false
         }
     }
 }

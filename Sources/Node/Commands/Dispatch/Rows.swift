@@ -45,7 +45,7 @@ public struct Command: Sendable {
         accessCommands,
         a2Commands, historyCommands, healthCommands, conflictCommands, tokenCommands, digestCommands, peerCommands,
         formatCommands, placementCommands,
-        invitationCommands,
+        invitationCommands, recordCommands,
         clusterCommands, metricsCommands,
         keyspaceCommands, versionCommands, replicationCommands, relayCommands,
     ]

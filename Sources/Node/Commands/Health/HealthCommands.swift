@@ -36,7 +36,8 @@ public struct FindingRule: Sendable {
     let check: @Sendable (HealthFacts) -> [Observation]
 
     /// Within a severity, causes come before their symptoms.
-    public static let all = resourceRules + replicationRules + placementRules + [conflictRule] + clientRules
+    public static let all =
+        resourceRules + replicationRules + placementRules + [conflictRule] + clientRules + fleetRules
 
     func findings(_ facts: HealthFacts) -> [Finding] {
         check(facts).map { seen in

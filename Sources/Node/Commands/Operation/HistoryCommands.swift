@@ -1,4 +1,4 @@
-/// Commands that show this node's recent history: metrics, log events and hot keys. None of it survives a restart.
+/// Commands that show this node's recent history: metrics, log events, hot keys and the audit log.
 import A2Base
 import A2NodeState
 import A2RESP
@@ -12,6 +12,12 @@ let historyCommands: [Command] = [
             "Shows the last 1000 notices, warnings and errors in this node's log. Requires read access to all keys.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N events.",
         conflict: "covers only this node", tips: "nondeterministic_output", handler: events),
+    Command(
+        name: "A2.AUDIT", arity: -1, flags: [flags.union(.readsAllKeys), .relayable], arguments: "[since-unix-ms]",
+        summary:
+            "Shows the last 1000 administrative and destructive commands of this node's clients, and the last 1000 refusals and failed logins. Requires read access to all keys.",
+        since: "0.10.0", group: "a2", complexity: "O(N) for N entries.",
+        conflict: "covers only this node", tips: "nondeterministic_output", handler: audit),
     Command(
         name: "A2.HISTORY", arity: -1, flags: [flags.union(.informative), .relayable], arguments: "[since-unix-ms]",
         summary:
@@ -45,6 +51,19 @@ private func events(_ call: inout Invocation) throws(CommandError) {
         call.reply.field("id", Int64(event.number))
         call.reply.field("unix-ms", event.unixMilliseconds)
         for text in ["level", event.level, "text", event.text] { call.reply.bulk(text) }
+    }
+}
+
+@Sendable
+private func audit(_ call: inout Invocation) throws(CommandError) {
+    let since = try call.onlyNumber(default: 0)
+    let entries = call.node.users.audit.latest.filter { $0.unixMilliseconds >= since }
+    call.reply.array(entries.count)
+    for entry in entries {
+        call.reply.map(5)
+        call.reply.field("unix-ms", entry.unixMilliseconds)
+        for text in ["user", entry.user, "address", entry.address] { call.reply.bulk(text) }
+        for text in ["command", entry.command, "outcome", entry.outcome.rawValue] { call.reply.bulk(text) }
     }
 }
 

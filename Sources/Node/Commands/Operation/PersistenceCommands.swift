@@ -33,7 +33,7 @@ let persistenceCommands: [Command] = [
 ]
 
 extension Invocation {
-    fileprivate func checkDurable() throws(CommandError) {
+    func checkDurable() throws(CommandError) {
         guard node.backlog.log != nil else {
             throw .fixed("ERR this node keeps nothing on disk: it was started with --ephemeral")
         }

@@ -70,6 +70,11 @@ extension Executor {
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node, firstKeyHash: hash, firstKeyPartition: partition)
         call.isInTransaction = true
+        // The loop records a client's own commands, but does not see those of its scripts.
+        if scriptTicksAtStart != nil, command.pointee.flags.contains(.audited) {
+            node.users.audit.add(
+                command, arguments, session.pointee, outcome: .accepted, nowMilliseconds: call.nowMilliseconds)
+        }
         if command.pointee.flags.contains(.runsScript) {
             evaluate(&call)
             return nil

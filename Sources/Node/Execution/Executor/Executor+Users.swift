@@ -36,6 +36,7 @@ extension Executor {
             )
             call.readUsers()
             call.readKeyspaces()
+            if keyspaces.scope == nil { call.readRecords() }
         }
     }
 }

@@ -228,6 +228,11 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(never)
     func fail(_ call: inout Invocation, _ error: CommandError) {
         statistics.countFailure(call.command.pointee.index)
+        if call.command.pointee.flags.contains(.audited),
+            !call.isInTransaction || call.command.pointee.flags.contains(.noScript)
+        {
+            call.session.hasUnauditedFailure = true
+        }
         refuse(error, call.replyPointer, of: call.command, user: call.session.user)
     }
 

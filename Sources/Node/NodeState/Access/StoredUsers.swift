@@ -58,6 +58,14 @@ public struct UserFact: Hashable, Sendable {
         [user, Array("\(life) \(field.rawValue)".utf8), value].spaced
     }
 
+    public static func parse(member: [UInt8]) -> (user: [UInt8], fact: UserFact)? {
+        let parts = member.split(separator: 32, maxSplits: 3, omittingEmptySubsequences: false).map(Array.init)
+        guard parts.count == 4, let life = UInt64(parts[1].text), let field = Field(rawValue: parts[2].text) else {
+            return nil
+        }
+        return (parts[0], UserFact(field, parts[3]).inLife(life))
+    }
+
     /// The fields that a rule affects. Their restrictions are rewritten even if unchanged: `off` must win over a
     /// concurrent `on` even if the user was already off.
     public static func fields(namedBy rule: [UInt8]) -> [Field] {

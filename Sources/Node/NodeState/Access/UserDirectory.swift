@@ -9,6 +9,8 @@ public final class UserDirectory: Sendable {
         var users: [[UInt8]: User]
         /// The hash of `requirepass`: a password of the default user on this node only.
         var ownPassword: [UInt8]?
+        /// The hash of the password before a rotation, while it is still accepted.
+        var formerPassword: [UInt8]?
         var file: String?
         var areLocal = false
         var allChannels = false
@@ -19,6 +21,7 @@ public final class UserDirectory: Sendable {
     private let state: Guarded<State>
     private let changes = Atomic<UInt64>(0)
     public let log = Guarded(AccessLog())
+    public let audit = AuditLog()
     /// The user of HTTP requests that need no password. It cannot be looked up or edited.
     public let observer: User
     /// The same for the connection on which this node reads strong keys for a Redis replica.
@@ -125,6 +128,13 @@ public final class UserDirectory: Sendable {
         }
     }
 
+    public func accept(formerPassword password: String?) {
+        let hash = password?.withBytes(UserRules.hash)
+        state.withLock { state in
+            if exchange(&state.formerPassword, with: hash) != hash { compile(User.standardName, &state) }
+        }
+    }
+
     public func set(_ facts: Set<UserFact>, of name: [UInt8]) {
         state.withLock { state in
             state.facts[name] = facts
@@ -152,7 +162,10 @@ public final class UserDirectory: Sendable {
     private func compile(_ name: [UInt8], _ state: inout State) {
         let facts = state.facts[name] ?? []
         var rules = self.rules(name, facts)
-        if name == User.standardName, let own = state.ownPassword { rules?.add(password: own) }
+        if name == User.standardName, let own = state.ownPassword {
+            rules?.add(password: own)
+            if let former = state.formerPassword { rules?.add(password: former) }
+        }
         state.users[name] = rules.map { User(name, $0, life: facts.life) }
         changes.add(1, ordering: .releasing)
     }

@@ -76,6 +76,9 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let freesDisk = CommandFlags(rawValue: 1 << 50)
     /// A script that writes what this command has read relies on no other node doing the same; see `ClaimJournal`.
     public static let guardsScriptWrites = CommandFlags(rawValue: 1 << 52)
+    /// Recorded in the `AuditLog`. The table sets this flag.
+    public static let audited = CommandFlags(rawValue: 1 << 58)
+
     /// Subcommands have these flags if their command has them.
     static let inherited: CommandFlags = [.managesClients, .managesFunctions]
 

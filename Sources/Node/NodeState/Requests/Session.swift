@@ -38,6 +38,8 @@ public struct Session: ~Copyable {
     public var tracking: Tracking?
     public var isNoEvict = false
     public var isNoTouch = false
+    /// The handler of an audited command has failed, and the `AuditLog` does not have that command yet.
+    public var hasUnauditedFailure = false
     public var strong = StrongSession()
     /// Set by A2.CONSISTENCY; nil for the node's setting.
     public var consistency: Consistency?

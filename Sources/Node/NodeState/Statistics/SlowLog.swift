@@ -30,7 +30,7 @@ public final class SlowLog: Sendable {
         _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session, amount: UInt64,
         nowSeconds: Int64
     ) {
-        let arguments = Self.trimmed(command, arguments)
+        let arguments = Self.trimmed(arguments) { command.pointee.hides($0, of: arguments) }
         let address = session.address
         let name = session.name
         state.withLock { state in
@@ -44,13 +44,13 @@ public final class SlowLog: Sendable {
         }
     }
 
-    private static func trimmed(_ command: CommandSpec.Reference, _ arguments: Arguments) -> [[UInt8]] {
+    static func trimmed(_ arguments: Arguments, hiding isHidden: (Int) -> Bool) -> [[UInt8]] {
         let count = arguments.count
         let shown = count > argumentsMax ? argumentsMax - 1 : count
         var result: [[UInt8]] = []
         for index in 0..<shown {
             let argument = arguments[index]
-            if command.pointee.hides(index, of: arguments) {
+            if isHidden(index) {
                 result.append(Array("(redacted)".utf8))
             } else if argument.count > argumentBytesMax {
                 let left = argument.count - argumentBytesMax

@@ -13,6 +13,8 @@
 ///
 /// Over TLS the codes also cover the channel binding (RFC 9266). A man in the middle has a separate session with each
 /// node, so a relayed proof fails. The proofs thus authenticate the session, although no certificate is verified.
+///
+/// A node that has its own key also signs what its code covers. A listed key replaces the secret; see `LinkTrust`.
 import A2Base
 
 /// The address of the acceptor's end of a connection.
@@ -34,6 +36,9 @@ public struct LinkPlace: Equatable, Sendable {
 public struct LinkProof: Equatable, Sendable {
     public var place: LinkPlace
     public var code: [UInt8]
+    public var nodeKey: PublicKey?
+    /// Empty without a key.
+    public var signature: [UInt8] = []
 
     public init(place: LinkPlace, code: [UInt8]) {
         self.place = place
@@ -61,8 +66,9 @@ public struct LinkOpening: Sendable {
 
     private let role: HandshakeRole
     private var key: [UInt8]
-    /// Keys that the acceptor accepts besides its own.
-    public var otherKeys: [[UInt8]] = []
+    private let trust: LinkTrust
+    /// Known once the link has opened.
+    public private(set) var credentials = LinkCredentials()
     public var demandsEncryption = false
     /// The TLS channel binding, set before the first message is received; empty without TLS.
     public var binding: [UInt8] = []
@@ -70,10 +76,11 @@ public struct LinkOpening: Sendable {
     private let place: LinkPlace
     private var state = State.start
 
-    /// `key` is derived from the secret, see `PeerSecret`; `nonce` is new for each connection.
-    public init(_ role: HandshakeRole, key: [UInt8], nonce: UInt128, place: LinkPlace) {
+    /// `nonce` is new for each connection.
+    public init(_ role: HandshakeRole, trust: LinkTrust, nonce: UInt128, place: LinkPlace) {
         self.role = role
-        self.key = key
+        self.trust = trust
+        key = trust.secretKeys.first ?? []
         self.nonce = nonce
         self.place = place
     }
@@ -99,17 +106,14 @@ public struct LinkOpening: Sendable {
             case (.dialler, .greetingAwaited, .greeting(let version, let theirNonce)):
                 try check(version)
                 state = .proofAwaited(theirNonce: theirNonce)
-                return .send(
-                    .proof(
-                        LinkProof(
-                            place: place,
-                            code: code(for: "dialler proves", places: [place], diallers: nonce, acceptors: theirNonce)))
-                )
+                let signed = transcript(for: "dialler proves", places: [place], diallers: nonce, acceptors: theirNonce)
+                return .send(.proof(prove(signed)))
             case (.acceptor, .proofAwaited(let theirNonce), .proof(let proof)):
                 return try answer(proof, theirNonce)
             case (.dialler, .proofAwaited(let theirNonce), .proof(let proof)):
                 let places = [place, proof.place]
-                try check(proof, code(for: "acceptor proves", places: places, diallers: nonce, acceptors: theirNonce))
+                try check(
+                    proof, transcript(for: "acceptor proves", places: places, diallers: nonce, acceptors: theirNonce))
                 state = .over
                 return .opened(seal(places, nonce, theirNonce), send: nil)
             case (.acceptor, .start, .hello), (.acceptor, .start, .introduction):
@@ -140,13 +144,8 @@ public struct LinkOpening: Sendable {
     }
 
     private mutating func answer(_ proof: LinkProof, _ theirNonce: UInt128) throws(Refusal) -> Step {
-        for other in otherKeys
-        where !HMAC.areEqual(
-            proof.code, code(for: "dialler proves", places: [proof.place], diallers: theirNonce, acceptors: nonce))
-        {
-            key = other
-        }
-        try check(proof, code(for: "dialler proves", places: [proof.place], diallers: theirNonce, acceptors: nonce))
+        try check(
+            proof, transcript(for: "dialler proves", places: [proof.place], diallers: theirNonce, acceptors: nonce))
         guard proof.place.isThat(of: place) else {
             throw Refusal(
                 .elsewhere,
@@ -155,8 +154,7 @@ public struct LinkOpening: Sendable {
         }
         let places = [proof.place, place]
         state = .over
-        let own = LinkProof(
-            place: place, code: code(for: "acceptor proves", places: places, diallers: theirNonce, acceptors: nonce))
+        let own = prove(transcript(for: "acceptor proves", places: places, diallers: theirNonce, acceptors: nonce))
         return .opened(seal(places, theirNonce, nonce), send: .proof(own))
     }
 
@@ -170,8 +168,33 @@ public struct LinkOpening: Sendable {
             .protocolVersion, "the two nodes use different versions of peer authentication: upgrade the older one")
     }
 
-    private func check(_ proof: LinkProof, _ expected: [UInt8]) throws(Refusal) {
-        guard !HMAC.areEqual(proof.code, expected) else { return }
+    private func prove(_ transcript: [UInt8]) -> LinkProof {
+        var proof = LinkProof(place: place, code: Self.code(of: transcript, key: key))
+        guard let own = trust.ownKey else { return proof }
+        proof.nodeKey = own.publicKey
+        proof.signature = own.sign(transcript + own.publicKey.bytes)
+        return proof
+    }
+
+    private mutating func check(_ proof: LinkProof, _ transcript: [UInt8]) throws(Refusal) {
+        credentials.secretKey = trust.secretKeys.first { HMAC.areEqual(proof.code, Self.code(of: transcript, key: $0)) }
+        key = credentials.secretKey ?? key
+        if let theirs = proof.nodeKey, theirs.verifies(proof.signature, of: transcript + theirs.bytes) {
+            credentials.nodeKey = theirs
+        }
+        switch (trust.verdict(on: credentials), role) {
+        // The handshake tells a removed node of its removal, so that it stops accepting writes.
+        case (.admitted, _), (.revoked, .acceptor): return
+        case (.revoked, .dialler): throw Refusal(.secretWrong, "the key of the accepting node was revoked")
+        case (.unknown, _): break
+        }
+        // The answer does not depend on the secret, so that it confirms no guess.
+        guard !trust.demandsInvitation else {
+            throw Refusal(
+                .secretWrong,
+                "the \(role == .acceptor ? "connecting" : "accepting") node has no key that the other knows: a new "
+                    + "machine needs the command that 'a2 cluster add' or 'replace' prints; see a2 help security")
+        }
         throw Refusal(
             .secretWrong,
             "the two nodes have different peer secrets, or belong to different clusters: start both with the same "
@@ -182,14 +205,19 @@ public struct LinkOpening: Sendable {
     private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal? {
         // Both ends decide alike: their proofs match only if their bindings are equal.
         guard binding.isEmpty else { return nil }
-        let ofDialler = code(for: "dialler speaks", places: places, diallers: diallers, acceptors: acceptors)
-        let ofAcceptor = code(for: "acceptor speaks", places: places, diallers: diallers, acceptors: acceptors)
+        // The secret may be known to a removed node, or differ after a rotation.
+        let key = credentials.nodeKey.flatMap { trust.ownKey?.sharedSecret(with: $0) } ?? key
+        func sealKey(_ purpose: String) -> [UInt8] {
+            Self.code(of: transcript(for: purpose, places: places, diallers: diallers, acceptors: acceptors), key: key)
+        }
+        let ofDialler = sealKey("dialler speaks")
+        let ofAcceptor = sealKey("acceptor speaks")
         return role == .dialler
             ? LinkSeal(sending: ofDialler, receiving: ofAcceptor) : LinkSeal(sending: ofAcceptor, receiving: ofDialler)
     }
 
     /// `places` are the addresses exchanged so far, the dialler's first.
-    private func code(
+    private func transcript(
         for purpose: String, places: [LinkPlace], diallers: UInt128, acceptors: UInt128
     ) -> [UInt8] {
         var transcript = ByteBuffer()
@@ -202,6 +230,10 @@ public struct LinkOpening: Sendable {
         transcript.append(littleEndian: diallers)
         transcript.append(littleEndian: acceptors)
         transcript.append(binding)
-        return HMAC.code(key: key, message: transcript.view)
+        return transcript.array
+    }
+
+    private static func code(of transcript: [UInt8], key: [UInt8]) -> [UInt8] {
+        transcript.withView { HMAC.code(key: key, message: $0) }
     }
 }

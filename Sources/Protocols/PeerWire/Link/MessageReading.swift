@@ -137,11 +137,7 @@ extension LinkMessage {
         case .greeting:
             let version = reader.byte()
             return .greeting(version: version, nonce: reader.littleEndian(UInt128.self))
-        case .proof:
-            guard let name = reader.text(bytesMax: MessageEnvelope.textBytesMax),
-                let socket = reader.text(bytesMax: MessageEnvelope.textBytesMax), let code = reader.proof()
-            else { return nil }
-            return .proof(LinkProof(place: LinkPlace(name: name, socket: socket), code: code))
+        case .proof: return reader.linkProof().map { .proof($0) }
         case .welcome:
             guard let isKnown = reader.flag() else { return nil }
             let resume = isKnown ? reader.varint() : nil
@@ -224,7 +220,19 @@ extension ByteReader {
         return String(validating: bytes.raw, as: UTF8.self)
     }
 
-    fileprivate mutating func proof() -> [UInt8]? {
+    fileprivate mutating func linkProof() -> LinkProof? {
+        guard let name = text(bytesMax: MessageEnvelope.textBytesMax),
+            let socket = text(bytesMax: MessageEnvelope.textBytesMax), let code = proof()
+        else { return nil }
+        var result = LinkProof(place: LinkPlace(name: name, socket: socket), code: code)
+        if isAtEnd { return result }
+        guard let key = proof().flatMap(PublicKey.init(bytes:)), let signature = proof() else { return nil }
+        result.nodeKey = key
+        result.signature = signature
+        return result
+    }
+
+    private mutating func proof() -> [UInt8]? {
         let bytes = lengthPrefixed()
         return isValid && bytes.count <= MessageEnvelope.proofBytesMax ? bytes.array : nil
     }

@@ -181,8 +181,10 @@ extension ByteBuffer {
         case .proof(let proof):
             append(text: proof.place.name, bytesMax: MessageEnvelope.textBytesMax)
             append(text: proof.place.socket, bytesMax: MessageEnvelope.textBytesMax)
-            append(varint: proof.code.count)
-            append(proof.code)
+            for field in [proof.code] + (proof.nodeKey.map { [$0.bytes, proof.signature] } ?? []) {
+                append(varint: field.count)
+                append(field)
+            }
         case .hello(let hello):
             append(hello.lowestProtocol)
             append(hello.highestProtocol)

@@ -55,6 +55,7 @@ extension EventLoop {
         let mark = reply.pointee.mark
         let modeBefore = session.pointee.replyMode
         let effect = follow(route, command: command, arguments: arguments, connection: connection)
+        auditIfNeeded(command, arguments, after: transaction, route: route, session: session)
         if case .host(.migrate(let request)) = effect {
             serve(.migrate(request), connection)
             return false

@@ -46,8 +46,9 @@ extension EventLoop {
             shared.peers.mailbox.post(.request(request))
             reply.pointee.ok()
         case .invite(let invitation): shared.invite(invitation, from: connection, nowMilliseconds: steadyMilliseconds)
-        case .redeem(let digest):
-            shared.redeem(secretDigest: digest, from: connection, nowMilliseconds: steadyMilliseconds)
+        case .redeem(let digest, let key):
+            shared.redeem(secretDigest: digest, key: key, from: connection, reply: reserveReply(connection))
+        case .files(let request): request.answer(on: node, log: shared.log, reserveReply(connection))
         case .keyspaces(let request): shared.mailboxes[0].post(.keyspaces(request, reserveReply(connection)))
         case .relay(let peer, let commands): relay(commands, to: peer, for: connection)
         case .save(.background): shared.log?.snapshots.ask()

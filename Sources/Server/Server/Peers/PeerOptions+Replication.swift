@@ -14,10 +14,12 @@ extension PeerOptions {
             nodeNumber: UInt8(max(settings.integer(.nodeID), 1)),
             name: isNamedByAddress ? advertise.description : settings.nodeName, region: settings.text(.region),
             cluster: settings.text(.cluster), incarnation: words.reduce(UInt128(0)) { $0 << 8 | UInt128($1) },
-            advertise: advertise, seeds: seeds,
-            linkKey: PeerSecret.key(secret, cluster: settings.text(.cluster)))
+            advertise: advertise, seeds: seeds)
         result.isNodeNumberGiven = isNumberGiven
-        result.otherLinkKeys = otherSecrets.map { PeerSecret.key($0, cluster: settings.text(.cluster)) }
+        result.trust =
+            trust
+            ?? LinkTrust(
+                secretKeys: ([secret] + otherSecrets).map { PeerSecret.key($0, cluster: settings.text(.cluster)) })
         result.demandsEncryption = encrypts
         result.compressesLinks = settings.flag(.peerCompression)
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000
@@ -39,6 +41,7 @@ extension PlacementOptions {
 }
 
 extension Settings {
+    var demandsInvitation: Bool { text(.peerAdmission) == "invitation" }
     var replaceAfterMilliseconds: Int64 { Int64(integer(.replaceAfter)) * 1000 }
 }
 

@@ -33,6 +33,8 @@ public struct PeerOptions: Sendable {
     public internal(set) var secret: [UInt8] = []
     /// Accepted but never offered, for rotating the cluster's secret.
     public internal(set) var otherSecrets: [[UInt8]] = []
+    /// With peer-key-file, `SecretKeeper` provides this in place of the secrets.
+    var trust: LinkTrust?
     /// The node dials with TLS, and accepts nothing else.
     public internal(set) var encrypts = false
     /// Links with other machines are allowed, in both directions.
@@ -67,6 +69,11 @@ public struct PeerOptions: Sendable {
         }
         let secretPath = settings.text(.peerSecretFile)
         if !secretPath.isEmpty { try readSecret(secretPath) }
+        if settings.text(.peerKeyFile).isEmpty ? settings.demandsInvitation : secret.isEmpty {
+            throw SettingsError(
+                place: Option.peerKeyFile.name,
+                message: "peer-admission invitation needs peer-key-file, and that needs peer-secret-file")
+        }
         allowsOutside = !secret.isEmpty
         encrypts = !secret.isEmpty && !settings.flag(.peerPlaintext)
         if !allowsOutside { try refuseOutside(settings) }
@@ -116,7 +123,7 @@ public struct PeerOptions: Sendable {
         }
     }
 
-    private mutating func readSecret(_ path: String) throws(SettingsError) {
+    mutating func readSecret(_ path: String) throws(SettingsError) {
         let contents: [UInt8]
         do throws(SystemError) { contents = try Files.read(path) } catch {
             throw SettingsError(place: path, message: "the peer secret cannot be read: \(error.reason)")
@@ -137,7 +144,7 @@ public struct PeerOptions: Sendable {
         }
     }
 
-    private static func checkStrength(_ secret: [UInt8], _ path: String) throws(SettingsError) {
+    static func checkStrength(_ secret: [UInt8], _ path: String) throws(SettingsError) {
         let remedy = "make one with: openssl rand -hex 32"
         guard secret.count >= PeerSecret.bytesMin else {
             throw SettingsError(

@@ -24,6 +24,8 @@ final class Operations {
     private var nextBeatMilliseconds: Int64
     private var nextHealthCheckMilliseconds: Int64 = 0
     private var nextCertificateLookMilliseconds: Int64 = 0
+    private var clusterSettings = ClusterSettings()
+    private var backupThread: Thread?
 
     init(
         _ launch: Launch, loaded: Settings, shared: ProcessState, addresses: [String], peerAddresses: [String],
@@ -110,6 +112,16 @@ final class Operations {
 
     // MARK: Settings
 
+    func followClusterSettings() { clusterSettings.follow(on: shared.node, own: loaded, logger: logger) }
+
+    /// Most nodes never need the thread. If it cannot start, the next call tries again.
+    func startBackupsIfScheduled() {
+        guard backupThread == nil, !shared.node.settings.text(.backupTo).isEmpty else { return }
+        backupThread = try? Thread.start(name: "a2-backup") { [shared] in
+            BackupThread(shared.node, log: shared.log, logger: shared.logger).run()
+        }
+    }
+
     /// SIGHUP: applies the settings that have changed in their sources since the last read, so a CONFIG SET stays in
     /// effect until its source changes too. An unreadable source changes nothing.
     func reload() {
@@ -120,7 +132,9 @@ final class Operations {
         do {
             let fresh = try launch.reloaded()
             let settings = try fresh.effectiveSettings()
-            let differing = OptionTable.rows.map(\.option).filter { $0.isReloadable && settings[$0] != loaded[$0] }
+            let differing = OptionTable.rows.map(\.option).filter {
+                $0.isReloadable && settings[$0] != loaded[$0] && !clusterSettings.governs($0)
+            }
             let changed = try shared.node.reload(differing, from: settings)
             launch = fresh
             loaded = settings

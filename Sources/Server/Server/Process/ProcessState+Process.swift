@@ -5,6 +5,7 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
+import A2PeerWire
 import A2TLS
 import Synchronization
 
@@ -67,6 +68,10 @@ extension ProcessInterface {
         }
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
         onSourceChange = { box.shared?.followerWakeUp.signal() }
+        onRecordsChange = {
+            box.shared?.stop.wakeUp.signal()
+            box.shared?.secrets?.joiners.wakeUp.signal()
+        }
         let budget = DescriptorBudget(loopCount: loopCount)
         objection = { settings, changed in
             if settings.integer(.tlsPort) != 0, let option = changed.first(where: \.isOfTLS) {
@@ -81,27 +86,29 @@ extension ProcessInterface {
             if changed.contains(.copies), settings.copies != nil, let objection = box.objectionToCopies() {
                 return objection
             }
+            if changed.contains(.peerAdmission), let objection = box.objectionToAdmission(settings) { return objection }
             // Last, because it takes effect.
             return box.moveListeners(settings, changed, hasPeerPort: peerPort != 0)
         }
-        let ticks: UInt64 = 1 << 30
-        nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
         events = { box.logger?.events.all ?? [] }
         releaseMemory = {
             ProcessFacts.trimHeap()
             memory.purgeAll()
         }
-        shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
-        simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
-        secretBytes = { Entropy.bytes($0) }
         log = { level, text in
             let levels: [LogLevel] = [.debug, .info, .notice, .warning]
             box.logger?.log(levels[level], text)
         }
-        useSystemFiles()
+        useSystem()
     }
 
-    private mutating func useSystemFiles() {
+    /// The parts that need no state of the process.
+    private mutating func useSystem() {
+        let ticks: UInt64 = 1 << 30
+        nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
+        shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
+        simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
+        secretBytes = { Entropy.bytes($0) }
         readFile = { (path) throws(ValueError) in
             do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }
         }
@@ -130,6 +137,16 @@ extension SharedBox {
                 reason: "the cluster follows a Redis server: finish a2 migrate, or run REPLICAOF NO ONE")
         }
         return nil
+    }
+
+    /// A member without a listed key would lose its links, over which alone the change could be undone.
+    fileprivate func objectionToAdmission(_ settings: Settings) -> ChangeError? {
+        guard settings.demandsInvitation, let shared else { return nil }
+        let keys = shared.node.cluster.records.current.nodeKeys
+        let names = shared.node.cluster.withLock { $0.peers.filter(\.isPresent).map(\.name) }
+        guard let name = shared.secrets == nil ? "this node" : names.first(where: { keys.validKeys(of: $0).isEmpty })
+        else { return nil }
+        return .refused(Option.peerAdmission.name, reason: "\(name) has no key: start it with --peer-key-file")
     }
 
     /// A password protects nothing if peers can connect without a secret.

@@ -64,7 +64,8 @@ final class ProcessState: Sendable {
     let bound = Guarded<BoundListeners?>(nil)
     let replicationClients = ReplicationClients()
     let migrations = KeyMigrator()
-    let invitations = Guarded(Invitations())
+    /// Nil without peer-key-file.
+    let secrets: SecretControl?
     /// Nil where nothing is kept on disk.
     let log: LogControl?
     private let limitsBox: Guarded<ConnectionLimits>
@@ -92,6 +93,7 @@ final class ProcessState: Sendable {
         runners = RunnerPool(node, locks, voting)
         joins = try PartitionReserver(.peerThread)
         followerWakeUp = try WakeUp()
+        secrets = node.settings.text(.peerKeyFile).isEmpty ? nil : try SecretControl()
         certificates = CertificateWatch(logger)
         certificates.look(node.settings)
         self.node = node

@@ -41,6 +41,8 @@ extension Runtime {
             stop.wakeUp.clear()
             let second = answerSignals(operations, isDraining: drain != nil)
             operations.rewriteConfiguration()
+            operations.followClusterSettings()
+            operations.startBackupsIfScheduled()
             let request = stop.current
             if request.kind == .none { continue }
             let now = SystemClock.monotonicMilliseconds

@@ -35,11 +35,13 @@ final class Runtime {
     let stop: Stop
     private let listeners: [Int32]
     private let peerListeners: [Int32]
-    private let peerOptions: PeerOptions
+    private var peerOptions: PeerOptions
     private var threads: [Thread] = []
     private let store: Store?
     private var recovered = RecoveredState()
     private var pump: LogPump?
+    /// Until its thread starts.
+    private var secretKeeper: SecretKeeper?
     let signals: Signals
     let poller: Poller
 
@@ -147,6 +149,25 @@ final class Runtime {
         MigrationHost(shared).adoptStoredSource()
     }
 
+    /// Call between `recover` and `start`.
+    func loadSecrets(ignoresPasswordFile: Bool) throws {
+        guard let control = shared.secrets else { return }
+        let rotator = SecretRotator(
+            node: shared.node, certificates: shared.certificates, logger: shared.logger,
+            ignoresPasswordFile: ignoresPasswordFile)
+        secretKeeper = try SecretKeeper(control, rotator: rotator)
+        peerOptions.trust = secretKeeper?.trust
+    }
+
+    private func startSecretKeeper() throws(SystemError) {
+        guard let keeper = secretKeeper.take() else { return }
+        threads.append(
+            try Thread.start(name: "a2-secrets") { [shared] in
+                var keeper = keeper
+                keeper.run(peers: shared.peers, store: MigrationHost(shared).store)
+            })
+    }
+
     /// Starts the log, the loops and the thread of the peers.
     func start() throws(SystemError) {
         // The peer thread opens the write gate and knows whether data must be loaded. Clients are served before it
@@ -164,6 +185,7 @@ final class Runtime {
         shared.voting.setListener { [shared] in shared.runners.distribute($0, loops: shared.mailboxes) }
         try startLog()
         try startLoops()
+        try startSecretKeeper()
         threads.append(
             try Thread.start(name: "a2-scripts", stackBytes: ScriptThread.stackBytes) { [shared] in
                 ScriptThread(shared).run()

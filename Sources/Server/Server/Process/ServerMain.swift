@@ -17,6 +17,7 @@ public enum ServerMain {
         for note in launch.notes { logger.notice(note) }
         do {
             let peers = try launch.peerOptions()
+            try CertificateFiles(launch.settings).finishReplacement()
             try launch.checkEntrances()
             try launch.refuseSecondFounding()
             for warning in launch.warnings + peers.warnings { logger.warning(warning) }
@@ -66,6 +67,10 @@ public enum ServerMain {
         defer {
             for path in [.pidfile, .unixsocket].map(settings.text) where !path.isEmpty { _ = RawFile.remove(path) }
         }
+        operations.followClusterSettings()
+        let audit = try AuditFile(runtime.shared.node, logger)
+        defer { audit?.finish() }
+        try runtime.loadSecrets(ignoresPasswordFile: !launch.settings.text(.requirepass).isEmpty)
         try runtime.start()
         operations.announceStart()
         return runtime.waitForTheEnd(operations)

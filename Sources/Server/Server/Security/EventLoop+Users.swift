@@ -73,6 +73,38 @@ extension EventLoop {
         scheduler.closeAfterReply(connection)
     }
 
+    /// The client's own node records a command, wherever it runs. `transaction` is what an EXEC has consumed.
+    @inline(__always)
+    func auditIfNeeded(
+        _ command: Command.Reference?, _ arguments: Arguments, after transaction: Transaction?, route: Route,
+        session: UnsafeMutablePointer<Session>
+    ) {
+        guard let command, !command.pointee.flags.isDisjoint(with: [.audited, .runsTransaction]) else { return }
+        audit(command, arguments, after: transaction, route: route, session: session)
+    }
+
+    @inline(never)
+    private func audit(
+        _ command: Command.Reference, _ arguments: Arguments, after transaction: Transaction?, route: Route,
+        session: UnsafeMutablePointer<Session>
+    ) {
+        let hasFailed = exchange(&session.pointee.hasUnauditedFailure, with: false)
+        guard !session.pointee.spread.isHosted, session.pointee.isAuthenticated else { return }
+        var outcome = AuditEntry.Outcome.accepted
+        if case .queue = route { return }
+        if case .reject = route { outcome = .rejected }
+        let now = executor.context.pointee.nowMilliseconds
+        guard command.pointee.flags.contains(.runsTransaction) else {
+            return node.users.audit.add(
+                command, arguments, session.pointee, outcome: hasFailed ? .failed : outcome, nowMilliseconds: now)
+        }
+        guard let transaction, transaction.flags.contains(.audited), !transaction.isBroken else { return }
+        transaction.forEach { command, arguments in
+            guard command.pointee.flags.contains(.audited) else { return }
+            node.users.audit.add(command, arguments, session.pointee, outcome: outcome, nowMilliseconds: now)
+        }
+    }
+
     func closeExcessLogins() {
         while let connection = logins.nextInExcess(clientsMax: limits.clientsMax) {
             warnings.noteClosedBeforeLogin(connection, reason: "too many connections or bytes await a login")

@@ -4,6 +4,8 @@
 /// and none reaches a log, a snapshot or a peer. The node knows only the digest of each secret.
 import A2Base
 import A2Commands
+import A2NodeState
+import A2OS
 import A2RESP
 
 struct Invitations: Sendable {
@@ -28,7 +30,8 @@ struct Invitations: Sendable {
 
 extension ProcessState {
     func invite(_ invitation: Invitation, from connection: UnsafeMutablePointer<Connection>, nowMilliseconds: Int64) {
-        guard invitations.withLock({ $0.add(invitation, nowMilliseconds: nowMilliseconds) }) else {
+        guard let secrets else { return connection.reply.pointee.error("ERR this node has no peer-key-file") }
+        guard secrets.invitations.withLock({ $0.add(invitation, nowMilliseconds: nowMilliseconds) }) else {
             return connection.reply.pointee.error("ERR too many open invitations")
         }
         logger.notice(
@@ -36,14 +39,19 @@ extension ProcessState {
         connection.reply.pointee.ok()
     }
 
-    func redeem(secretDigest: [UInt8], from connection: UnsafeMutablePointer<Connection>, nowMilliseconds: Int64) {
-        let found = invitations.withLock { $0.redeem(secretDigest: secretDigest, nowMilliseconds: nowMilliseconds) }
+    func redeem(
+        secretDigest: [UInt8], key: PublicKey, from connection: UnsafeMutablePointer<Connection>, reply: PendingReply
+    ) {
+        let now = SystemClock.monotonicMilliseconds
+        let found = secrets?.invitations.withLock { $0.redeem(secretDigest: secretDigest, nowMilliseconds: now) }
         guard let found else {
-            return connection.reply.pointee.error("ERR no such invitation: it was used or replaced, or has expired")
+            node.users.audit.addFailedLogin(
+                user: "(invitation)", connection.session.pointee, nowMilliseconds: SystemClock.wallMilliseconds)
+            return reply.complete(failure: "ERR no such invitation: it was used or replaced, or has expired")
         }
         logger.notice(
             "an invitation was redeemed: this address now has the cluster's secrets",
             ["name": .text(found.name), "address": .text(connection.pointee.address)])
-        found.payload.withView { connection.reply.pointee.bulk($0) }
+        secrets?.joiners.post(SecretControl.Joiner(invitation: found, key: key, reply: reply))
     }
 }

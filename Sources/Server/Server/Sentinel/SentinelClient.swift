@@ -95,6 +95,7 @@ final class SentinelClient {
         if let row {
             node.users.log.withLock { $0.add(event, session.pointee, row, nowMilliseconds: now) }
         }
+        node.users.audit.addFailedLogin(user: "(sentinel)", session.pointee, nowMilliseconds: now)
         throw .wrongPassword
     }
 

@@ -51,6 +51,11 @@ public enum JSONValue: Equatable, Sendable, ExpressibleByDictionaryLiteral {
 
     public var string: String? { if case .text(let text) = self { text } else { nil } }
 
+    public var int64: Int64? { if case .integer(let number) = self { number } else { nil } }
+
+    /// Empty unless this is a list.
+    public var listItems: [JSONValue] { if case .list(let items) = self { items } else { [] } }
+
     public var double: Double? {
         switch self {
         case .integer(let number): Double(number)

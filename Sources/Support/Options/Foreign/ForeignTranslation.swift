@@ -98,7 +98,7 @@ extension OptionSource {
         case .file: 1
         case .variable: 2
         case .flag: 3
-        case .configSet: 4
+        case .cluster, .configSet: 4
         }
     }
 }

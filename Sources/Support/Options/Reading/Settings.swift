@@ -6,6 +6,7 @@ public enum OptionSource: Sendable, Equatable {
     case file(String, line: Int)
     case variable(String)
     case flag(String)
+    case cluster
     case configSet
 
     public var description: String {
@@ -14,6 +15,7 @@ public enum OptionSource: Sendable, Equatable {
         case .file(let path, let line): "\(path):\(line)"
         case .variable(let name): name
         case .flag(let name): name
+        case .cluster: "a2 cluster config"
         case .configSet: "CONFIG SET"
         }
     }

@@ -3,7 +3,10 @@
 extension Subcommand {
     public static let cluster = Subcommand(
         "cluster", "Set up a cluster, check it, upgrade it, and add, replace or remove nodes.",
-        verbs: [clusterInit, clusterStatus, clusterAdd, clusterJoin, clusterReplace, clusterRemove, clusterUpgrade],
+        verbs: [
+            clusterInit, clusterStatus, clusterAdd, clusterJoin, clusterReplace, clusterRemove, clusterConfig,
+            clusterRotate, clusterUpgrade,
+        ],
         description:
             "init sets up and starts the first node, with TLS, a password and a secret for its peers. add and "
             + "replace print the one command that does the same on another machine. See a2 help first-cluster.",
@@ -19,7 +22,8 @@ extension Subcommand {
             files: [
                 (
                     "/etc/a2",
-                    "For root: a2.toml, password, peer-secret, ca.crt, ca.key, node.crt and node.key. Other users "
+                    "For root: a2.toml, password, peer-secret, peer.key, peer.key.known, ca.crt, issuer.pem, "
+                        + "node.crt and node.key. Other users "
                         + "have them in $XDG_CONFIG_HOME/a2, by default ~/.config/a2."
                 ),
                 (
@@ -35,14 +39,15 @@ extension Subcommand {
         "The token consists of a random 128-bit secret and the SHA-256 fingerprint of the inviting node's "
             + "certificate. join connects to that node's client port with TLS, and sends the secret only if the "
             + "node presents exactly this certificate. The reply contains the cluster's password, its peer secret, "
-            + "its CA with the key, and its settings. The new node's own key never leaves its machine.",
+            + "its settings, and an intermediate CA for the new node alone. The cluster lists the public key that join "
+            + "has sent; the private key never leaves its machine.",
         "The inviting node keeps the invitation in memory only, and knows only a hash of the secret. It answers "
             + "once, and logs the address that asked. An invitation also ends when it expires, when the node "
             + "restarts, and when add or replace is run again there for the same name.",
         "Until it is used, a token gives full access to the cluster: pass it on as you would a password. If join "
             + "reports an unexpired token as used, read the inviting node's log, and replace the secrets if the "
-            + "address is not yours. Every member holds all secrets, so that any of them can add nodes. remove "
-            + "does not change the secrets; a2-replication(7) describes how to rotate them.",
+            + "address is not yours. remove revokes a node's key, but does not change the secrets; see "
+            + "a2 help security.",
     ]
 
     private static let online = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
@@ -130,8 +135,41 @@ extension Subcommand {
         description:
             "A running node rejects further writes, hands its own over to the other members, leaves and is shut "
             + "down. In a spread cluster it first serves on until others have taken its partitions. A node that answers neither clients nor peers is expelled. A node that answers clients but "
-            + "has no link to a peer is never expelled, because its writes would be lost.",
+            + "has no link to a peer is never expelled, because its writes would be lost. Finally, the node's key is "
+            + "revoked.",
         examples: [("a2 cluster remove ap", "drain ap, or expel it if it is gone")])
+
+    private static let clusterConfig = Subcommand(
+        "config", "Show, set or compare the settings of all nodes.", operands: "ACTION [NAME [VALUE]]...",
+        operandsMin: 1, operandsMax: .max, operandWords: ["get", "set", "unset", "diff"],
+        flags: online + [SharedFlags.json],
+        description:
+            "set stores options with the cluster's data, so they survive restarts and reach nodes that are down or "
+            + "join later. They override each node's file, variables and flags until unset. CONFIG SET overrides "
+            + "them on one node, until its restart or the next set. get shows the stored options, or the named ones "
+            + "on every node. diff shows the options that differ between nodes or from the stored value, apart from "
+            + "addresses, paths and secrets. Its exit status is 1 if there are any, or if a node does not answer.",
+        examples: [
+            ("a2 cluster config set maxmemory 8gb fsync always", "change two options on all nodes"),
+            ("a2 cluster config diff", "find nodes whose settings have drifted"),
+        ])
+
+    private static let clusterRotate = Subcommand(
+        "rotate", "Replace the password, the peer secret or the certificates.", operands: "SECRET", operandsMin: 1,
+        operandsMax: 1, operandWords: ["password", "peer-secret", "certificates"],
+        flags: [
+            CommandFlag("overlap", value: "TIME", "How long the old secret or CA remains valid too. Default: 1d."),
+            CommandFlag("output", letter: "o", value: "FILE", "Also write the new secret or ca.crt to this new file."),
+            CommandFlag("force", "Replace certificates that a2 cluster has not issued. There is no overlap for them."),
+        ] + online + [SharedFlags.json],
+        description:
+            "SECRET is password, peer-secret or certificates. The new one is encrypted for the key of each member, "
+            + "and replicated. Each node replaces its files without a restart; one that is down does so when it "
+            + "returns. Open connections stay open. See a2 help security.",
+        examples: [
+            ("a2 cluster rotate password -o new-password", "give applications a day to change over"),
+            ("a2 cluster rotate password --overlap 0", "reject the old password at once"),
+        ])
 
     private static let clusterUpgrade = Subcommand(
         "upgrade", "Raise the format level, once every member runs the new release.",

@@ -138,7 +138,7 @@ public struct Subcommand: Sendable {
     }
 
     public static let all: [Subcommand] = [
-        demo, serve, cluster, console, top, bench, snapshot, migrate, inspect, report, certificates, generate,
+        demo, serve, cluster, console, top, bench, backup, snapshot, migrate, inspect, report, certificates, generate,
         Subcommand(
             "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,
             operandWords: ["bash", "zsh", "fish"],

@@ -90,6 +90,9 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand(
             "events", "[--since TIME] [--all]", "Shows the log messages and slow commands of all nodes in time order."),
         ConsoleCommand(
+            "audit", "[--since TIME] [--all]",
+            "Shows the administrative and destructive commands and the failed logins of all nodes in time order."),
+        ConsoleCommand(
             "slow", "[--since TIME] [--all]", "Shows the slow logs of all nodes, the slowest command first."),
         ConsoleCommand(
             "clients", "[--by memory|rate|idle] [--blocked] [--all]",

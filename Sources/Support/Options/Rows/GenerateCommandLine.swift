@@ -3,17 +3,20 @@
 extension Subcommand {
     public static let generate = Subcommand(
         "generate", "Generate files for deployment and monitoring.", operands: "KIND", operandsMin: 1, operandsMax: 1,
-        operandWords: ["unit", "dockerfile", "compose", "kubernetes", "dashboard", "alerts", "debian", "proto"],
+        operandWords: [
+            "unit", "dockerfile", "compose", "kubernetes", "helm", "dashboard", "alerts", "debian", "proto",
+        ],
         flags: [
             CommandFlag(
-                "out", value: "DIR", "Write into this directory instead of standard output. Never overwrites a file."),
+                "out", letter: "o", value: "DIR",
+                "Write into this directory instead of standard output. Never overwrites a file."),
             CommandFlag("man-dir", value: "DIR", "For debian: the man directory of a2's source. Default: ./man."),
             CommandFlag("region", value: "REGION", "For kubernetes: the region of this file. Default: the first."),
             CommandFlag("regions", value: "LIST", "For kubernetes: all regions, in the same order for each file."),
             CommandFlag("domain", value: "DOMAIN", "For kubernetes in several regions: nodes are a2-ID.DOMAIN."),
         ],
         description:
-            "KIND is unit (systemd), dockerfile, compose (three regions), kubernetes, dashboard (Grafana), "
+            "KIND is unit (systemd), dockerfile, compose (three regions), kubernetes, helm (a chart), dashboard (Grafana), "
             + "alerts (Prometheus), debian (the file tree of a package with this binary) or proto (the gRPC "
             + "services). A comment at the top of the file explains its use.",
         examples: [

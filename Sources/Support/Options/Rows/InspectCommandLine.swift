@@ -76,10 +76,11 @@ extension Subcommand {
             directory, CommandFlag("db", value: "N", "Database of the key. Default: 0."),
             CommandFlag(
                 "from", value: "TIME", "Only versions since this time: 10m (ago), 02:14Z, or a time from the output."),
-        ],
+        ] + SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials,
         description:
             "Each line shows the time, the writing node, the HLC timestamp, the keyspace event and the "
-            + "resulting value, in the order in which this node applied the writes. The node may be running. "
+            + "resulting value, in the order in which this node applied the writes. Without --data-dir, "
+            + "the files are fetched from the running nodes that have held the key. "
             + "The event is inferred from the change, so LPOP appears as lrem, for example. Pass the time or "
             + "the timestamp to a2 snapshot restore --until.",
         examples: [

@@ -8,7 +8,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
     case sentinelPort, sentinelName, sentinelPassword, sentinelTLS
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
-    case peerCompression
+    case peerCompression, peerKeyFile, peerAdmission
     case copies, zone, weight, replaceAfter, redirect, consistency
     case loginTimeout
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
@@ -19,6 +19,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case dataDir, fsync, snapshotAfterBytes, snapshotCompression
     case snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case snapshotKeepRatio, snapshotKeepBytes, scrubInterval, logSegmentBytes, repairFromPeers
+    case backupTo, backupEverySeconds, backupKeepSeconds, backupLogSeconds, backupPublicKey
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
@@ -27,7 +28,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
     case largeRequestBytes, largeRequestLogLength, largeReplyBytes, largeReplyLogLength
-    case logLevel, logFormat, logFile, pidfile
+    case logLevel, logFormat, logFile, auditFile, pidfile
 
     public var name: String { Self.names[rawValue] }
 
@@ -43,7 +44,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "cluster-announce-port", "cluster-announce-tls-port",
         "sentinel-port", "sentinel-name", "sentinel-password", "sentinel-tls",
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
-        "stability-timeout", "repair-interval", "peer-compression",
+        "stability-timeout", "repair-interval", "peer-compression", "peer-key-file", "peer-admission",
         "copies", "zone", "weight", "replace-after", "redirect", "consistency",
         "login-timeout", "protected-mode", "requirepass", "password-file", "enable-debug-command",
         "aclfile", "acllog-max-len", "acl-pubsub-default",
@@ -55,6 +56,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "snapshot-keep-disk-percent", "snapshot-keep-ratio", "snapshot-keep-bytes", "scrub-interval",
         "log-segment-bytes",
         "repair-from-peers",
+        "backup-to", "backup-every-seconds", "backup-keep-seconds", "backup-log-seconds", "backup-public-key",
         "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
@@ -66,6 +68,6 @@ public enum Option: Int, CaseIterable, Sendable {
         "latency-tracking-info-percentiles",
         "commandlog-request-larger-than", "commandlog-large-request-max-len", "commandlog-reply-larger-than",
         "commandlog-large-reply-max-len",
-        "log-level", "log-format", "log-file", "pidfile",
+        "log-level", "log-format", "log-file", "audit-file", "pidfile",
     ]
 }

@@ -120,6 +120,10 @@ public struct OptionRow: Sendable {
             return .text(String(bits, radix: 8))
         case .text where option == .copies: return .text(try parseCopies(text))
         case .text where option == .zone: return .text(try parseZone(text))
+        case .text where option == .backupPublicKey && !text.isEmpty && PublicKey(text: text) == nil:
+            throw ValueError("argument must be the 128 digits that 'a2 backup key' prints")
+        case .text where option == .backupTo && !text.isEmpty && BackupLocation(text) == nil:
+            throw ValueError("argument must be " + BackupLocation.syntax)
         case .text, .path: return .text(text)
         case .flag: return .flag(try parseFlag(text))
         case .integer(let range):

@@ -9,8 +9,9 @@ public enum OptionTable {
 
     /// In the order of `Option`, which is also the order of help and of the generated file.
     public static let rows: [OptionRow] =
-        identityRows + networkRows + sentinelRows + peerRows + placementRows + securityRows + tlsRows + memoryRows
-        + persistenceRows + sourceRows + otherRows
+        identityRows + networkRows + sentinelRows + peerRows + nodeKeyRows + placementRows + securityRows + tlsRows
+        + memoryRows
+        + persistenceRows + backupRows + sourceRows + otherRows
 
     public static let sections = [
         "identity", "network", "peers", "placement", "security", "tls", "memory", "persistence", "source", "server",
@@ -533,6 +534,11 @@ public enum OptionTable {
         OptionRow(
             .logFile, section: "logging", kind: .path, defaultText: "", alias: "logfile",
             summary: "File to append log messages to, instead of standard error. Reopened on SIGUSR1."),
+        OptionRow(
+            .auditFile, section: "logging", kind: .text, defaultText: "audit.log",
+            summary:
+                "File for the audit log, with one JSON object on each line. A relative path is in data-dir, and is "
+                + "not written with ephemeral. If empty, the latest entries are kept in memory only."),
         OptionRow(
             .pidfile, section: "logging", kind: .path, defaultText: "",
             summary: "File that holds the process id while the node runs."),

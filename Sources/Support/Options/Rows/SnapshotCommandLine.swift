@@ -100,7 +100,7 @@ extension Subcommand {
         description: "With --data-dir, the restored node starts under another replica id, so that it never reuses a "
             + "timestamp, and fetches newer writes from its peers. With --into and --as-new-writes, the keys "
             + "are sent to a running node as client writes. With --until, the source is the data directory DIR "
-            + "of a running or stopped node, by default that of the --into node; see a2-undo(7).",
+            + "of a running or stopped node, by default those of the --into cluster; see a2-undo(7).",
         examples: [
             ("a2 snapshot restore --until flush --into localhost --dry-run", "preview the undo of a FLUSHALL"),
             ("a2 snapshot restore today.a2s --data-dir /var/lib/a2", "restore a node"),

@@ -19,6 +19,8 @@ public enum ClusterMain {
             case "replace": try InvitationVerbs.replace(tool)
             case "join": try SetupVerbs.join(tool)
             case "remove": try RemoveVerb.run(tool)
+            case "config": try ConfigVerb.run(tool)
+            case "rotate": try RotateVerb.run(tool)
             case "upgrade": try UpgradeVerb.run(tool)
             default: throw arguments.usage("cluster needs a verb")
             }
@@ -58,14 +60,6 @@ public enum ClusterMain {
             tool.print("\(connection.endpoint) is a member of cluster \(id)")
         }
         return ExitStatus.success
-    }
-}
-
-extension NodeAccess {
-    static func onlyNode(_ arguments: ParsedArguments) throws -> String {
-        let given = try nodes(arguments)
-        guard given.count == 1 else { throw arguments.usage("\(arguments.invoked.path) takes one --node") }
-        return given[0]
     }
 }
 

@@ -1,6 +1,7 @@
 /// `a2 cluster add` and `replace`: leave the cluster's secrets with this machine's node, for one joiner to fetch.
 import A2Base
 import A2DataTools
+import A2NodeState
 import A2OS
 import A2Options
 import A2RESPClient
@@ -60,11 +61,16 @@ enum InvitationVerbs {
         let lifetime = try tool.arguments.duration("expires", in: .seconds(1) ... .seconds(86_400)) ?? .seconds(900)
         let others = survey.members.filter { $0.name != name && $0.id != survey.first.id }.map(\.peerAddress)
         let peers = [host.settings.text(.advertise)] + others
-        var bundle = JoinBundle(secrets: try host.secrets(), settings: identity)
+        var bundle = JoinBundle(files: try host.filesForJoiner(), settings: identity)
         bundle.settings["name"] = name
         bundle.settings["peer"] = peers.joined(separator: " ")
         for row in OptionTable.rows where row.isClusterWide && host.settings.source(of: row.option) != .standard {
             bundle.settings[row.name] = host.settings[row.option].text
+        }
+        // The cluster's settings arrive with its data, which is too late for these two.
+        let records = try ClusterSession(NodeAccess.connect(host.endpoint, tool: "cluster")).records()
+        for option in [Option.copies, .peerAdmission] {
+            if let value = records.setting(option) { bundle.settings[option.name] = value }
         }
         let token = JoinToken(fingerprint: try host.fingerprint())
         // The pinned connection proves that the token will work, and that the secrets go to this machine's node.
@@ -103,7 +109,7 @@ private struct InvitingNode {
         do { settings = try Settings.load(flags: [], environment: [:], file: file).settings } catch {
             throw ToolFailure(ExitStatus.configuration, error.description)
         }
-        for option in [Option.advertise, .peerSecretFile, .passwordFile, .tlsCertFile]
+        for option in [Option.advertise, .peerSecretFile, .peerKeyFile, .passwordFile, .tlsCertFile]
         where settings.text(option).isEmpty {
             throw Self.notSetUp("no \(option.name) in \(file.path)")
         }
@@ -122,12 +128,23 @@ private struct InvitingNode {
                 + "clusters see a2-replication(7), and A2.ADMIT for a removed node")
     }
 
-    func secrets() throws -> ClusterSecrets {
-        func text(_ path: String) throws -> String { String(decoding: try Files.read(path), as: UTF8.self) }
+    func filesForJoiner() throws -> [ClusterFile: String] {
         let directory = Files.directory(of: settings.text(.tlsCertFile))
-        return ClusterSecrets(
-            password: endpoint.password ?? "", peerSecret: try text(settings.text(.peerSecretFile)),
-            authorityCertificate: try text(directory + "/ca.crt"), authorityKey: try text(directory + "/ca.key"))
+        guard let own = try? Issuer(pem: Files.read(directory + "/" + Issuer.fileName).text) else {
+            throw ToolFailure.refused(
+                "\(directory) has no readable \(Issuer.fileName), which signs the new node's certificate: see a2 help security"
+            )
+        }
+        var files: [ClusterFile: String] = try [
+            .password: settings.text(.passwordFile), .peerSecret: settings.text(.peerSecretFile),
+            .authority: directory + "/ca.crt", .nodeKeys: settings.text(.peerKeyFile) + ".known",
+        ].mapValues { try Files.read($0).text }
+        files[.issuer] = try Issuer(below: own).pem
+        let rotations: [ClusterFile: Option] = [
+            .passwordRotation: .passwordFile, .peerSecretRotation: .peerSecretFile, .certificateRotation: .tlsCertFile,
+        ]
+        for (file, option) in rotations { files[file] = try? Files.read(settings.text(option) + ".rotation").text }
+        return files
     }
 
     func fingerprint() throws -> String {

@@ -28,23 +28,28 @@ struct JoinToken: Equatable, CustomStringConvertible {
     var secretDigest: String { secret.withBytes { SHA256.digest($0).hexadecimal } }
 }
 
-/// The secrets that all nodes of a cluster share, as the contents of their files.
-struct ClusterSecrets: Equatable {
-    var password: String
-    var peerSecret: String
-    var authorityCertificate: String
-    var authorityKey: String
+/// The files that a new node gets from its cluster.
+enum ClusterFile: String, CaseIterable {
+    case password
+    case peerSecret = "peer-secret"
+    case authority = "ca.crt"
+    case issuer = "issuer.pem"
+    case nodeKeys = "peer.key.known"
+    case passwordRotation = "password.rotation"
+    case peerSecretRotation = "peer-secret.rotation"
+    case certificateRotation = "node.crt.rotation"
+
+    var isSecret: Bool { self != .authority && self != .nodeKeys }
 }
 
 struct JoinBundle: Equatable {
-    var secrets: ClusterSecrets
+    var files: [ClusterFile: String]
     /// Options of `a2 serve` by name, in the syntax of flags.
     var settings: [String: String]
 
     var text: String {
         let bundle: JSONValue = [
-            "password": .text(secrets.password), "peer-secret": .text(secrets.peerSecret),
-            "ca.crt": .text(secrets.authorityCertificate), "ca.key": .text(secrets.authorityKey),
+            "files": .object(files.map { JSONValue.Member($0.key.rawValue, .text($0.value)) }),
             "settings": .object(settings.map { JSONValue.Member($0.key, .text($0.value)) }),
         ]
         return bundle.text
@@ -53,12 +58,10 @@ struct JoinBundle: Equatable {
 
 extension JoinBundle {
     init(parsing text: String) throws(ToolFailure) {
-        guard let json = try? JSONReader.read(text), let password = json["password"]?.string,
-            let peerSecret = json["peer-secret"]?.string, let certificate = json["ca.crt"]?.string,
-            let key = json["ca.key"]?.string, let members = json["settings"]?.members
+        guard let json = try? JSONReader.read(text), let texts = json["files"], let members = json["settings"]?.members
         else { throw .corrupt("the invitation has an unknown format: use the same version of a2 on both machines") }
-        secrets = ClusterSecrets(
-            password: password, peerSecret: peerSecret, authorityCertificate: certificate, authorityKey: key)
+        files = [:]
+        for file in ClusterFile.allCases { files[file] = texts[file.rawValue]?.string }
         settings = [:]
         for member in members { settings[member.name] = member.value.string }
     }
@@ -68,12 +71,14 @@ extension OptionRow {
     /// Whether a joiner copies the option from the inviting node. Addresses and paths belong to one machine, and a
     /// second node that followed the same Redis would apply its writes twice.
     var isClusterWide: Bool {
-        if [.cluster, .stabilityTimeout, .repairInterval, .peerBufferBytes, .clusterEnabled].contains(option) {
+        if [.cluster, .stabilityTimeout, .repairInterval, .peerBufferBytes, .peerAdmission, .clusterEnabled].contains(
+            option)
+        {
             return true
         }
         if section == "placement" { return option != .zone && option != .weight }
         return ["security", "memory", "persistence", "server", "monitoring", "logging"].contains(section)
-            && kind != .path && !isSecret
+            && kind != .path && option != .auditFile && !isSecret
             && !isCommandLineOnly
     }
 }

@@ -2,6 +2,7 @@
 import A2Base
 import A2OS
 import A2Options
+import A2PeerWire
 import A2RESPClient
 import A2TLS
 import A2ToolSupport
@@ -10,15 +11,15 @@ struct NodeSetup {
     let configurationPath: String
     let logPath: String
     private(set) var settings: Settings
+    /// The seed of this node's `KeyPair`.
+    private let keySeed = Entropy.bytes(32)
     private let directory: String
     private let stateDirectory: String
 
-    private static let fileNames = ["password", "peer-secret", "ca.crt", "ca.key", "node.crt", "node.key"]
+    private static let fileNames = ClusterFile.allCases.map(\.rawValue) + ["peer.key", "node.crt", "node.key"]
     private static let ownedOptions: [Option] = [
-        .requirepass, .peerSecretFile, .tlsCertFile, .tlsKeyFile,
+        .requirepass, .peerSecretFile, .peerKeyFile, .tlsCertFile, .tlsKeyFile,
     ]
-    /// The CA's key is on the same machine, so a shorter life would add outages but no security.
-    private static let certificateDays = 3650
     private static let metricsPortDefault = 9121
     private static let source = OptionSource.flag("a2 cluster")
 
@@ -170,8 +171,10 @@ struct NodeSetup {
 
     // MARK: Writing
 
+    var publicKey: PublicKey { KeyPair(seed: keySeed).publicKey }
+
     /// `addresses` are the names of this machine; peers use the first.
-    mutating func write(_ secrets: ClusterSecrets, addresses: [String]) throws {
+    mutating func write(_ contents: [ClusterFile: String], addresses: [String]) throws {
         fill(.advertise, .text(Endpoint(host: addresses[0], port: UInt16(settings.integer(.peerPort))).description))
         fill(.peer, .list([settings.text(.advertise)]))
         // The rest is for the backlog, the buffers, unused parts of spans, and the system.
@@ -179,25 +182,23 @@ struct NodeSetup {
         _ = RawFile.remove(FoundingMark.path(besideConfiguration: configurationPath))
         let files: [(Option, String)] = [
             (.passwordFile, "password"), (.peerSecretFile, "peer-secret"), (.tlsCertFile, "node.crt"),
-            (.tlsKeyFile, "node.key"),
+            (.tlsKeyFile, "node.key"), (.peerKeyFile, "peer.key"),
         ]
         for (option, name) in files { set(option, .text(path(name))) }
-        try create(path("password"), secrets.password + "\n", isSecret: true)
-        try create(path("peer-secret"), secrets.peerSecret, isSecret: true)
-        try create(path("ca.crt"), secrets.authorityCertificate, isSecret: false)
-        try create(path("ca.key"), secrets.authorityKey, isSecret: true)
+        for file in ClusterFile.allCases {
+            _ = RawFile.remove(path(file.rawValue))
+            if let text = contents[file] { try create(path(file.rawValue), text, isSecret: file.isSecret) }
+        }
+        try create(path("peer.key"), keySeed.hexadecimal + "\n", isSecret: true)
         let advertised = try Endpoint(uri: settings.text(.advertise)).host
         var names: [String] = []
         for name in addresses + [advertised, "localhost", "127.0.0.1", "::1"] where !names.contains(name) {
             names.append(name)
         }
         do {
-            let issuer = try (Certificate(file: path("ca.crt")), PrivateKey(file: path("ca.key")))
-            let key = try PrivateKey()
-            let certificate = try Certificate(
-                .server(names: names), for: key, days: Self.certificateDays, signedBy: issuer)
-            try create(path("node.key"), String(decoding: key.pem, as: UTF8.self), isSecret: true)
-            try create(path("node.crt"), String(decoding: certificate.pem, as: UTF8.self), isSecret: false)
+            let server = try Issuer(pem: contents[.issuer] ?? "").serverFiles(hosts: names)
+            try create(path("node.key"), server.key, isSecret: true)
+            try create(path("node.crt"), server.certificates, isSecret: false)
         } catch let failure as TLSFailure { throw ToolFailure.refused(failure.description) }
         try create(
             configurationPath, configuration(localHost: servesLoopback ? "127.0.0.1" : advertised), isSecret: false)
@@ -233,14 +234,17 @@ struct NodeSetup {
             """
     }
 
-    static func newSecrets(password: String?) throws(ToolFailure) -> ClusterSecrets {
+    /// The key of the root CA ends with this call.
+    func newSecrets(password: String?) throws(ToolFailure) -> [ClusterFile: String] {
+        var keys = NodeKeyList()
+        keys.add(publicKey, name: settings.text(.name))
         do throws(TLSFailure) {
-            let key = try PrivateKey()
-            let authority = try Certificate(.authority, for: key, days: certificateDays, signedBy: nil)
-            return ClusterSecrets(
-                password: password ?? Entropy.bytes(24).hexadecimal, peerSecret: Entropy.bytes(32).hexadecimal + "\n",
-                authorityCertificate: String(decoding: authority.pem, as: UTF8.self),
-                authorityKey: String(decoding: key.pem, as: UTF8.self))
+            let root = try Issuer(below: nil)
+            return [
+                .password: (password ?? Entropy.bytes(24).hexadecimal) + "\n",
+                .peerSecret: Entropy.bytes(32).hexadecimal + "\n",
+                .authority: root.certificate.text, .issuer: try Issuer(below: root).pem, .nodeKeys: keys.text,
+            ]
         } catch { throw .refused(error.description) }
     }
 }

@@ -1,8 +1,10 @@
 /// `a2 cluster remove`: drains a running member, or expels one that nothing can reach.
 import A2Base
 import A2DataTools
+import A2NodeState
 import A2OS
 import A2Options
+import A2PeerWire
 import A2RESP
 import A2RESPClient
 import A2ToolSupport
@@ -14,14 +16,28 @@ enum RemoveVerb {
 
     static func run(_ tool: Tool) throws -> Int32 {
         let survey = try MemberSurvey(tool)
-        let member = try survey.member(tool.arguments.operands[0])
+        let name = tool.arguments.operands[0]
+        // An earlier removal was interrupted, or an invited machine has never joined.
+        if (try? survey.member(name)) == nil, try revokeKeys(of: name, at: survey.first) {
+            if tool.isJSON {
+                tool.printJSON(document: [
+                    "name": .text(name), "membership": .text("none"), "key-revoked": .boolean(true),
+                ])
+            } else {
+                tool.print("\(name) is not a member. Its key was revoked.")
+            }
+            return ExitStatus.success
+        }
+        let member = try survey.member(name)
         guard survey.members.count > 1 else { throw refusal("\(member.name) is the only member: stop it instead") }
         let drains = member.info != nil && survey.hasLink(member)
-        if drains { try drain(member, survey, tool) } else { try expel(member, survey, tool) }
+        let witness = drains ? try drain(member, survey, tool) : try expel(member, survey, tool)
+        let isRevoked = try revokeKeys(of: member.name, at: witness)
         if tool.isJSON {
             tool.printJSON { json in
                 json.field("name", member.name)
                 json.field("membership", drains ? "left" : "expelled")
+                json.field("key-revoked", isRevoked)
             }
         } else if drains {
             tool.print("\(member.name) has handed over its writes, left the cluster and shut down.")
@@ -30,9 +46,22 @@ enum RemoveVerb {
         }
         if !tool.isJSON {
             tool.print("No node of that name can join until 'a2 cluster add \(member.name)'.")
-            tool.print("Its machine still has the password and the peer secret: change them if you do not trust it.")
+            if isRevoked { tool.print("Its key was revoked.") }
+            tool.print(
+                "Its machine still has the password and other secrets. Unless you trust it, see: a2 help security")
         }
         return ExitStatus.success
+    }
+
+    /// Returns false if no valid key has that name.
+    private static func revokeKeys(of name: String, at witness: SurveyedMember) throws -> Bool {
+        let session = try ClusterSession(connect(witness))
+        let before = try session.records().nodeKeys
+        var keys = before
+        keys.revoke(name: name)
+        guard keys != before else { return false }
+        try session.store(ClusterRecords(fields: keys.entries.filter { before.entries[$0.key] == nil }))
+        return true
     }
 
     private static func refusal(_ reason: String) -> ToolFailure { .refused(reason + ". Nothing was changed") }
@@ -42,7 +71,8 @@ enum RemoveVerb {
         return try NodeAccess.connect(endpoint, tool: "cluster")
     }
 
-    private static func drain(_ member: SurveyedMember, _ survey: MemberSurvey, _ tool: Tool) throws {
+    /// Returns the member that has confirmed the removal, as `expel` does.
+    private static func drain(_ member: SurveyedMember, _ survey: MemberSurvey, _ tool: Tool) throws -> SurveyedMember {
         if tool.has("stopped") { throw refusal("\(member.name) is not stopped") }
         let witness = survey.members.first { $0.id != member.id && $0.peers.contains { $0.id == member.id && $0.isUp } }
         guard let witness else {
@@ -67,8 +97,10 @@ enum RemoveVerb {
         try waitUntilReplacedAsVoter(member, at: witness)
         // The reply to SHUTDOWN is the end of the connection.
         if let error = (try? leaving.call("SHUTDOWN"))?.errorText {
-            throw ToolFailure.refused("\(member.name) has left the cluster, but did not shut down: \(error). Stop it")
+            throw ToolFailure.refused(
+                "\(member.name) has left the cluster, but did not shut down: \(error). Stop it, and run this again")
         }
+        return witness
     }
 
     /// There is no time limit, because the time depends on the amount of data.
@@ -118,7 +150,7 @@ enum RemoveVerb {
         }
     }
 
-    private static func expel(_ member: SurveyedMember, _ first: MemberSurvey, _ tool: Tool) throws {
+    private static func expel(_ member: SurveyedMember, _ first: MemberSurvey, _ tool: Tool) throws -> SurveyedMember {
         let survey = try surveyOnceGivenUp(member, first, tool)
         try tool.confirm(
             try lastCopies(on: member, survey, tool)
@@ -132,6 +164,7 @@ enum RemoveVerb {
         _ = try connect(witness).ask("A2.RETIRE", "\(member.id)")
         _ = try connect(witness).ask((["A2.EXPEL", "\(member.id)"] + options).map { Array($0.utf8) })
         try waitUntilGone(member, at: witness)
+        return witness
     }
 
     /// A node that is only restarting must not be expelled, so this waits for the failure detector.

@@ -24,7 +24,8 @@ enum SetupVerbs {
         }
         if password == "" { throw UsageError("--password-file: the first line must be a password") }
         if let backup = tool.value("from") { try restore(backup, &setup) }
-        try setup.write(NodeSetup.newSecrets(password: password), addresses: addresses(tool, or: SocketAddress.outside))
+        setup.fill(.peerAdmission, .text("invitation"))
+        try setup.write(setup.newSecrets(password: password), addresses: addresses(tool, or: SocketAddress.outside))
         return try finish(setup, tool, next: "To add a node: a2 cluster add NAME")
     }
 
@@ -38,7 +39,7 @@ enum SetupVerbs {
         }
         var setup = try NodeSetup(tool, mayHaveData: false)
         let inviter = try Endpoint(uri: operands[0])
-        let (bundle, ownAddress) = try redeem(token, at: inviter)
+        let (bundle, ownAddress) = try redeem(token, for: setup.publicKey, at: inviter)
         for (name, text) in bundle.settings {
             guard let row = OptionTable.row(named: name), row.kind != .path, let value = try? row.parse(text) else {
                 tool.warn("the cluster's setting \(name) is not valid in this version of a2, and was left out")
@@ -50,7 +51,7 @@ enum SetupVerbs {
                 setup.fill(row.option, value)
             }
         }
-        try setup.write(bundle.secrets, addresses: addresses(tool, or: ownAddress))
+        try setup.write(bundle.files, addresses: addresses(tool, or: ownAddress))
         return try finish(setup, tool, next: "To check the cluster: a2 cluster status")
     }
 
@@ -60,12 +61,14 @@ enum SetupVerbs {
     }
 
     /// Also returns the address from which this machine has reached the cluster.
-    private static func redeem(_ token: JoinToken, at inviter: Endpoint) throws -> (JoinBundle, ownAddress: String?) {
+    private static func redeem(_ token: JoinToken, for key: PublicKey, at inviter: Endpoint) throws -> (
+        JoinBundle, ownAddress: String?
+    ) {
         var endpoint = Endpoint(host: inviter.host, port: inviter.port)
         endpoint.scheme = .encrypted
         endpoint.security = ClientSecurity.Settings(pinnedFingerprint: token.fingerprint)
         let connection = try Connection(endpoint, timeoutMilliseconds: 15_000, mayBeUnauthenticated: true)
-        let reply = try connection.call("A2.REDEEM", token.secret, timeoutMilliseconds: 30_000)
+        let reply = try connection.call("A2.REDEEM", token.secret, key.text, timeoutMilliseconds: 30_000)
         if let error = reply.errorText {
             throw ToolFailure(
                 ExitStatus.authentication,

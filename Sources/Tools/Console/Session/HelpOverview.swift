@@ -7,7 +7,7 @@ enum HelpOverview {
             ":watch 1s CMD": "again, changes marked", "@NODE CMD": "on another node, or @all",
             "CMD | SHELL": "pipe; also :VIEW > FILE",
             ":more": "the rest of a long reply", ":function": "edit or load libraries",
-            ":probe": "time a write's way",
+            ":probe": "time a write's way", ":audit": "who changed what",
         ],
         "Look": [
             ":top": "what is wrong and why", ":health": "all findings",

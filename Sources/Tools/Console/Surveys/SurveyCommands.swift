@@ -17,6 +17,12 @@ enum SurveyCommands {
     }
 
     @Sendable
+    static func audit(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+        invocation.run(
+            AuditSurvey(sinceMilliseconds: try since(invocation)), rowsMax: invocation.has("since") ? .max : 30)
+    }
+
+    @Sendable
     static func slow(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
         invocation.run(SlowSurvey(sinceMilliseconds: try since(invocation)))
     }

@@ -91,13 +91,13 @@ final class HistorySurvey: Survey {
                 time: ViewNumber.moment(unixMilliseconds: stamp.unixMilliseconds),
                 author: reading.label(ofReplica: "\(stamp.replica)"), change: change, value: "")
         }
-        let directory = directories.values.filter { !$0.isEmpty }.min() ?? "DIR"
+        let address = reading.nodes.first { $0.isAnswering && $0.relay == nil }?.address ?? "NODE"
         let command =
-            "a2 inspect history --data-dir \(directory)" + (key.database == 0 ? "" : " --db \(key.database)")
+            "a2 inspect history --node \(address)" + (key.database == 0 ? "" : " --db \(key.database)")
             + " " + ViewText.key(key.name)
         let note =
             reading.nodes.contains { $0.isAnswering && keepsLog($0) }
-            ? "For all versions, run this on the machine of a node: \(command)"
+            ? "For all versions, run: \(command)"
             : "Earlier versions are unknown: only an a2 node with a data directory keeps them."
         return ViewList(
             name: "history", summary: "the latest writes that the nodes know of", columns: Self.columns, rows: rows,

@@ -73,6 +73,7 @@ struct ViewCommand: Sendable {
         ViewCommand("versions", run: { $0.run(VersionSurvey(), rowsMax: .max) }),
         ViewCommand("past", valued: ["since"], run: SurveyCommands.past),
         ViewCommand("events", flags: ["all"], valued: ["since"], run: SurveyCommands.events),
+        ViewCommand("audit", flags: ["all"], valued: ["since"], run: SurveyCommands.audit),
         ViewCommand("slow", flags: ["all"], valued: ["since"], run: SurveyCommands.slow),
         ViewCommand("clients", flags: ["all", "blocked"], valued: ["by"], run: SurveyCommands.clients),
         ViewCommand("memory", flags: ["all"], valued: ["limit"], run: SurveyCommands.memory),

@@ -206,6 +206,10 @@ struct Comparison {
             }
         } catch { throw .state(error, partition: partition) }
         guard !comparesMeta else { return found }
+        // Node keys and settings differ after a correct restore.
+        for key in found.keys.filter({ $0.database == StoredUsers.database && $0.key == ClusterRecords.key.array }) {
+            found[key] = nil
+        }
         summarizeCatalog(in: &found)
         summarizeLedgers(in: &found)
         return found

@@ -6,6 +6,7 @@ import A2Base
 import A2CRDT
 import A2Execution
 import A2Keyspace
+import A2NodeState
 import A2OS
 import A2Options
 import A2Storage
@@ -63,7 +64,9 @@ struct RenewedSnapshot: SnapshotSource {
         // With equal stamps, the hidden type might win.
         let hidden = try VisibleKeys.hiddenValues(in: state, partition: partition, at: now)
         func isShown(_ place: CellPlace) -> Bool {
-            hidden.isEmpty || !hidden.contains(DatabaseKey(place).collection ?? DatabaseKey(place))
+            // The result is a new cluster, which must not trust the nodes of the old one or follow its backup schedule.
+            if place.database == StoredUsers.database, place.key == ClusterRecords.key { return false }
+            return hidden.isEmpty || !hidden.contains(DatabaseKey(place).collection ?? DatabaseKey(place))
         }
         var horizons = try CollectionHorizons(in: state, partition: partition, at: now)
         var entries = ByteBuffer(capacity: state.count + 128)

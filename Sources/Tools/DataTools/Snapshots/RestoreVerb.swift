@@ -169,7 +169,6 @@ public enum RestoreVerb {
                 "--into overwrites the cluster's keys with those of the snapshot: confirm with --as-new-writes")
         }
         guard tool.value("data-dir") == nil else { throw UsageError("--into and --data-dir cannot be combined") }
-        let glob = Array((tool.value("key") ?? "*").utf8)
         let isDry = tool.has("dry-run")
         let writer =
             isDry
@@ -177,10 +176,19 @@ public enum RestoreVerb {
             : try NodeWriter(
                 try NodeAccess.connect(node, tool.arguments), keepsExisting: tool.has("keep-existing"))
         try warnOfMissingKeyspaces(of: source, on: node, tool)
+        let (keys, losses) = try send(
+            source, matching: tool.value("key") ?? "*", to: writer, Progress(tool, "restoring into \(node)"))
+        return WriteReport.print(tool, keys: keys, writer, losses, isDry: isDry)
+    }
+
+    /// Without a writer, the keys are only counted.
+    static func send(
+        _ source: any SnapshotSource, matching pattern: String, to writer: NodeWriter?, _ progress: Progress
+    ) throws -> (keys: Int, losses: Losses) {
+        let glob = Array(pattern.utf8)
         let now = SystemClock.wallMilliseconds
         var losses = Losses()
         var keys = 0
-        let progress = Progress(tool, "restoring into \(node)")
         _ = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
             try VisibleKeys.forEach(in: state, partition: partition, at: now, &losses) { (key) throws(ToolFailure) in
                 guard glob.withView({ GlobPattern($0).matchesName(key.name) }) else { return }
@@ -191,7 +199,7 @@ public enum RestoreVerb {
         }
         try writer?.flush()
         progress.end()
-        return WriteReport.print(tool, keys: keys, writer, losses, isDry: isDry)
+        return (keys, losses)
     }
 }
 

@@ -77,7 +77,7 @@ public enum SaveVerb {
 
 /// Counts the clients' keys in a snapshot on its way to a target. It subtracts the system records from the footer's
 /// count, which saves a second fingerprint of every key.
-private final class KeyCounter: SnapshotTarget {
+final class KeyCounter: SnapshotTarget {
     /// Known after `finish`.
     private(set) var keyCount = 0
     private let target: any SnapshotTarget

@@ -13,6 +13,7 @@ import A2NodeState
 import A2OS
 import A2Options
 import A2PeerWire
+import A2RESPClient
 import A2Storage
 import A2Strong
 import A2ToolSupport
@@ -31,25 +32,28 @@ public enum HistoryVerb {
             count += 1
             if tool.isJSON { tool.printJSON { version.write(to: &$0) } } else { tool.print(version.line) }
         }
-        let archive = try LogArchive(tool.dataDirectory, on: SystemDisk())
-        let keyspaces = try KeyspaceHistory.all(in: tool.dataDirectory) {
-            $0.database == key.database && key.key.withView($0.contains)
-        }
+        let history = try open(tool, sinceUnixMilliseconds: from)
+        let archive = history.archives[0]
+        let keyspaces = try history.keyspaces { $0.database == key.database && key.key.withView($0.contains) }
         let periods = keyspaces.map { $0.periodWithKeys ?? .min ..< .max }
-        if keyspaces.isEmpty {
-            try replay(archive, key: key, from: from, tool: tool, show: show)
+        if keyspaces.isEmpty, history.sources.count == 1 {
+            if try !replay(archive, key: key, from: from, tool: tool, show: show) {
+                tool.warn("this node has not held the key's partition all the time: --node reads the whole cluster")
+            }
         } else if periods == [.min ..< .max] {
             try replay(keyspaces[0], key, show)
         } else {
             // Each side has the versions of its own time. Its others are the copies that a conversion makes and deletes.
             var versions: [KeyVersion] = []
-            try replay(archive, key: key, from: from, tool: tool) { version in
-                if !periods.contains(where: { $0 ~= version.unixMilliseconds }) { versions.append(version) }
+            for archive in history.archives where !periods.contains(.min ..< .max) {
+                _ = try replay(archive, key: key, from: from, tool: tool) { version in
+                    if !periods.contains(where: { $0 ~= version.unixMilliseconds }) { versions.append(version) }
+                }
             }
             for (keyspace, period) in zip(keyspaces, periods) {
                 try replay(keyspace, key) { if period ~= $0.unixMilliseconds { versions.append($0) } }
             }
-            versions.sorted { $0.unixMilliseconds < $1.unixMilliseconds }.forEach(show)
+            distinct(versions).forEach(show)
         }
         guard count > 0 else {
             let since = from == .min ? "" : " since \(TimeText.utc(from))"
@@ -59,9 +63,37 @@ public enum HistoryVerb {
         return ExitStatus.success
     }
 
+    /// Without flags, this machine's directory is read unless a default connection answers.
+    private static func open(_ tool: Tool, sinceUnixMilliseconds since: Int64) throws -> ClusterHistory {
+        var connection: Connection?
+        if NodeAccess.namesNode(tool.arguments) {
+            if tool.has("data-dir") { throw UsageError("--node and --data-dir cannot be combined") }
+            connection = try NodeAccess.connect(NodeAccess.onlyNode(tool.arguments), tool.arguments)
+        } else if !tool.has("data-dir"), try NamedNodes.load().find(NamedNodes.defaultName) != nil {
+            connection = try? NodeAccess.connect(NamedNodes.defaultName, tool.arguments)
+        }
+        guard let connection else { return try ClusterHistory(directory: tool.dataDirectory) }
+        return try ClusterHistory(fetchingFrom: connection, sinceUnixMilliseconds: since, tool)
+    }
+
+    /// In order of time. Each holder has logged the same writes, and a snapshot or a move repeats their result.
+    private static func distinct(_ versions: [KeyVersion]) -> [KeyVersion] {
+        var stamps: Set<Stamp> = []
+        var result: [KeyVersion] = []
+        for version in versions.sorted(by: {
+            ($0.unixMilliseconds, $0.stamp ?? .zero) < ($1.unixMilliseconds, $1.stamp ?? .zero)
+        }) {
+            if version.stamp.map({ stamps.insert($0).inserted }) ?? (version.look != result.last?.look) {
+                result.append(version)
+            }
+        }
+        return result
+    }
+
+    /// Returns whether the node has held the key's partition from the start to the end.
     private static func replay(
         _ archive: LogArchive, key: DatabaseKey, from: Int64, tool: Tool, show: @escaping (KeyVersion) -> Void
-    ) throws {
+    ) throws -> Bool {
         let partition = key.key.withView { Slots.partition(of: $0) }
         let earlier = archive.starts.prefix { $0.unixMilliseconds < from }
         let starts = Array(earlier.reversed()) + Array(archive.starts.dropFirst(earlier.count))
@@ -79,9 +111,7 @@ public enum HistoryVerb {
             try batch.forEachRecord { try history.replay($0, loggedAt: batch.unixMilliseconds, &replayer) }
         }
         history.showSnapshotOnce(at: start.unixMilliseconds)
-        if !node.partitions[partition].pointee.phase.hasData || !node.origin.holding[partition].hasData {
-            tool.warn("this node has not held partition \(partition) all the time: other nodes may have more versions")
-        }
+        return node.partitions[partition].pointee.phase.hasData && node.origin.holding[partition].hasData
     }
 
     private static func replay(_ keyspace: KeyspaceHistory, _ key: DatabaseKey, _ show: @escaping (KeyVersion) -> Void)

@@ -26,7 +26,9 @@ struct KeyspaceHistory {
     private static let skewMillisecondsMax: Int64 = 120_000
 
     /// The keyspaces of which the directory has a copy, and that may have selected keys.
-    static func all(in directory: String, _ isSelected: (KeyspaceDefinition) -> Bool) throws -> [KeyspaceHistory] {
+    static func all(in directory: String, mayChange: Bool, _ isSelected: (KeyspaceDefinition) -> Bool) throws
+        -> [KeyspaceHistory]
+    {
         try StrongFolder.list(in: directory, on: SystemDisk()).compactMap { id in
             guard
                 let definition = try StrongFolder.label(of: id, in: directory, on: SystemDisk()).withView({
@@ -34,14 +36,24 @@ struct KeyspaceHistory {
                 }),
                 isSelected(definition)
             else { return nil }
-            let folder = try open(id, in: directory)
+            let folder = try open(id, in: directory, mayChange: mayChange)
             guard folder.isConsistent, folder.commit > 0 else { return nil }
             return KeyspaceHistory(id: id, definition: definition, directory: directory, folder: folder)
         }
     }
 
+    /// Orders the copies of one keyspace. The commit alone would not, because a recovery may continue a shorter log.
+    func progress() throws -> (timeMilliseconds: Int64, commit: Int) {
+        var time: Int64?
+        folder.forEachEntry { payload, _ in time = payload.withView { try? KeyspaceEntry($0).timeMilliseconds } ?? time
+        }
+        var context = ExecutionContext(random: SeededRandom(seed: 1))
+        return (try time ?? loadSnapshot(&context).timeMilliseconds, folder.commit)
+    }
+
     /// The mistake may be milliseconds old, so this waits a moment for the commit of the entries that are there.
-    private static func open(_ id: KeyspaceID, in directory: String) throws -> StrongFolder<SystemDisk> {
+    private static func open(_ id: KeyspaceID, in directory: String, mayChange: Bool) throws -> StrongFolder<SystemDisk>
+    {
         func read() throws -> StrongFolder<SystemDisk> {
             for earlier in try StrongFolder.earlierCheckpoints(of: id, in: directory, on: SystemDisk()) {
                 if let folder = try? StrongFolder(id, in: directory, from: earlier, on: SystemDisk()) { return folder }
@@ -49,7 +61,7 @@ struct KeyspaceHistory {
             return try StrongFolder(id, in: directory, on: SystemDisk())
         }
         var wanted: Int?
-        for _ in 1..<attemptsMax {
+        for _ in 1..<attemptsMax where mayChange {
             if let folder = try? read() {
                 wanted = wanted ?? folder.lastIndex
                 if folder.commit >= wanted ?? 0 { return folder }
@@ -180,12 +192,14 @@ struct PastStrongKeys {
     private var keyspaces: [(definition: KeyspaceDefinition, later: LaterWrites)] = []
 
     init(_ histories: [KeyspaceHistory], _ moment: UndoMoment, _ selection: KeySelection) throws {
-        for history in histories where selection.overlaps(history.definition) {
+        var replayed: Set<KeyspaceID> = []
+        for history in histories where selection.overlaps(history.definition) && !replayed.contains(history.id) {
             var later = LaterWrites()
             let state = try history.starting(before: moment.end.unixMilliseconds).state(at: moment) {
                 later.note($0.header.stamp, $0.records, of: selection)
             }
             guard let state else { continue }
+            replayed.insert(history.id)
             let period = history.periodWithKeys
             hasConversions = hasConversions || period != nil
             if period?.contains(moment.end.unixMilliseconds) != false { try keys.add(keyspace: state) }

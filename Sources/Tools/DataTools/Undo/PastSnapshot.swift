@@ -1,7 +1,6 @@
-/// A point-in-time snapshot reconstructed from a data directory.
+/// A point-in-time snapshot reconstructed from the directories of one or more nodes.
 ///
-/// The tool runs next to the node, whose data may fill memory, so it replays only some partitions at a time.
-
+/// Each partition is the join of the copies that the nodes had then, because any one may have lagged or been cut off.
 import A2Base
 import A2CRDT
 import A2Execution
@@ -14,14 +13,15 @@ import A2ToolSupport
 
 /// The keys that `--key` and `--db` name.
 struct KeySelection {
-    let pattern: [UInt8]
-    var databases: Set<Int>
+    private(set) var pattern = Array("*".utf8)
+    var databases = Set(0..<Limits.databasesMax)
+
+    /// All keys.
+    init() {}
 
     init(_ tool: Tool) throws {
-        pattern = Array((tool.value("key") ?? "*").utf8)
-        databases =
-            try tool.arguments.integer("db", in: 0...Limits.databasesMax - 1).map { [$0] }
-            ?? Set(0..<Limits.databasesMax)
+        if let given = tool.value("key") { pattern = Array(given.utf8) }
+        if let database = try tool.arguments.integer("db", in: 0...Limits.databasesMax - 1) { databases = [database] }
     }
 
     /// A single partition if the pattern is a literal name.
@@ -39,26 +39,17 @@ struct KeySelection {
 }
 
 final class PastSnapshot: SnapshotSource {
-    let archive: LogArchive
+    let history: ClusterHistory
     let moment: UndoMoment
     let keys: KeySelection
     let strong: PastStrongKeys
     /// The doubted replicas of the partitions read so far: see `MomentReplayer.doubted`.
     private(set) var doubted: Set<Replica> = []
-    /// Likewise: those of which the node had no copy at the moment.
+    /// Likewise: those of which no node had a copy at the moment.
     private(set) var absent = PartitionSet()
-    private let start: LogArchive.Start
-    private let snapshot: SnapshotReader?
-    private let tool: Tool
-    private let partitionsPerShare: Int
-    private var share: Share?
+    private let replays: [NodeReplay]
 
-    private struct Share {
-        let range: Range<Int>
-        let node: ScratchNode
-        let later: [LaterWrites]
-    }
-
+    var archive: LogArchive { replays[0].source.archive }
     var name: String { "\(archive.path) before \(TimeText.utc(moment.end.unixMilliseconds))" }
 
     var description: SnapshotDescription {
@@ -69,81 +60,71 @@ final class PastSnapshot: SnapshotSource {
         return SnapshotDescription(header: header, footer: nil)
     }
 
-    /// The amount of snapshot and log replayed at a time.
-    private static let shareBytes = 512 << 20
-
-    init(
-        archive: LogArchive, histories: [KeyspaceHistory], moment: UndoMoment, keys: KeySelection, tool: Tool
-    )
+    init(_ history: ClusterHistory, keyspaces: [KeyspaceHistory], moment: UndoMoment, keys: KeySelection, tool: Tool)
         throws
     {
-        self.archive = archive
+        self.history = history
         self.moment = moment
         self.keys = keys
-        self.tool = tool
-        let earlier = archive.starts.prefix { $0.unixMilliseconds < moment.end.unixMilliseconds }
-        guard let found = try LogArchive.firstWhole(of: earlier.reversed(), in: keys.partitions, tool) else {
+        let shareBytes = (512 << 20) / min(history.sources.count, 4)
+        replays = try history.sources.enumerated().compactMap { index, source in
+            try NodeReplay(source, end: moment.end(inArchiveAt: index), keys: keys, shareBytes: shareBytes, tool: tool)
+        }
+        guard !replays.isEmpty else {
             throw ToolFailure.refused(
-                "the log begins later than \(TimeText.utc(moment.end.unixMilliseconds)): \(archive.reachText). Another node may reach further"
+                "the log begins later than \(TimeText.utc(moment.end.unixMilliseconds)): \(history.archives[0].reachText). Another node may reach further"
             )
         }
-        (start, snapshot) = found
-        strong = try PastStrongKeys(histories, moment, keys)
-        let end =
-            archive.starts.dropFirst(earlier.count).first?.walk.upperBound ?? archive.segments.last?.header.position
-            ?? 0
-        let bytes = start.uncompressedBytes + max(Int(end) - Int(start.walk.lowerBound), 0)
-        partitionsPerShare = (Slots.partitionCount - 1) / (bytes / Self.shareBytes + 1) + 1
+        strong = try PastStrongKeys(keyspaces, moment, keys)
     }
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
-        let state = try holds(partition) ? try share(of: partition).node.state(partition) : StateExport.empty(partition)
+        let state = try holds(partition) ? try node(holding: partition).state(partition) : StateExport.empty(partition)
         return strong.keys.added(to: state, of: partition)
     }
 
-    func holds(_ partition: Int) throws(ToolFailure) -> Bool {
-        try share(of: partition).node.partitions[partition].pointee.phase.hasData
+    func holds(_ partition: Int) throws(ToolFailure) -> Bool { try !copies(of: partition).isEmpty }
+
+    func node(holding index: Int) throws(ToolFailure) -> ScratchNode {
+        let nodes = try copies(of: index).map(\.node)
+        func covers(_ node: ScratchNode, _ other: ScratchNode) -> Bool {
+            node.partitions[index].pointee.versions.covers(other.partitions[index].pointee.versions)
+        }
+        guard let best = nodes.first(where: { node in nodes.allSatisfy { covers(node, $0) } }) ?? nodes.first else {
+            return try replays[0].share(of: index).node
+        }
+        var context = ExecutionContext(random: SeededRandom(seed: 1))
+        context.nowMilliseconds = moment.end.unixMilliseconds
+        for other in nodes where !covers(best, other) {
+            let outcome = other.state(index).withView { best.partitions[index].pointee.joinState($0, &context) }
+            guard case .joined = outcome else { throw .corrupt("the copies of partition \(index) cannot be merged") }
+        }
+        return best
     }
 
-    func node(holding partition: Int) throws(ToolFailure) -> ScratchNode { try share(of: partition).node }
-
-    func laterWrites(_ partition: Int) throws(ToolFailure) -> LaterWrites { try share(of: partition).later[partition] }
+    func laterWrites(_ partition: Int) throws(ToolFailure) -> [LaterWrites] {
+        try copies(of: partition).map { $0.later[partition] }
+    }
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {
-        try forEachState(origin: try share(of: 0).node.origin, body)
+        try forEachState(origin: try replays[0].share(of: 0).node.origin, body)
     }
 
-    private func share(of partition: Int) throws(ToolFailure) -> Share {
-        if let share, share.range.contains(partition) { return share }
-        share = nil
-        do {
-            let next = try replay((partition..<partition + partitionsPerShare).clamped(to: keys.partitions))
-            share = next
-            return next
-        } catch let failure as StorageError {
-            throw .storage(failure)
-        } catch { throw error as? ToolFailure ?? .corrupt("\(error)") }
-    }
-
-    private func replay(_ range: Range<Int>) throws -> Share {
-        let progress = Progress(tool, "reading \(archive.path)")
-        defer { progress.end() }
-        let node = try ScratchNode(archive.identity, snapshot)
-        var replayer = MomentReplayer(
-            try node.load(range, nowMilliseconds: moment.end.unixMilliseconds, progress), node.partitions, range: range,
-            end: moment.end)
-        var later = Array(repeating: LaterWrites(), count: Slots.partitionCount)
-        try archive.forEachBatch(from: start.walk.lowerBound) { batch in
-            // Log written during the snapshot's scan belongs to it, even if the clock was set back.
-            let time = batch.end <= start.walk.upperBound ? .min : batch.unixMilliseconds
-            try batch.forEachRecord {
-                try replayer.replay($0, loggedAt: time) { later[$0.partition].note($0.stamp, $1, of: keys) }
-            }
-            progress.show(TimeText.utc(batch.unixMilliseconds))
+    /// Those that reach the moment come first. Empty if there are none of them.
+    private func copies(of partition: Int) throws(ToolFailure) -> [NodeReplay.Share] {
+        var reaching: [NodeReplay.Share] = []
+        var earlier: [NodeReplay.Share] = []
+        for replay in replays {
+            let share = try replay.share(of: partition)
+            guard share.node.partitions[partition].pointee.phase.hasData else { continue }
+            if replay.source.endsEarly { earlier.append(share) } else { reaching.append(share) }
         }
-        doubted.formUnion(replayer.doubted)
-        for partition in range where !node.partitions[partition].pointee.phase.hasData { absent.insert(partition) }
-        return Share(range: range, node: node, later: later)
+        guard let first = reaching.first else {
+            absent.insert(partition)
+            return []
+        }
+        doubted.formUnion(reaching.reduce(first.doubted) { $0.intersection($1.doubted) })
+        return reaching.sorted { $0.doubted.count < $1.doubted.count } + earlier
     }
 }
 

@@ -19,6 +19,15 @@ struct UndoMoment {
     /// By strong keyspace, the first excluded frame, which overrides the time.
     private(set) var strongFrames: [KeyspaceID: Stamp] = [:]
 
+    /// By archive, the partitions whose frame of `end` is in its log. Empty for a time.
+    private(set) var loggedFrames: [PartitionSet] = []
+
+    /// A replay that waited for a frame which its log lacks would never stop.
+    func end(inArchiveAt index: Int) -> PastEnd {
+        PastEnd(
+            unixMilliseconds: end.unixMilliseconds, frames: end.frames.filter { loggedFrames[index].contains($0.key) })
+    }
+
     enum Request {
         case time(unixMilliseconds: Int64)
         /// 1 is the last.
@@ -45,14 +54,14 @@ struct UndoMoment {
         }
     }
 
-    static func find(_ request: Request, in archive: LogArchive, _ histories: [KeyspaceHistory], _ tool: Tool) throws
+    static func find(_ request: Request, in archives: [LogArchive], _ histories: [KeyspaceHistory], _ tool: Tool) throws
         -> UndoMoment
     {
         switch request {
         case .time(let time): UndoMoment(end: PastEnd(unixMilliseconds: time))
-        case .flush(let number): try findFlush(number, in: archive, histories, tool)
+        case .flush(let number): try findFlush(number, in: archives, histories, tool)
         case .write(let stamp, let partition):
-            try findWrite(stamp, in: histories) ?? findWrite(stamp, partition, in: archive)
+            try findWrite(stamp, in: histories) ?? findWrite(stamp, partition, in: archives)
         }
     }
 
@@ -67,31 +76,33 @@ struct UndoMoment {
         return nil
     }
 
-    private static func findWrite(_ stamp: Stamp, _ partition: Int, in archive: LogArchive) throws -> UndoMoment {
-        for index in archive.segments.indices.reversed() {
+    private static func findWrite(_ stamp: Stamp, _ partition: Int, in archives: [LogArchive]) throws -> UndoMoment {
+        let times: [Int64?] = try archives.map { archive in
             var found: Int64?
-            try archive.forEachFrame(inSegmentAt: index, where: { $0 == partition }) { header, _, time in
-                if header.stamp == stamp { found = time }
+            for index in archive.segments.indices.reversed() where found == nil {
+                try archive.forEachFrame(inSegmentAt: index, where: { $0 == partition }) { header, _, time in
+                    if header.stamp == stamp { found = time }
+                }
             }
-            guard let found else { continue }
-            return UndoMoment(
-                end: PastEnd(unixMilliseconds: found, frames: [partition: stamp]), event: "the write \(stamp)")
+            return found
         }
-        throw ToolFailure.refused("the log holds no write \(stamp) of this key; \(archive.reachText)")
+        guard let time = times.compactMap({ $0 }).min() else {
+            throw ToolFailure.refused("the log holds no write \(stamp) of this key; \(archives[0].reachText)")
+        }
+        return UndoMoment(
+            end: PastEnd(unixMilliseconds: time, frames: [partition: stamp]), event: "the write \(stamp)",
+            loggedFrames: times.map { $0 == nil ? PartitionSet() : PartitionSet(partition) })
     }
 
     /// A flush this shortly before another is probably part of the same mistake.
     private static let nearMilliseconds: Int64 = 60_000
 
-    private static func findFlush(_ number: Int, in archive: LogArchive, _ histories: [KeyspaceHistory], _ tool: Tool)
-        throws -> UndoMoment
+    /// The frames of at least the last `number` flushes, in log order.
+    private static func flushParts(_ number: Int, in archive: LogArchive, strongParts: [Flush.StrongPart], tool: Tool)
+        throws -> [Flush.Part]
     {
         var parts = [Flush.Part]()
-        var flushes = [Flush]()
-        let isSpread =
-            KeptReplication(archive.identity.members)?.members.contains { $0.placement.copies != nil } == true
         let progress = Progress(tool, "looking for the flush")
-        let strongParts = try Flush.strongParts(in: histories)
         for index in archive.segments.indices.reversed() {
             var found: [Flush.Part] = []
             try archive.forEachFrame(inSegmentAt: index, where: { _ in true }) { header, records, time in
@@ -104,13 +115,29 @@ struct UndoMoment {
                 }
             }
             parts = found + parts
-            flushes = Flush.lastFirst(of: parts, strongParts, isSpread: isSpread)
+            let flushes = Flush.lastFirst(of: parts, strongParts, isSpread: archive.isSpread)
             var batches = archive.segments[index].batches(upTo: .max)
             guard let reached = batches.next()?.unixMilliseconds else { continue }
             if flushes.count >= number, reached < flushes[number - 1].unixMilliseconds - nearMilliseconds { break }
             progress.show(TimeText.utc(reached))
         }
         progress.end()
+        return parts
+    }
+
+    private static func findFlush(
+        _ number: Int, in archives: [LogArchive], _ histories: [KeyspaceHistory], _ tool: Tool
+    ) throws -> UndoMoment {
+        let archive = archives[0]
+        let strongParts = try Flush.strongParts(in: histories)
+        let logged = try archives.map { try flushParts(number, in: $0, strongParts: strongParts, tool: tool) }
+        var parts = logged[0]
+        if logged.count > 1 {
+            var seen: [Int: Set<Stamp>] = [:]
+            parts = logged.joined().sorted { $0.unixMilliseconds < $1.unixMilliseconds }
+                .filter { seen[$0.header.partition, default: []].insert($0.header.stamp).inserted }
+        }
+        let flushes = Flush.lastFirst(of: parts, strongParts, isSpread: archive.isSpread)
         guard flushes.count >= number else {
             throw ToolFailure.refused(
                 "the log holds \(flushes.isEmpty ? "no" : "only \(flushes.count)") FLUSHALL or FLUSHDB; \(archive.reachText). "
@@ -127,7 +154,11 @@ struct UndoMoment {
         return UndoMoment(
             end: PastEnd(unixMilliseconds: flush.unixMilliseconds, frames: flush.frames),
             event: flush.last.map { "a flush on \($0.header.origin.label)" } ?? "a flush of strong keys",
-            databases: flush.databases, strongFrames: flush.strongFrames)
+            databases: flush.databases, strongFrames: flush.strongFrames,
+            loggedFrames: logged.map { parts in
+                PartitionSet(
+                    parts.filter { flush.frames[$0.header.partition] == $0.header.stamp }.map(\.header.partition))
+            })
     }
 }
 
@@ -160,7 +191,9 @@ private struct Flush {
         for history in histories {
             try history.forEachFrame { frame in
                 KeyTouch.forEach(in: frame.records) { touch in
-                    guard case .flush(history.definition.database) = touch else { return }
+                    guard case .flush(history.definition.database) = touch,
+                        !parts.contains(where: { $0.keyspace == history.id && $0.stamp == frame.header.stamp })
+                    else { return }
                     parts.append(
                         StrongPart(
                             keyspace: history.id, database: history.definition.database, stamp: frame.header.stamp,
@@ -219,6 +252,10 @@ private struct Flush {
 }
 
 extension LogArchive {
+    fileprivate var isSpread: Bool {
+        KeptReplication(identity.members)?.members.contains { $0.placement.copies != nil } == true
+    }
+
     fileprivate func forEachFrame(
         inSegmentAt index: Int, where isWanted: (_ partition: Int) -> Bool,
         _ body: (FrameHeader, _ records: ByteView, _ unixMilliseconds: Int64) -> Void

@@ -93,7 +93,7 @@ struct UndoPlan {
                 return decide(.writtenSince, key, partition, present: present)
             }
             // A different cluster never received the later writes.
-            let isRemovedAnew = later.renewal(of: key).map {
+            let isRemovedAnew = later.compactMap { $0.renewal(of: key) }.min().map {
                 target.cluster == past.archive.identity.clusterName && fetched?.versions.covers($0) == true
             }
             let isStrongRemovedAnew = past.strong.wasRenewed(key) && target.cluster == past.archive.identity.clusterName

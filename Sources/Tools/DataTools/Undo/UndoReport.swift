@@ -19,9 +19,11 @@ struct UndoReport {
     func printPlan() {
         if tool.isJSON { return }
         let moment = plan.past.moment
+        let others = plan.past.history.sources.count - 1
         let time = TimeText.utc(moment.end.unixMilliseconds, now: SystemClock.wallMilliseconds)
         tool.print([
-            ("from", plan.past.archive.title), ("before", time + (moment.event.map { ": " + $0 } ?? "")),
+            ("from", plan.past.archive.title + (others > 0 ? ", and \(others) more" : "")),
+            ("before", time + (moment.event.map { ": " + $0 } ?? "")),
             ("into", into),
         ])
         for verdict in UndoPlan.Verdict.allCases {

@@ -1,5 +1,4 @@
-/// The running node that an undo writes to. Finds its directory, checks that it can accept the keys, and waits for its
-/// peers.
+/// The running node that an undo writes to. Checks that it can accept the keys, and waits for its peers.
 
 import A2Base
 import A2OS
@@ -38,20 +37,6 @@ struct UndoTarget {
         "\(connection.endpoint), node \(present.description.header.owner.node) of cluster '\(cluster)'"
     }
     private var keepsLog: Bool { info["aof_enabled"] == "1" }
-
-    /// The node's data directory, if it is on this machine.
-    func directory() throws -> String {
-        guard keepsLog, let setting = try connection.setting("data-dir"), let process = info["process_id"] else {
-            throw ToolFailure.refused(
-                "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
-        }
-        guard let path = LocalNode.directory(setting: setting, processID: process) else {
-            throw ToolFailure.refused(
-                "cannot read \(setting), the data directory of \(connection.endpoint): run this on its machine as its user, or name a directory: a2 snapshot restore DIR --until …"
-            )
-        }
-        return path
-    }
 
     /// The mistake may be milliseconds old, and not in the files yet.
     func waitForLog() throws {

@@ -18,21 +18,16 @@ enum UndoVerb {
         var keys = try KeySelection(tool)
         let request = try UndoMoment.Request(until, keys)
         let target = try tool.value("into").map { try UndoTarget($0, tool) }
-        guard let path = try tool.arguments.operands.first ?? target?.directory() else { throw UsageError(usage) }
-        if !SnapshotOpening.isDirectory(path), NodeAccess.isNode(path) || (try? SnapshotOpening.file(path)) != nil {
-            throw UsageError("--until reads the log, and \(path) is not a data directory; " + usage)
-        }
         try target?.waitForLog()
-        let archive = try LogArchive(path, on: SystemDisk())
-        let histories = try KeyspaceHistory.all(in: path, keys.overlaps)
-        let moment = try UndoMoment.find(request, in: archive, histories, tool)
+        let (history, keyspaces, moment) = try locate(request, keys: keys, target: target, tool: tool)
+        let path = history.sources.count > 1 ? "the cluster" : history.archives[0].path
         if let flushed = moment.databases {
             keys.databases.formIntersection(flushed)
             if keys.databases.isEmpty {
                 throw refusal("that flush removed keys only from the databases \(flushed.sorted())")
             }
         }
-        let past = try PastSnapshot(archive: archive, histories: histories, moment: moment, keys: keys, tool: tool)
+        let past = try PastSnapshot(history, keyspaces: keyspaces, moment: moment, keys: keys, tool: tool)
         if past.strong.hasConversions {
             _ = try OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition), refusesConversion: true)
         }
@@ -46,6 +41,32 @@ enum UndoVerb {
         }
         guard let target else { return try makeDirectory(tool.dataDirectory, of: past, tool) }
         return try undo(past, target, tool)
+    }
+
+    private static func locate(_ request: UndoMoment.Request, keys: KeySelection, target: UndoTarget?, tool: Tool)
+        throws
+        -> (ClusterHistory, [KeyspaceHistory], moment: UndoMoment)
+    {
+        func search(_ history: ClusterHistory) throws -> (ClusterHistory, [KeyspaceHistory], moment: UndoMoment) {
+            let keyspaces = try history.keyspaces(keys.overlaps)
+            return (history, keyspaces, try UndoMoment.find(request, in: history.archives, keyspaces, tool))
+        }
+        if let path = tool.arguments.operands.first {
+            if !SnapshotOpening.isDirectory(path), NodeAccess.isNode(path) || (try? SnapshotOpening.file(path)) != nil {
+                throw UsageError("--until reads the log, and \(path) is not a data directory; " + usage)
+            }
+            return try search(ClusterHistory(directory: path))
+        }
+        guard let connection = target?.connection else { throw UsageError(usage) }
+        if case .time(let time) = request {
+            return try search(ClusterHistory(fetchingFrom: connection, sinceUnixMilliseconds: time, tool))
+        }
+        // Most mistakes are recent, and the whole history is many times larger.
+        let hourAgo = SystemClock.wallMilliseconds - 3_600_000
+        let recent = try ClusterHistory(fetchingFrom: connection, sinceUnixMilliseconds: hourAgo, tool)
+        guard recent.hasCopies else { return try search(recent) }
+        if let found = try? search(recent), found.moment.end.unixMilliseconds > hourAgo { return found }
+        return try search(ClusterHistory(fetchingFrom: connection, sinceUnixMilliseconds: 0, tool))
     }
 
     private static let usage =
@@ -76,7 +97,7 @@ enum UndoVerb {
         if !nodes.isEmpty {
             doubt =
                 "writes of \(nodes) around that time arrived by state transfer, merged with later ones: keys may be missing or older. "
-                + "Use the directory of \(nodes)"
+                + "Use the directory of \(nodes), or that node with --into"
         } else if identity.leaseUnixMilliseconds < past.moment.end.unixMilliseconds,
             KeptReplication(identity.members)?.members.contains(where: { $0.node != identity.owner.node })
                 == true
@@ -111,8 +132,8 @@ enum UndoVerb {
         if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
         if !past.absent.isEmpty {
             tool.warn(
-                "this node did not hold \(past.absent.count) of the partitions at that time (\(past.absent.brief)), so their "
-                    + "keys are not restored. Run the same command with the directories of the region's other nodes")
+                "the nodes whose history was read did not hold \(past.absent.count) of the partitions at that time (\(past.absent.brief)), so their "
+                    + "keys are not restored. Run this without a directory while all nodes are up, or use a backup")
         }
         if plan.tallies.isEmpty {
             let place =

@@ -62,9 +62,10 @@ public enum Help {
     /// The output of `a2 help WORDS`.
     public static func text(forWords words: [String]) throws(UsageError) -> String {
         guard let name = words.first else { return overview }
+        // A subcommand that shares its name with a guide still has --help.
+        if words.count == 1, let guide = Guide.named(name) { return guide.help }
         guard let subcommand = Subcommand.named(name) else {
             if name == "guides" { return guides + "\n" }
-            if let guide = Guide.named(name) { return guide.help }
             if (ManualPages.handwritten + ManualPages.generated).contains("a2-\(name).7") {
                 return "This topic is a manual page: man a2-\(name)\n"
             }

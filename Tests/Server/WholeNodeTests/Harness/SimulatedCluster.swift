@@ -192,6 +192,7 @@ final class SimulatedCluster {
             layout.hasDisks ? "data-dir=/data" : "ephemeral", "fsync=\(layout.fsync)", "window-bytes=1mb",
             "log-segment-bytes=1mb",
             "snapshot-after-bytes=1mb", "snapshot-keep-hours=0", "log-format=plain", "enable-debug-command=yes",
+            "audit-file=",
         ]
         options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" }
         if let copies = layout.copies { options.append("copies=\(copies)") }

@@ -1,0 +1,235 @@
+/// Reads the data directory of a running node, so that a copy of its history can be made elsewhere.
+///
+/// The files that are replaced or overwritten are read first, and whole. All others only grow or disappear, so they then
+/// contain everything that the first ones refer to. No file is kept open, and so a slow reader holds no disk space.
+import A2Base
+import A2Consensus
+
+public struct LiveDirectory {
+    public struct File {
+        /// Relative to the data directory.
+        public let path: String
+        /// The part that is new since the previous listing.
+        public let range: Range<Int>
+        /// Set for a file that may have changed by the time it is read.
+        public var contents: [UInt8]?
+    }
+
+    /// How far one log has been listed.
+    private struct Cursor {
+        /// Identifies the folder, which a repair may replace by another with the same name.
+        let home: UInt64
+        var segment: UInt64
+        var offset = 0
+        var snapshots: Set<String> = []
+        var snapshotNumber: UInt64 = 0
+        var checkpoint: [UInt8] = []
+    }
+
+    private let root: String
+    private let disk = SystemDisk()
+    private let sinceUnixMilliseconds: Int64
+    /// By folder, which is empty or ends with a slash.
+    private var cursors: [String: Cursor] = [:]
+
+    /// With the default, the copy has only what a restart would need.
+    public init(_ path: String, sinceUnixMilliseconds: Int64 = .max) {
+        root = path + "/"
+        self.sinceUnixMilliseconds = sinceUnixMilliseconds
+    }
+
+    /// Whether a listing can contain the path. Paths from a client, a node or a backup have to pass this.
+    public static func isListable(_ path: String) -> Bool {
+        var parts = path.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        if parts.count > 2, parts[0] == StrongPaths.rootName, UInt64(parts[1], radix: 16) != nil {
+            parts.removeFirst(2)
+        }
+        if parts.count == 1 {
+            return [FileNames.identity, FileNames.manifest, "voter", "checkpoint", "restored"].contains(parts[0])
+                || parts[0].hasPrefix("earlier-") && parts[0].utf8.dropFirst(8).allSatisfy("0123456789-".utf8.contains)
+        }
+        let suffixes = [FileNames.log: FileNames.segmentSuffix, FileNames.snapshot: FileNames.snapshotSuffix]
+        return parts.count == 2 && suffixes[parts[0]].flatMap { FileNames.number(of: parts[1], suffix: $0) } != nil
+    }
+
+    /// What has been added since the previous call. Fails with `missing` if some of that has been deleted.
+    public mutating func listChanges() throws(StorageError) -> [File] {
+        do throws(StorageError) {
+            var files = cursors.isEmpty ? try listStart() : []
+            files += try listLog(in: "")
+            for keyspace in try StrongFolder.list(in: root, on: disk) { files += try list(keyspace) }
+            return files
+        } catch { throw error.missingIfAbsent }
+    }
+
+    public func read(_ path: String, _ range: Range<Int>) throws(StorageError) -> [UInt8] {
+        guard Self.isListable(path) else { throw StorageError(.foreign, root, "no such file of the history") }
+        return try withFile(path) { (file) throws(StorageError) in
+            var bytes = ByteBuffer()
+            try disk.readAll(file, at: range.lowerBound, count: range.count, into: &bytes, path: root + path)
+            return bytes.array
+        }
+    }
+
+    private mutating func listStart() throws(StorageError) -> [File] {
+        let identity = try whole(FileNames.identity)
+        // The node overwrites this file in place, so the copy may be torn.
+        _ = try (identity.contents ?? []).withView { (bytes) throws(StorageError) in
+            try IdentityFormat.decode(bytes, path: root + identity.path)
+        }
+        var manifest = try Manifest.read(from: DataDirectory(folder: root, on: disk))
+        while let shorter = manifest.withoutOldest(keeping: 1, reaching: max(sinceUnixMilliseconds, 1) - 1) {
+            manifest = shorter
+        }
+        let encoded = manifest.encode()
+        var files = [identity, File(path: FileNames.manifest, range: encoded.indices, contents: encoded)]
+        for snapshot in manifest.snapshots {
+            files.append(File(path: "\(FileNames.snapshot)/\(snapshot.fileName)", range: 0..<Int(snapshot.bytes)))
+        }
+        cursors[""] = try cursor(in: "", at: manifest.logNeededFrom)
+        return files
+    }
+
+    private mutating func list(_ keyspace: KeyspaceID) throws(StorageError) -> [File] {
+        let folder = "\(StrongPaths.rootName)/\(keyspace)/"
+        // A node that only forwards the keyspace's requests has no log.
+        guard try !segments(in: folder).isEmpty else { return [] }
+        let current = try whole(folder + "checkpoint")
+        var checkpoints = [try StrongCheckpoint(root + current.path, on: disk)]
+        let before = cursors[folder]
+        let snapshotNumber = checkpoints[0].snapshot?.number ?? 0
+        let history = try StrongFolder.earlierCheckpoints(of: keyspace, in: root, on: disk)
+        // A snapshot from another voter ends the history, because the old log may have entries that were never committed.
+        if let former = before?.snapshotNumber, former != snapshotNumber,
+            !history.contains(where: { $0.snapshotNumber == former })
+        {
+            throw StorageError(.missing, root + folder, "the history of this keyspace was dropped")
+        }
+        var files = cursors[folder] == nil ? [try whole(folder + "voter")] : []
+        if cursors[folder] == nil, sinceUnixMilliseconds != .max {
+            for earlier in history {
+                files.append(try whole(folder + earlier.name))
+                checkpoints.append(try StrongCheckpoint(root + folder + earlier.name, on: disk))
+            }
+        }
+        var cursor =
+            if let known = cursors[folder] { known } else {
+                try cursor(in: folder, at: checkpoints.map(\.logStart).min() ?? 0)
+            }
+        if exchange(&cursor.checkpoint, with: current.contents ?? []) != current.contents { files.append(current) }
+        for snapshot in checkpoints.compactMap(\.snapshot) {
+            let path = "\(folder)\(FileNames.snapshot)/\(FileNames.snapshot(snapshot.number))"
+            if cursor.snapshots.insert(path).inserted { files.append(File(path: path, range: 0..<snapshot.fileBytes)) }
+        }
+        cursor.snapshotNumber = snapshotNumber
+        cursors[folder] = cursor
+        files += try listLog(in: folder)
+        if try whole(current.path).contents == current.contents { return files }
+        cursors[folder] = before
+        return try list(keyspace)
+    }
+
+    private func cursor(in folder: String, at position: UInt64) throws(StorageError) -> Cursor {
+        var cursor = Cursor(home: try home(of: folder), segment: 1)
+        for number in try segments(in: folder).reversed() {
+            cursor.segment = number
+            if try header(of: Self.segment(number, in: folder)).header.position <= position { break }
+        }
+        return cursor
+    }
+
+    private mutating func listLog(in folder: String) throws(StorageError) -> [File] {
+        guard var cursor = cursors[folder], let newest = try segments(in: folder).last else { return [] }
+        guard try home(of: folder) == cursor.home, newest >= cursor.segment else {
+            throw StorageError(.missing, root + folder, "the log was replaced")
+        }
+        var files: [File] = []
+        for number in cursor.segment...newest {
+            let path = Self.segment(number, in: folder)
+            let start = number == cursor.segment ? cursor.offset : 0
+            cursor.segment = number
+            cursor.offset = try endOfBatches(in: path, from: start)
+            if cursor.offset > start { files.append(File(path: path, range: start..<cursor.offset)) }
+        }
+        cursors[folder] = cursor
+        return files
+    }
+
+    /// A segment is preallocated, and its last batch may be half written, so only the checksums show where it ends.
+    private func endOfBatches(in path: String, from start: Int) throws(StorageError) -> Int {
+        let crc = try header(of: path).crc
+        var end = max(start, LogSegmentHeader.byteCount)
+        var wanted = 1 << 16
+        while true {
+            let before = end
+            let next: LogBatchHeader? = try read(path, end..<end + wanted).withView { bytes in
+                while let batch = LogBatch(verifying: bytes.dropFirst(end - before), segment: 0, segmentCRC: crc) {
+                    end += batch.fileBytes
+                }
+                return LogBatchHeader.decode(bytes.dropFirst(end - before), segmentCRC: crc)
+            }
+            let needed = LogBatchHeader.byteCount + (next?.length ?? 0)
+            if end + needed <= before + wanted { return end }
+            wanted = max(needed, 1 << 20)
+        }
+    }
+
+    private static func segment(_ number: UInt64, in folder: String) -> String {
+        "\(folder)\(FileNames.log)/\(FileNames.segment(number))"
+    }
+
+    private func segments(in folder: String) throws(StorageError) -> [UInt64] {
+        try LogFiles.numbers(in: DataDirectory(folder: root + folder, on: disk))
+    }
+
+    private func header(of path: String) throws(StorageError) -> (header: LogSegmentHeader, crc: UInt32) {
+        try read(path, 0..<LogSegmentHeader.byteCount).withView { (bytes) throws(StorageError) in
+            try LogSegmentHeader.decode(bytes, path: root + path)
+        }
+    }
+
+    private func home(of folder: String) throws(StorageError) -> UInt64 { try withFile(folder) { disk.home($0) } }
+
+    private func whole(_ path: String) throws(StorageError) -> File {
+        let contents = withExtendedLifetime(try disk.copy(of: root + path)) { $0.view.array }
+        return File(path: path, range: contents.indices, contents: contents)
+    }
+
+    private func withFile<Result>(_ path: String, _ body: (DiskFile) throws(StorageError) -> Result)
+        throws(StorageError) -> Result
+    {
+        let file: DiskFile
+        do { file = try disk.open(root + path, for: .reading, permissions: 0) } catch { throw error.missingIfAbsent }
+        defer { disk.close(file) }
+        return try body(file)
+    }
+}
+
+/// Assembles the files that a `LiveDirectory` has listed.
+public struct DirectoryCopy {
+    public let path: String
+    private let disk = SystemDisk()
+
+    public init(at path: String) throws(StorageError) {
+        self.path = path
+        try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
+    }
+
+    /// The offset 0 replaces a file. Any other has to be its end.
+    public func write(_ bytes: ByteView, to name: String, at offset: Int) throws(StorageError) {
+        guard LiveDirectory.isListable(name) else {
+            throw StorageError(.foreign, name, "not a file of a data directory")
+        }
+        for slash in name.indices where offset == 0 && name[slash] == "/" {
+            try? disk.makeDirectory("\(path)/\(name[..<slash])", permissions: FileNames.directoryPermissions)
+        }
+        let target = "\(path)/\(name)"
+        let file = try disk.open(
+            target, for: offset == 0 ? .replacing : .writing, permissions: FileNames.filePermissions)
+        defer { disk.close(file) }
+        guard try disk.length(file, path: target) == offset else {
+            throw StorageError(.damaged, name, at: offset, "this part does not continue the file")
+        }
+        try disk.writeAll(bytes, to: file, at: offset, path: target)
+    }
+}

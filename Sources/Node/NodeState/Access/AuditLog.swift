@@ -1,0 +1,169 @@
+/// The latest administrative and destructive commands and failed logins of this node. The server appends them to a file.
+import A2Base
+
+public struct AuditEntry: Sendable {
+    public enum Outcome: String, Sendable {
+        /// The command has started. It may have failed later, on another thread or node.
+        case accepted
+        case failed, rejected
+        case loginFailed = "login-failed"
+    }
+
+    public let unixMilliseconds: Int64
+    public let user: String
+    public let address: String
+    public let command: String
+    public let outcome: Outcome
+
+    /// Any client can cause these at will.
+    fileprivate var isRefusal: Bool { outcome == .rejected || outcome == .loginFailed }
+
+    public func line(node: String) -> String {
+        let json: JSONValue = [
+            "time": .text(String(unixMilliseconds: unixMilliseconds)), "unix-ms": .integer(unixMilliseconds),
+            "node": .text(node), "user": .text(user), "address": .text(address), "command": .text(command),
+            "outcome": .text(outcome.rawValue),
+        ]
+        return json.text + "\n"
+    }
+}
+
+extension AuditEntry {
+    public init?(line: String) {
+        guard let json = try? JSONReader.read(line), let time = json["unix-ms"]?.int64,
+            let outcome = json["outcome"]?.string.flatMap(Outcome.init)
+        else { return nil }
+        self.init(
+            unixMilliseconds: time, user: json["user"]?.string ?? "", address: json["address"]?.string ?? "",
+            command: json["command"]?.string ?? "", outcome: outcome)
+    }
+}
+
+public final class AuditLog: Sendable {
+    private struct State {
+        /// Kept apart, so that a flood of refusals displaces no command.
+        var commands: ArraySlice<AuditEntry> = []
+        var refusals: ArraySlice<AuditEntry> = []
+        var refusalsOfMinute = (minute: Int64(0), count: 0)
+        var unwritten: [AuditEntry] = []
+        var lostCount = 0
+        var wakeWriter: (@Sendable () -> Void)?
+
+        mutating func keep(_ entry: AuditEntry) {
+            if entry.isRefusal { refusals.append(entry) } else { commands.append(entry) }
+            if commands.count > AuditLog.keptMax { commands.removeFirst() }
+            if refusals.count > AuditLog.keptMax { refusals.removeFirst() }
+        }
+    }
+
+    private let state = Guarded(State())
+    /// Why the file cannot be written.
+    public let failure = Guarded<String?>(nil)
+
+    private static let keptMax = 1000
+    private static let unwrittenMax = 20_000
+    private static let refusalsPerMinute = 100
+
+    /// In order of time.
+    public var latest: [AuditEntry] {
+        state.withLock { $0.commands + $0.refusals }.sorted { $0.unixMilliseconds < $1.unixMilliseconds }
+    }
+
+    /// The entries that the file will never get, because too many were waiting for it.
+    public var lostCount: Int { state.withLock { $0.lostCount } }
+
+    public func attachWriter(earlier: [AuditEntry], wake: @escaping @Sendable () -> Void) {
+        state.withLock { state in
+            for entry in earlier { state.keep(entry) }
+            state.wakeWriter = wake
+        }
+    }
+
+    public var unwritten: [AuditEntry] { state.withLock { $0.unwritten } }
+
+    public func noteWritten(count: Int) { state.withLock { $0.unwritten.removeFirst(count) } }
+
+    @inline(never)
+    public func add(
+        _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session,
+        outcome: AuditEntry.Outcome, nowMilliseconds: Int64
+    ) {
+        let words = SlowLog.trimmed(arguments) { command.pointee.hidesInAudit($0, of: arguments) }
+        let database = session.database == 0 ? "" : " (database \(session.database))"
+        add(
+            AuditEntry(
+                unixMilliseconds: nowMilliseconds, user: session.user.name.text, address: session.address.text,
+                command: words.spaced.text + database, outcome: outcome))
+    }
+
+    public func addFailedLogin(user: String, _ session: borrowing Session, nowMilliseconds: Int64) {
+        add(
+            AuditEntry(
+                unixMilliseconds: nowMilliseconds, user: user, address: session.address.text, command: "AUTH",
+                outcome: .loginFailed))
+    }
+
+    private func add(_ entry: AuditEntry) {
+        let wake: (@Sendable () -> Void)? = state.withLock { state in
+            guard let entry = entry.isRefusal ? Self.limited(entry, &state) : entry else { return nil }
+            state.keep(entry)
+            guard state.wakeWriter != nil else { return nil }
+            if state.unwritten.count < Self.unwrittenMax { state.unwritten.append(entry) } else { state.lostCount += 1 }
+            return state.wakeWriter
+        }
+        wake?()
+    }
+
+    private static func limited(_ entry: AuditEntry, _ state: inout State) -> AuditEntry? {
+        let minute = entry.unixMilliseconds / 60_000
+        if state.refusalsOfMinute.minute != minute { state.refusalsOfMinute = (minute, 0) }
+        state.refusalsOfMinute.count += 1
+        if state.refusalsOfMinute.count < refusalsPerMinute { return entry }
+        guard state.refusalsOfMinute.count == refusalsPerMinute else { return nil }
+        return AuditEntry(
+            unixMilliseconds: entry.unixMilliseconds, user: entry.user, address: entry.address,
+            command: entry.command + " (further refusals of this minute are not recorded)", outcome: entry.outcome)
+    }
+}
+
+extension CommandSpec {
+    /// Commands without the flag `admin` that destroy data or replace code.
+    private static let destructive: Set = [
+        "flushall", "flushdb", "swapdb", "script|flush", "script|kill", "function|load", "function|delete",
+        "function|flush", "function|restore", "function|kill",
+    ]
+
+    /// Commands with that flag which tools repeat, and which change nothing.
+    private static let routine: Set = [
+        "acl|list", "acl|users", "acl|getuser", "acl|dryrun", "a2.relay", "a2.export", "replconf", "role",
+        "config|get", "client|list", "client|no-evict", "module|list", "slowlog|len", "latency|doctor", "latency|graph",
+        "latency|histogram", "latency|history", "latency|latest", "commandlog|get", "commandlog|len", "hotkeys|get",
+        "cluster|peers", "cluster|replicas",
+    ]
+
+    /// An administrative command is audited unless its row says that it only reads.
+    mutating func markIfAudited() {
+        let administers = flags.contains(.admin) && flags.isDisjoint(with: [.readOnly, .relayable, .informative])
+        guard administers && !Self.routine.contains(fullName) || Self.destructive.contains(fullName) else { return }
+        flags.insert(.audited)
+    }
+
+    /// Unlike a monitor, the audit log has to show which user got which rights.
+    fileprivate func hidesInAudit(_ index: Int, of arguments: Arguments) -> Bool {
+        switch fullName {
+        case "acl|deluser": return false
+        case "acl|setuser":
+            let rule = arguments[index].string.lowercased()
+            let keywords = [
+                "on", "off", "nopass", "reset", "resetpass", "resetkeys", "resetchannels", "allkeys", "allchannels",
+                "allcommands", "nocommands", "clearselectors",
+            ]
+            return index > 2 && !keywords.contains(rule) && rule.first.map("+-~%&(".contains) != true
+        case "a2.invite": return index > 1
+        case "function|load", "function|restore": return index > 1 && arguments[index].count > "replace".count
+        case "a2.records|set": return index > 2 && arguments[index - 1].string.hasPrefix("rotation:")
+        // A rejected address may be a URI with a password.
+        default: return hides(index, of: arguments) || arguments[index].firstIndex(of: UInt8(ascii: "@")) != nil
+        }
+    }
+}

@@ -1,0 +1,110 @@
+/// What operators have decided for the whole cluster, stored as one hash in a system database. It is logged, replicated
+/// and repaired like any key, so it reaches a node that was away. Of concurrent writes to a field, the later wins.
+///
+///     config:OPTION      the Unix time of the change, a space, and the value
+///     key:, revoked:     see `NodeKeyList`
+///     rotation:SECRET    see `Rotation`
+///     backup-request     any new value asks each node for a full backup
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2Options
+import A2PeerWire
+
+public struct ClusterRecords: Equatable, Sendable {
+    public var fields: [String: String]
+
+    public static var key: ByteView { ByteView("{a2}cluster") }
+    public static let backupRequestField = "backup-request"
+
+    public init(fields: [String: String] = [:]) { self.fields = fields }
+
+    public static func field(of option: Option) -> String { "config:" + option.name }
+
+    public func setting(_ option: Option) -> String? {
+        fields[Self.field(of: option)].map { String($0.drop { $0 != " " }.dropFirst()) }
+    }
+
+    public var nodeKeys: NodeKeyList { NodeKeyList(entries: fields) }
+
+    public func rotation(of secret: Rotation.Secret) -> Rotation? { fields[secret.field].flatMap(Rotation.init(text:)) }
+
+    /// Identifies a value in `RecordOutcome`.
+    public static func digest(of value: String) -> String { value.withBytes { SHA256.digest($0).hexadecimal } }
+
+    /// Why a client may not store this field; nil if it may. An empty value deletes.
+    public static func objection(toField field: String, value: String) -> String? {
+        let records = ClusterRecords(fields: [field: value])
+        if let option = Option.allCases.first(where: { Self.field(of: $0) == field }) {
+            if value.isEmpty { return nil }
+            do { _ = try option.row.parse(records.setting(option) ?? "") } catch { return error.description }
+            return option.row.obstacleToSharing
+        }
+        if let secret = Rotation.Secret.allCases.first(where: { $0.field == field }) {
+            return records.rotation(of: secret) == nil ? "the rotation is malformed" : nil
+        }
+        if field == backupRequestField { return nil }
+        let digits = String(field.drop { $0 != ":" }.dropFirst())
+        guard !records.nodeKeys.entries.isEmpty, PublicKey(text: digits)?.text == digits else { return "no such field" }
+        return 1...255 ~= value.utf8.count && value.utf8.allSatisfy { $0 >= 0x20 } ? nil : "a key needs a node's name"
+    }
+
+    /// `hash` is the stored hash, whose partition must be locked.
+    public init(reading hash: KeyHandle) {
+        var fields: [String: String] = [:]
+        hash.peekCollection()?.forEach { field in field.withBytes { fields[field.name.string] = $0.string } }
+        self.fields = fields
+    }
+
+    /// Writes these fields into the stored hash, and deletes those that are empty here.
+    public func write(to hash: KeyHandle) {
+        for (name, value) in fields.sorted(by: { $0.key < $1.key }) {
+            name.withBytes { name in
+                guard !value.isEmpty else { return _ = hash.makeCollection(.hash)?.remove(name) }
+                value.withBytes { hash.makeCollection(.hash)?.elementToChange(name).set(.bytes($0)) }
+            }
+        }
+    }
+}
+
+/// A new secret, encrypted for each member. It is one field, so that all nodes choose the same of two concurrent ones.
+public struct Rotation: Sendable {
+    public enum Secret: String, CaseIterable, Sendable {
+        case password, certificates
+        case peerSecret = "peer-secret"
+
+        public var field: String { "rotation:" + rawValue }
+    }
+
+    /// When the former secret stops being accepted.
+    public let overlapEndUnixMilliseconds: Int64
+    private var envelopes: [JSONValue.Member] = []
+
+    /// The one obstacle that the operator may overrule.
+    public static let foreignCertificate = "a2 cluster has not issued its certificate; --force replaces it"
+    private static let context = "a2 rotation"
+
+    public init(overlapEndUnixMilliseconds: Int64) { self.overlapEndUnixMilliseconds = overlapEndUnixMilliseconds }
+
+    init?(text: String) {
+        guard let json = try? JSONReader.read(text), let end = json["overlap-end-ms"]?.int64, 0..<1 << 47 ~= end
+        else { return nil }
+        overlapEndUnixMilliseconds = end
+        envelopes = json["envelopes"]?.members ?? []
+    }
+
+    public var text: String {
+        let json: JSONValue = ["overlap-end-ms": .integer(overlapEndUnixMilliseconds), "envelopes": .object(envelopes)]
+        return json.text
+    }
+
+    public mutating func add(_ secret: String, for key: PublicKey, entropy: [UInt8]) {
+        guard let sealed = key.seal(Array(secret.utf8), context: Self.context, entropy: entropy) else { return }
+        envelopes.append(JSONValue.Member(key.text, .text(sealed.withView { Base64.encoded($0) })))
+    }
+
+    public func secret(for key: KeyPair) -> String? {
+        JSONValue.object(envelopes)[key.publicKey.text]?.string.flatMap(Base64.decoded)
+            .flatMap { key.open($0, context: Self.context) }?.text
+    }
+}

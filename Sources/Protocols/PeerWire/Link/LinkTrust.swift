@@ -1,0 +1,72 @@
+/// How a node proves itself to its peers, and which proofs it accepts.
+import A2Base
+
+/// The public keys of a cluster's nodes. Entries are only added, so two lists merge by union, and a revocation is final.
+public struct NodeKeyList: Equatable, Sendable {
+    /// By "key:KEY" and "revoked:KEY", the name of the node.
+    public private(set) var entries: [String: String]
+
+    /// Ignores other entries.
+    public init(entries: [String: String] = [:]) {
+        self.entries = entries.filter { $0.key.hasPrefix("key:") || $0.key.hasPrefix("revoked:") }
+    }
+
+    public init(text: String) {
+        let lines = text.split(separator: "\n").map { $0.split(separator: " ", maxSplits: 1).map(String.init) }
+        self.init(entries: Dictionary(lines.filter { $0.count == 2 }.map { ($0[0], $0[1]) }) { $1 })
+    }
+
+    public var text: String { entries.map { "\($0.key) \($0.value)\n" }.sorted().joined() }
+
+    public func isRevoked(_ key: PublicKey) -> Bool { entries["revoked:" + key.text] != nil }
+
+    public func isValid(_ key: PublicKey) -> Bool { entries["key:" + key.text] != nil && !isRevoked(key) }
+
+    public func validKeys(of name: String) -> [PublicKey] {
+        entries.filter { $0.value == name }.keys.sorted()
+            .compactMap { PublicKey(text: String($0.dropFirst("key:".count))) }.filter(isValid)
+    }
+
+    /// Revokes the other keys of that name, which belong to a machine that was replaced.
+    public mutating func add(_ key: PublicKey, name: String) {
+        for other in validKeys(of: name) where other != key { entries["revoked:" + other.text] = name }
+        entries["key:" + key.text] = name
+    }
+
+    public mutating func revoke(name: String) {
+        for key in validKeys(of: name) { entries["revoked:" + key.text] = name }
+    }
+
+    public mutating func formUnion(_ other: NodeKeyList) { entries.merge(other.entries) { $1 } }
+}
+
+/// What the other end of a link has proved.
+public struct LinkCredentials: Equatable, Sendable {
+    /// The key of the peer secret that it knows.
+    public var secretKey: [UInt8]?
+    public var nodeKey: PublicKey?
+
+    public init() {}
+}
+
+public struct LinkTrust: Equatable, Sendable {
+    public enum Verdict: Sendable {
+        case admitted, revoked, unknown
+    }
+
+    /// Derived by `PeerSecret`. The first is offered, and all are accepted. Empty if the cluster has no secret.
+    public var secretKeys: [[UInt8]]
+    public var ownKey: KeyPair?
+    public var nodeKeys = NodeKeyList()
+    /// The secret alone admits no node.
+    public var demandsInvitation = false
+
+    public init(secretKeys: [[UInt8]] = []) { self.secretKeys = secretKeys.filter { !$0.isEmpty } }
+
+    public func verdict(on credentials: LinkCredentials) -> Verdict {
+        if !demandsInvitation, credentials.secretKey.map(secretKeys.contains) == true { return .admitted }
+        guard let key = credentials.nodeKey else { return .unknown }
+        if nodeKeys.isValid(key) || key == ownKey?.publicKey { return .admitted }
+        return nodeKeys.isRevoked(key) ? .revoked : .unknown
+    }
+}

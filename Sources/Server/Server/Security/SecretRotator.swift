@@ -1,0 +1,92 @@
+/// Carries out the rotations in the `ClusterRecords` on this node's files, and ends their overlap.
+import A2Base
+import A2NodeState
+import A2OS
+import A2Options
+
+struct SecretRotator {
+    let node: Node
+    let certificates: CertificateWatch
+    let logger: Logger
+    /// requirepass was given directly, so a restart would not read password-file.
+    let ignoresPasswordFile: Bool
+
+    private func option(of secret: Rotation.Secret) -> Option {
+        switch secret {
+        case .password: .passwordFile
+        case .peerSecret: .peerSecretFile
+        case .certificates: .tlsCertFile
+        }
+    }
+
+    /// Lets the tool refuse a rotation before any node has changed.
+    func obstacle(to secret: Rotation.Secret) -> String? {
+        let path = node.settings.text(option(of: secret))
+        if path.isEmpty || secret == .password && ignoresPasswordFile {
+            return "it does not use \(option(of: secret).name)"
+        }
+        // Several nodes may share the directory.
+        let probe = "\(path).\(node.identity.runID)"
+        defer { _ = RawFile.remove(probe) }
+        do { try Files.create(probe, [], permissions: 0o600) } catch {
+            return "it cannot replace \(path): \(error.reason)"
+        }
+        return secret == .certificates && !CertificateFiles(node.settings).hasIssuer ? Rotation.foreignCertificate : nil
+    }
+
+    /// Returns whether a file has changed.
+    func follow(_ secret: Rotation.Secret, in records: ClusterRecords, key: KeyPair) throws -> Bool {
+        let path = node.settings.text(option(of: secret))
+        guard !path.isEmpty else {
+            if records.fields[secret.field] == nil { return false }
+            throw ValueError("this node has no \(option(of: secret).name)")
+        }
+        var state = RotationState(beside: path)
+        defer { if secret == .password { node.users.accept(formerPassword: state.acceptedFormerSecret) } }
+        var hasChanged = false
+        let digest = records.fields[secret.field].map(ClusterRecords.digest) ?? state.digest
+        if digest != state.digest,
+            let rotation = records.rotation(of: secret), let new = rotation.secret(for: key)
+        {
+            state.overlapEndUnixMilliseconds = rotation.overlapEndUnixMilliseconds
+            try replace(secret, at: path, with: new, &state)
+            state.digest = digest
+            try state.save()
+            hasChanged = true
+            logger.notice("secret rotated", ["secret": .text(secret.rawValue), "file": .text(path)])
+        }
+        if state.overlapEndUnixMilliseconds != nil, !state.isOverlapping {
+            if secret == .certificates { try CertificateFiles(node.settings).endOverlap() }
+            state.overlapEndUnixMilliseconds = nil
+            state.formerSecret = nil
+            try state.save()
+            hasChanged = true
+            logger.notice("the former secret is no longer valid", ["secret": .text(secret.rawValue)])
+        }
+        if hasChanged, secret == .certificates { certificates.look(node.settings) }
+        // An invitation passes on the state of earlier rotations. Any other node was set up with their result by hand.
+        if digest != state.digest, node.settings.demandsInvitation {
+            throw ValueError("the rotation was made before this node's key was known: rotate again")
+        }
+        return hasChanged
+    }
+
+    private func replace(_ secret: Rotation.Secret, at path: String, with new: String, _ state: inout RotationState)
+        throws
+    {
+        if secret == .certificates { return try CertificateFiles(node.settings).rotate(to: new) }
+        guard new.count >= 32, [UInt8](hexadecimal: new) != nil else { throw ValueError("the new secret is malformed") }
+        try PeerOptions.checkStrength(Array(new.utf8), path)
+        let current = secret == .password ? node.settings.text(.requirepass) : try Files.firstLine(of: path)
+        if current != new, !current.isEmpty { state.formerSecret = current }
+        try state.save()
+        if secret == .password {
+            // In this order, no login fails: the tools on this machine read the file.
+            node.users.accept(formerPassword: state.formerSecret)
+            var settings = node.settings
+            settings.set(.requirepass, .text(new), from: .standard)
+            _ = try node.reload([.requirepass], from: settings)
+        }
+        try Files.replaceDurably(path, with: new + "\n")
+    }
+}

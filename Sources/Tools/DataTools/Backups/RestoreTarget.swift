@@ -1,0 +1,88 @@
+/// The running cluster that `a2 backup restore --into` fills.
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
+
+struct RestoreTarget {
+    private let address: String
+    private let tool: Tool
+
+    /// Fails before a long download if the cluster cannot be used.
+    init(_ address: String, _ tool: Tool) throws {
+        self.address = address
+        self.tool = tool
+        _ = try connect()
+    }
+
+    private func connect() throws -> UndoTarget {
+        let target = try UndoTarget(address, tool)
+        let connection = target.connection
+        _ = try connection.ask("A2.READY")
+        for database in 0..<Limits.databasesMax where !tool.has("force") {
+            guard try !connection.call("SELECT", "\(database)").isError, try connection.ask("DBSIZE").integer != 0
+            else { continue }
+            throw ToolFailure.refused(
+                "\(connection.endpoint) has keys already. Nothing was changed. --force overwrites those that the backup has too"
+            )
+        }
+        return target
+    }
+
+    func fill(from snapshot: BinarySnapshot, keyspaces: [OpenKeyspace]) throws {
+        let target = try connect()
+        let connection = target.connection
+        do {
+            let present = try target.present.keyspaces()
+            for keyspace in keyspaces where !present.contains(where: { $0.definition.covers(keyspace.definition) }) {
+                _ = try connection.ask(Self.creation(of: keyspace.definition), timeoutMilliseconds: 120_000)
+            }
+            let writer = try NodeWriter(connection, keepsExisting: false)
+            _ = try RestoreVerb.send(
+                snapshot, matching: "*", to: writer, Progress(tool, "restoring into \(connection.endpoint)"))
+            if let error = writer.firstError {
+                throw ToolFailure.refused("\(writer.failed) commands failed, first \(error)")
+            }
+            // Last, so that no application logs in to a part of its data.
+            let own = try [User.standardName, connection.ask("ACL", "WHOAMI").bytes]
+            for user in try Self.users(in: snapshot) where !own.contains(user.name) {
+                let words = ["ACL", "SETUSER"].map { Array($0.utf8) } + [user.name, Array("reset".utf8)]
+                _ = try connection.ask(words + user.rules.text.words)
+            }
+            _ = try target.confirmations()
+        } catch {
+            throw ToolFailure.refused(
+                "the restore is incomplete: \(error). Fix the cause, and run it again with --force")
+        }
+    }
+
+    private static func creation(of definition: KeyspaceDefinition) -> [[UInt8]] {
+        var words = ["A2.KEYSPACE", "CREATE", definition.name, "DB", "\(definition.database)"]
+        if definition.scope != .automatic { words += ["COMMIT", definition.scope == .local ? "LOCAL" : "GLOBAL"] }
+        return words.map { Array($0.utf8) }
+            + (definition.prefix.isEmpty ? [] : [Array("PREFIX".utf8), definition.prefix])
+    }
+
+    private static func users(in snapshot: BinarySnapshot) throws -> [User] {
+        var facts: [[UInt8]: Set<UserFact>] = [:]
+        var losses = Losses()
+        try snapshot.state(StoredUsers.partition).withView { state in
+            try VisibleKeys.forEachCell(in: state, partition: StoredUsers.partition, at: .min, &losses) { cell in
+                guard cell.place.database == StoredUsers.database, cell.place.key == StoredUsers.key,
+                    let (name, fact) = UserFact.parse(member: cell.place.element.array)
+                else { return }
+                facts[name, default: []].insert(fact)
+            }
+        }
+        let directory = UserDirectory(.shared)
+        _ = directory.adopt(facts)
+        return directory.all
+    }
+}

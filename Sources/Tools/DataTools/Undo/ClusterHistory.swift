@@ -1,0 +1,116 @@
+/// The logs and snapshots that undo, history and the restore of a backup replay: those of one directory, or copies of
+/// the directories of several nodes.
+import A2Base
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Storage
+import A2ToolSupport
+
+final class ClusterHistory {
+    struct Source {
+        let directory: String
+        let archive: LogArchive
+        /// The files end before the time of interest. They can add writes to a partition, but not stand for it.
+        let endsEarly: Bool
+    }
+
+    private(set) var sources: [Source] = []
+    private var scratch: ScratchDirectory?
+    private var copyCount = 0
+
+    private static let partBytes = 1 << 20
+
+    init() {}
+
+    init(directory: String) throws { try add(directory, named: directory) }
+
+    /// Asks the other members only for what the connected node may lack.
+    init(fetchingFrom connection: Connection, sinceUnixMilliseconds since: Int64, _ tool: Tool) throws {
+        let session = try ClusterSession(connection)
+        let info = try connection.info()
+        let keyspaces = try connection.call("A2.KEYSPACE", "LIST").elements ?? []
+        let votesInAll = keyspaces.allSatisfy { keyspace in
+            keyspace["voters"]?.elements?.contains { $0["node"]?.integer == session.members[0].id } == true
+        }
+        for member in session.members where sources.isEmpty || info["a2_spread"] == "1" || !votesInAll {
+            guard let persistence = try session.ask(member, "INFO", "persistence")?.text else {
+                tool.warn("\(member.name) does not answer, so its history is left out")
+                continue
+            }
+            guard InfoText(persistence)["aof_enabled"] == "1" else { continue }
+            if member == session.members[0], let setting = try connection.setting("data-dir"),
+                let path = LocalNode.directory(setting: setting, processID: info["process_id"] ?? "")
+            {
+                try add(path, named: path)
+                continue
+            }
+            // The node may delete its oldest files while they are read.
+            let copy =
+                try (try? fetch(member, session, since: since, tool)) ?? fetch(member, session, since: since, tool)
+            try add(copy.path, named: "the history of \(member.name)")
+        }
+        guard sources.isEmpty else { return }
+        throw ToolFailure.refused(
+            "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
+    }
+
+    deinit { scratch?.remove() }
+
+    var archives: [LogArchive] { sources.map(\.archive) }
+    var hasCopies: Bool { copyCount > 0 }
+
+    /// A new name in a directory that is removed with this history.
+    func temporaryPath() throws -> String {
+        let directory = try scratch ?? ScratchDirectory(prefix: "a2-history")
+        scratch = directory
+        copyCount += 1
+        return "\(directory.path)/\(copyCount)"
+    }
+
+    func add(_ directory: String, named name: String, endsEarly: Bool = false) throws {
+        var archive = try LogArchive(directory, on: SystemDisk())
+        archive.path = name
+        sources.append(Source(directory: directory, archive: archive, endsEarly: endsEarly))
+    }
+
+    /// All copies of the selected keyspaces, the most advanced first.
+    func keyspaces(_ isSelected: (KeyspaceDefinition) -> Bool) throws -> [KeyspaceHistory] {
+        let copies = try sources.flatMap { source in
+            let isCopy = scratch.map { source.directory.hasPrefix($0.path) } ?? false
+            return try KeyspaceHistory.all(in: source.directory, mayChange: !isCopy, isSelected)
+        }
+        guard sources.count > 1 else { return copies }
+        return try copies.map { (copy: $0, progress: try $0.progress()) }.sorted { $0.progress > $1.progress }.map(
+            \.copy)
+    }
+
+    private func fetch(_ member: ClusterSession.Member, _ session: ClusterSession, since: Int64, _ tool: Tool) throws
+        -> DirectoryCopy
+    {
+        let interruption = ToolFailure.unreachable("\(member.name) has stopped sending its history: run this again")
+        guard let listing = try session.ask(member, "A2.FILES", "\(since)")?.elements else { throw interruption }
+        let files = listing.compactMap(\.elements).filter { $0.count == 2 }
+        let copy = try DirectoryCopy(at: temporaryPath())
+        let progress = Progress(tool, "fetching the history of \(member.name)")
+        defer { progress.end() }
+        for (number, file) in files.enumerated() {
+            let path = file[0].text ?? ""
+            guard case .integer(let length) = file[1] else {
+                try (file[1].bytes ?? []).withView { try copy.write($0, to: path, at: 0) }
+                continue
+            }
+            for offset in stride(from: 0, to: Int(length), by: Self.partBytes) {
+                let count = min(Int(length) - offset, Self.partBytes)
+                guard let bytes = try session.ask(member, "A2.FILES", path, "\(offset)", "\(count)")?.bytes,
+                    bytes.count == count
+                else { throw interruption }
+                try bytes.withView { try copy.write($0, to: path, at: offset) }
+                progress.show("file \(number + 1) of \(files.count), \(String(humanBytes: offset))")
+            }
+        }
+        return copy
+    }
+}

@@ -1,0 +1,12 @@
+/// Managing a whole cluster from one machine. The nightly step `fleet` has the slower scenarios of these scripts.
+import Testing
+
+extension EndToEnd {
+    @Suite struct Fleet {
+        @Test("One command reaches every node", arguments: ["revocation", "settings_and_audit", "remote_undo"])
+        func steps(name: String) throws { try runSteps(name, of: "fleet.py") }
+
+        @Test("A backup restores a moment, and a damaged one writes nothing")
+        func backup() throws { try runSteps("directory", of: "backups.py") }
+    }
+}

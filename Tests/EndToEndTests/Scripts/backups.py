@@ -1,0 +1,204 @@
+"""`a2 backup`, with a directory and with SeaweedFS as the store: backups.py BINARY NAME."""
+import glob, urllib.request
+from fleet import *
+
+FLAGS = "--backup-log-seconds 1 --log-segment-bytes 1mb"
+LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
+
+
+def moment():
+    """A time between the writes before the call and those after it. A write is dated by its log batch at the latest."""
+    time.sleep(0.05)
+    now = int(time.time() * 1000)
+    time.sleep(0.05)
+    return now
+
+
+def listing(store):
+    return json.loads(a2(f"backup list {store} --json").stdout or '{"restorable": [], "backups": []}')
+
+
+def await_backup(store):
+    now = moment()
+    until(lambda: any(period["until-ms"] > now for period in listing(store)["restorable"]), 120, 0.2)
+
+
+def schedule(node, flags="--unencrypted"):
+    os.mkdir("store")
+    tool(f"backup schedule {os.path.abspath('store')} --node :{node.port} {flags}")
+    return os.path.abspath("store")
+
+
+def fill(node):
+    until(lambda: node.call("A2.KEYSPACE CREATE bank PREFIX bank:") == b"OK")
+    assert node.call("ACL SETUSER shop on >pass ~* +@all (~other:* +get)") == b"OK" and node.call("FUNCTION LOAD", LIBRARY) == b"shop"
+    for line in "SET plain 1 EX 9000", "HSET hash a 1", "RPUSH list a b", "XADD stream 1-1 a b", "INCRBY bank:1 5", "ZADD bank:2 1 a":
+        assert not isinstance(node.call(line), str), line
+
+
+def check_filled(node):
+    shop = node.user("shop")
+    until(lambda: shop("FCALL answer 0") == 42)
+    assert shop("A2.KEYSPACE OF bank:1") == b"bank" and shop("GET bank:1") == b"5" and shop("TTL plain") > 0
+    assert shop("LRANGE list 0 -1") == [b"a", b"b"]
+
+
+def directory():
+    node, target = Node(FLAGS + " --fsync always"), Node(FLAGS, 2)
+    tool("backup key right"), tool("backup key wrong")
+    start = moment()
+    store = schedule(node, "--key-file right")
+    fill(node)
+    before = moment()
+    node.call("FLUSHALL"), node.call("SET later recognizable")
+    await_backup(store), await_backup(store)
+    node.kill()
+    assert not any(b"recognizable" in path.read_bytes() for path in pathlib.Path(store).rglob("*") if path.is_file())
+    restore = f"backup restore {store} --into :{target.port} --key-file "
+    assert "another key" in tool(restore + "wrong", 1) and "outside" in tool(restore + f"right --until {start}", 1)
+    shipments = sorted(glob.glob("store/log/*/*[0-9]"), key=os.path.getmtime)
+    for path in map(pathlib.Path, glob.glob("store/full/*") + glob.glob("store/index/*[0-9]") + shipments[1:2]):
+        whole = path.read_bytes()
+        for damaged in whole[:80] + bytes([whole[80] ^ 1]) + whole[81:], whole[:-29], open(shipments[0], "rb").read():
+            path.write_bytes(damaged)
+            assert "is damaged" in tool(restore + "right", 5)
+        path.unlink()
+        assert "is missing" in tool(restore + "right", 5)
+        path.write_bytes(whole)
+    assert target.call("DBSIZE") == 0 and target.call("A2.KEYSPACE LIST") == []
+    assert "1 keys" in tool(f"backup verify {store} --key-file right --all")
+    assert "6 keys" in tool(restore + f"right --until {before}")
+    check_filled(target)
+    assert "has keys already" in tool(restore + "right", 1)
+
+
+def outage():
+    node = Node(FLAGS + " --snapshot-keep 1 --snapshot-keep-hours 0")
+    store = schedule(node)
+    node.call("SET first 1")
+    await_backup(store)
+    # A file in its place makes every access fail.
+    os.rename(store, "away"), write(store, "")
+    node.logs("a step of the backup has failed")
+    for _ in range(40):
+        assert node.call("SET large", os.urandom(100_000)) == b"OK"
+    inside = moment()
+    node.call("SAVE")
+    until(lambda: not os.path.exists("data1/log/00000001.a2l"))
+    until(lambda: "backup-behind" in str(node.call("A2.HEALTH")), pause_seconds=0.5)
+    os.remove(store), os.rename("away", store)
+    until(lambda: "backup-gap" in str(node.call("A2.HEALTH")) and "backup-behind" not in str(node.call("A2.HEALTH")))
+    assert "in a gap" in tool(f"backup restore {store} --until {inside} -o gap.a2s", 1) and not os.path.exists("gap.a2s")
+    former = [backup["id"] for backup in listing(store)["backups"]]
+    assert len(former) == len(listing(store)["restorable"]) == 2
+    tool(f"backup schedule {store} --node :{node.port} --unencrypted --every 2s --keep 1s")
+    until(lambda: not any(glob.glob(f"store/*/{name}") for name in former))
+    node.kill()
+    assert "2 keys" in tool(f"backup verify {store} --all")
+    tool("backup key key")
+    assert "not encrypted" in tool(f"backup verify {store} --key-file key", 1)
+
+
+def cut_off():
+    """Both sides of a network partition are restored, also if one has died first."""
+    first, second = Cluster(2, FLAGS, peers="earlier").nodes
+    store = schedule(first)
+    first.call("MSET count 1 gone1 1 gone2 1"), first.call("WAIT 1 0")
+    first.call("A2.LINK 2 BLOCK")
+    until(lambda: info(second)["a2_peers_up"] == "0")
+    for node in first, second:
+        node.call("INCRBY count", 10 * node.number), node.call("SADD set", node.number), node.call(f"DEL gone{node.number}")
+    now = moment()
+    until(lambda: all(backup["until-ms"] > now for backup in {each["node"]: each for each in listing(store)["backups"]}.values()))
+    second.kill()
+    await_backup(store)
+    target = Node(number=3)
+    tool(f"backup restore {store} --into :{target.port}")
+    assert [target.call(line) for line in ("GET count", "SCARD set", "DBSIZE")] == [b"31", 2, 2]
+
+
+def start_seaweed():
+    ports = {name: free_port() for name in ("master", "volume", "filer", "s3")}
+    login = {"accessKey": "tester", "secretKey": os.urandom(16).hex()}
+    write("s3.json", json.dumps({"identities": [{"name": "a2", "credentials": [login], "actions": ["Admin", "Read", "Write", "List"]}]}))
+    os.mkdir("seaweed")
+    flags = "server -dir=seaweed -ip=127.0.0.1 -ip.bind=127.0.0.1 -s3 -s3.config=s3.json -s3.port.iceberg=0 -master.volumeSizeLimitMB=200 -volume.max=40"
+    flags += "".join(f" -{name}.port={port} -{name}.port.grpc={free_port()}" for name, port in ports.items())
+    server = Process(flags.split(), "log-seaweed", ["weed"])
+    os.environ.update(AWS_ACCESS_KEY_ID="tester", AWS_SECRET_ACCESS_KEY=login["secretKey"], AWS_ENDPOINT_URL=f"http://127.0.0.1:{ports['s3']}")
+    create = ["curl", "-fsS", "-X", "PUT", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "tester:" + login["secretKey"], os.environ["AWS_ENDPOINT_URL"] + "/bucket"]
+    until(lambda: subprocess.run(create, capture_output=True).returncode == 0, 120, 1)
+    return server, f"http://127.0.0.1:{ports['filer']}/buckets/bucket/prod/"
+
+
+def disaster():
+    seaweed, filer = start_seaweed()
+    store = "s3://bucket/prod"
+    nodes = spread_cluster(4, "--snapshot-after-bytes 1mb")
+    call = nodes[0].call
+    fill(nodes[0])
+    # Enough for uploads in several parts.
+    for number in range(500):
+        assert call(f"SET large:{number}", os.urandom(100_000)) == b"OK"
+    tool("backup key key"), tool("backup key wrong")
+    tool(f"backup schedule {store} --key-file key --node :{nodes[0].port}")
+    assert max(backup["bytes"] for backup in listing(store)["backups"]) > 17 << 20
+    pause(seaweed.process)
+    for number in range(300):
+        assert call(f"INCR count:{number % 100}") and call("SET bank:large", os.urandom(50_000)) == b"OK"
+    seaweed.process.send_signal(signal.SIGCONT)
+    tool(f"snapshot save --cluster --node :{nodes[0].port} -o expected.a2s")
+    time.sleep(2)
+    second_before = int(time.time()) * 1000
+    assert call("FLUSHALL") == b"OK"
+    await_backup(store)
+
+    nodes.pop().kill()
+    times = {}
+    end = time.time() + 30
+    killer = threading.Timer(29, lambda: [node.process.kill() for node in nodes])
+    killer.start()
+    while time.time() < end:
+        key = f"{'bank:' if len(times) % 2 else ''}load:{len(times)}"
+        if call("SET", key, 1) == b"OK":
+            times[key] = time.time()
+    for path in glob.glob("data?"):
+        shutil.rmtree(path)
+
+    restore = f"backup restore {store} --key-file key "
+    smaller = spread_cluster(3, prefix="smaller")
+    assert "another key" in tool(f"backup restore {store} --key-file wrong --into :{smaller[0].port}", 1)
+    tool(restore + f"--into :{smaller[0].port}")
+    lost = [when for key, when in times.items() if smaller[0].call("GET", key) != b"1"]
+    lost_seconds = max(times.values()) - min(lost, default=max(times.values()))
+    print(f"{len(lost)} of {len(times)} writes are missing, those of the last {lost_seconds:.1f} s")
+    assert lost_seconds <= 10 and len(times) > 2 * len(lost)
+
+    used = json.loads(a2(restore + f"--until {second_before} -o before.a2s --json", 200).stdout)["backups"]
+    tool("snapshot diff expected.a2s before.a2s")
+    new = machine("new")
+    new("a2 cluster init --region eu --address 127.0.0.1 --from ../before.a2s")
+    new("a2 snapshot diff ../expected.a2s default")
+    assert "no options" in new("a2 cluster config get")
+    new(f"a2 backup schedule {store} --key-file ../key")
+    assert "--cluster-id" in tool(restore + "-o any.a2s", 1)
+    tool(restore + f"--cluster-id {listing(store)['backups'][-1]['cluster-id']} -o again.a2s")
+    tool("snapshot diff expected.a2s again.a2s")
+
+    restore += f"--cluster-id {used[0]['cluster-id']} --until {second_before} -o other.a2s"
+    address = f"{filer}log/{used[0]['id']}/1"
+    flipped = bytearray(urllib.request.urlopen(address).read())
+    flipped[-1] ^= 1
+    for method, data, error in ("PUT", flipped, "is damaged"), ("DELETE", None, "is missing"):
+        urllib.request.urlopen(urllib.request.Request(address, data, {"Content-Type": "application/octet-stream"}, method=method))
+        assert error in tool(restore, 5) and not os.path.exists("other.a2s")
+    tool(restore + " --without " + used[0]["id"])
+    tool("snapshot diff expected.a2s other.a2s")
+    oldest = listing(store)["backups"][-1]["id"]
+    new(f"a2 backup schedule {store} --key-file ../key --every 2s --keep 1s")
+    until(lambda: oldest.encode() not in urllib.request.urlopen(filer + "index/").read(), pause_seconds=1)
+    os.environ["AWS_SECRET_ACCESS_KEY"] = "wrong"
+    assert "SignatureDoesNotMatch" in tool(f"backup list {store}", 3)
+
+
+run(globals())

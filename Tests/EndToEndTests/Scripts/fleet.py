@@ -1,0 +1,207 @@
+"""Node keys, rotations, cluster settings, the audit log and undo from another machine: fleet.py BINARY NAME."""
+import json, pathlib, shutil, threading
+from machines import *
+
+SECRETS = "password", "peer-secret", "certificates"
+
+
+def serve(host):
+    host(f"a2 serve >> {host.state}/a2.log 2>&1 &")
+    until(lambda: host.run("a2 console PING")[0] in (0, 1))
+
+
+def text(host, name):
+    return open(f"{host.files}/{name}").read()
+
+
+def login(host):
+    """What an application would have copied."""
+    return {"password": text(host, "password").strip(), "ssl_ca_data": "".join(text(host, "ca.crt").partition("END CERTIFICATE-----\n")[:2])}
+
+
+def connect(host, options):
+    return redis.Redis("127.0.0.1", host.port, ssl=True, ssl_check_hostname=True, socket_timeout=40, **options)
+
+
+def accepts(host, options):
+    try:
+        return connect(host, options).ping()
+    except redis.RedisError:
+        return False
+
+
+def tool(line, status=0):
+    done = a2(line, 120)
+    assert done.returncode == status, done
+    return done.stdout + done.stderr
+
+
+def revocation():
+    eu, us = cluster("eu", "us")
+    assert text(eu, "issuer.pem")[:200] != text(us, "issuer.pem")[:200] and not list(pathlib.Path().rglob("a2/ca.key"))
+    assert "key was revoked" in us("a2 cluster remove eu --yes")
+    until(lambda: not eu.processes())
+    us("a2 console SET written later")
+    # The removed machine has the peer secret. It tries another name with its own key, and then with a new one.
+    for refusal in "was revoked", "has no key that the other knows":
+        shutil.rmtree(eu.state + "/a2-data")
+        eu.environment.update(A2_NAME="other", A2_PEER="127.0.0.1:" + us.environment["A2_PEER_PORT"])
+        serve(eu)
+        until(lambda: refusal in open(eu.state + "/a2.log").read())
+        assert "LOADING" in eu.run("a2 console GET written")[1] and "other" not in us("a2 console A2.PEERS")
+        eu.kill()
+        os.remove(eu.files + "/peer.key")
+    ap = machine("ap")
+    ap(us("a2 cluster add ap -q"))
+    assert connect(ap, login(eu)).get("written") == b"later"
+
+    old = login(us)
+    ap.kill()
+    for secret in SECRETS:
+        assert "ap is unreachable" in us(f"a2 cluster rotate {secret}")
+    middle = login(us)
+    assert accepts(us, old) and accepts(us, middle) and "--overlap 0" in us("a2 cluster rotate password", 1)
+    for secret in SECRETS:
+        us(f"a2 cluster rotate {secret} --overlap 0")
+    serve(ap)
+    new = login(us)
+    until(lambda: all(text(ap, name) == text(us, name) for name in ("password", "peer-secret", "ca.crt")))
+    for host in us, ap:
+        until(lambda: accepts(host, new))
+        for former in old, middle:
+            until(lambda: not any(accepts(host, new | {part: former[part]}) for part in former))
+    kept = b"".join(path.read_bytes() for path in pathlib.Path(us.state).rglob("*") if path.is_file())
+    for secret in new["password"], text(us, "peer-secret").strip(), "PRIVATE KEY":
+        assert secret.encode() not in kept
+
+
+def rotations_under_load():
+    # The invitation of ap does not have the key of us.
+    (eu,), us, ap = cluster("eu"), machine("us"), machine("ap")
+    earlier = eu("a2 cluster add ap -q")
+    us(eu("a2 cluster add us -q")), ap(earlier)
+    eu("a2 cluster status --wait 60s")
+    eu("a2 console A2.KEYSPACE CREATE strong PREFIX strong:")
+    current, counts, errors, done = [login(eu)], {}, [], threading.Event()
+
+    def work(host, key):
+        """One connection stays open, and one is new for each command."""
+        lasting = connect(host, current[0])
+        try:
+            while not done.is_set():
+                lasting.incr(key)
+                with connect(host, current[0]) as fresh:
+                    fresh.incr(key)
+                counts[key] = counts.get(key, 0) + 2
+        except redis.RedisError as error:
+            errors.append(error)
+
+    workers = [threading.Thread(target=work, args=(host, prefix + host.name), daemon=True) for host in (eu, us) for prefix in ("", "strong:")]
+    for worker in workers:
+        worker.start()
+    for is_down in False, True:
+        old = current[0]
+        if is_down:
+            ap.kill()
+        for secret in SECRETS:
+            us(f"a2 cluster rotate {secret} --overlap 25s")
+        if not is_down:
+            machine("sa")(us("a2 cluster add sa -q"))
+            assert accepts(machine("sa"), old)
+        time.sleep(2)
+        current[0] = login(us)
+        for host in eu, us, machine("sa"):
+            until(lambda: not any(accepts(host, current[0] | {part: old[part]}) for part in old), 60, 0.5)
+    serve(ap)
+    until(lambda: accepts(ap, current[0]))
+    eu("a2 cluster status --wait 60s")
+    done.set()
+    for worker in workers:
+        worker.join()
+    assert not errors and len(counts) == 4, errors
+    until(lambda: list(map(int, connect(ap, current[0]).mget("eu", "us"))) == [counts["eu"], counts["us"]])
+    assert all(int(connect(ap, current[0]).get(key)) == count for key, count in counts.items())
+    print(sum(counts.values()), "increments, and no error")
+
+    # An expelled founder that returns with its data has to learn of that, although its key and secret are void.
+    eu.kill()
+    us("a2 cluster remove eu --yes")
+    us("a2 cluster rotate peer-secret --overlap 0")
+    serve(eu)
+    until(lambda: "READONLY" in eu.run("a2 console SET intruder 1")[1])
+    assert connect(us, current[0]).get("intruder") is None
+
+
+def settings_and_audit():
+    first, second = Cluster(2, "--timeout 500 --log-segment-bytes 1mb", peers="earlier").nodes
+    config = lambda line, status=0: tool(f"cluster config {line} --node :{first.port}", status)
+    timeout = lambda node: node.call("CONFIG GET timeout")[1]
+    for wrong in "timeout soon", "port 1", "threads 1", "requirepass x", "no-such 1":
+        config("set hz 20 " + wrong, 2)
+    assert "no options" in config("get")
+    second.stop()
+    assert json.loads(config("set timeout 600 --json"))["unreachable"] == ["node-2"]
+    second.start()
+    until(lambda: timeout(second) == b"600" and a2(f"cluster config diff --node :{first.port}").returncode == 0)
+    second.call("CONFIG SET timeout 700")
+    assert json.loads(config("diff --json", 1))["options"] == {"timeout": {"cluster": "600", "nodes": {"node-1": "600", "node-2": "700"}}}
+    config("set timeout 600")
+    assert timeout(second) == b"600"
+    assert "has no key" in config("set peer-admission invitation", 1)
+    until(lambda: "change-not-applied" in str(first.call("A2.HEALTH")))
+    config("unset peer-admission")
+    assert "no key of its own" in tool(f"cluster rotate password --node :{first.port}", 1)
+
+    first.call("ACL SETUSER shop on >pass >hidden ~* +@all -config")
+    shop = second.user("shop")
+    for line in "AUTH hidden hidden", "CONFIG SET masterauth hidden", "MULTI", "FLUSHDB", "EXEC", "MULTI", "SAVE", "DISCARD", "SET k v":
+        shop(line)
+    shop("EVAL", "redis.call('FLUSHALL')", 0)
+    assert "config|set" in shop("A2.RECORDS SET config:timeout", "1 1")
+    for node in first, second:
+        node.stop()
+    for node in second, first:
+        node.start()
+        assert timeout(node) == b"600"
+    until(lambda: a2(f"cluster status --node :{first.port}").stdout.count(" 1 of 1 ") == 2 and first.call("SET k v") == b"OK")
+    config("unset timeout")
+    assert timeout(first) == b"500"
+    shown = tool(f"console -p {first.port} :audit --all --json")
+    entries = {(each["node"], each["user"], each["command"], each["outcome"]) for each in json.loads(shown)["rows"]}
+    assert entries >= {
+        ("node-1", "default", "ACL SETUSER shop on (redacted) (redacted) ~* +@all -config", "accepted"),
+        ("node-2", "(unknown)", "AUTH", "login-failed"), ("node-2", "shop", "CONFIG SET masterauth (redacted)", "rejected"),
+        ("node-2", "shop", "FLUSHDB", "accepted"), ("node-2", "shop", "FLUSHALL", "accepted"),
+        ("node-2", "shop", "A2.RECORDS SET config:timeout 1 1", "failed")}, entries
+    assert "SET k v" not in shown and "hidden" not in shown + open("data1/audit.log").read() + open("data2/audit.log").read()
+
+
+def spread_cluster(count, flags="", **options):
+    """Returns its nodes, once each partition has exactly its copies."""
+    nodes = Cluster(count, "--copies 2 --log-segment-bytes 1mb --strong-timeout 30000 " + flags, peers="all", **options).nodes
+    held = lambda node: sum(letter != "-" for letter in info(node, "placement").get("a2_partition_phases", ""))
+    until(lambda: all(node.call("A2.READY") == b"OK" for node in nodes) and sum(map(held, nodes)) == 2 * 255 + count, 200, 0.2)
+    return nodes
+
+
+def remote_undo():
+    nodes = spread_cluster(3)
+    call, node = nodes[0].call, f":{nodes[0].port}"
+    until(lambda: call("A2.KEYSPACE CREATE bank PREFIX bank: VOTERS 2") == b"OK")
+    keys = [f"key:{number}" for number in range(200)] + ["bank:1"]
+    for key in keys:
+        assert call("SET", key, "first") == call("SET", key, key) == b"OK"
+    assert call("FLUSHALL") == call("SET key:0 newer") == b"OK"
+    for path in "../data2/identity", "audit.log", "log/../LOCK", "/etc/passwd":
+        assert "no such file" in call(f"A2.FILES {path} 0 10")
+    # Without this file, the tool cannot tell that the node is on its machine.
+    os.remove("data1/LOCK")
+    for key in "key:1", "bank:1":
+        versions = [json.loads(line) for line in tool(f"inspect history {key} --node {node} --json").splitlines()]
+        assert [each.get("value") for each in versions] == ["first", key, None], versions
+    assert "200 keys written" in tool(f"snapshot restore --until flush --into {node}")
+    assert [call("GET", key).decode() for key in keys] == ["newer"] + keys[1:]
+
+
+if __name__ == "__main__":
+    run(globals())
