@@ -26,6 +26,7 @@ func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
                     ).text
                 )
             ]
+        case "helm": HelmChart.files
         case "dashboard": [("dashboard.json", MonitoringFiles.dashboard)]
         case "alerts": [("alerts.yaml", MonitoringFiles.alerts)]
         case "debian": try DebianPackage.files(manDirectory: arguments.value("man-dir") ?? "man")
@@ -33,6 +34,7 @@ func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
         default: throw UsageError("generate needs one of: \(arguments.subcommand.operandWords.joined(separator: ", "))")
         }
     guard let directory = arguments.value("out"), !directory.isEmpty else {
+        guard kind != "helm" else { throw UsageError("a chart is several files: give --out DIR") }
         guard kind != "debian" else { throw UsageError("a package is several files: give --out DIR") }
         Terminal.print(files.map(\.text).joined(separator: "\n"))
         return ExitStatus.success
