@@ -130,6 +130,8 @@ def crkv():
     node.call("ACL SETUSER reader on >pass ~* +@all -@admin")
     assert [fetch(path, token) for path in ("/stats", "/config") for token in (None, "reader:pass")] == [401, 403] * 2
     settings = fetch("/config", "secret")
+    # The default of this option is the same word as the password.
+    assert settings.pop("peer-admission") == "secret"
     assert settings["maxclients"] == 1000 and "secret" not in settings.values() and "requirepass" not in settings
     assert fetch("/stats", "secret")["tcp_port"] == ports[6379] and "secret" not in node.log.replace("peer-secret", "")
     assert fetch("/config/get/cluster", "secret") == {"result": ["cluster", "shop"]}
