@@ -1,6 +1,7 @@
 /// One load connection: its unsent output, pending requests and reply parsing state.
 import A2Base
 import A2OS
+import A2RESP
 import A2TLS
 
 /// A request that has been sent.

@@ -1,6 +1,7 @@
 /// A worker's connection setup, loss and reconnection.
 import A2Base
 import A2OS
+import A2RESP
 import A2RESPClient
 import A2TLS
 

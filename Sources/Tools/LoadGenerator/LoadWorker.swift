@@ -6,6 +6,7 @@
 /// goes to any free connection, or waits for one.
 import A2Base
 import A2OS
+import A2RESP
 import A2TLS
 
 public final class LoadWorker {

@@ -1,10 +1,9 @@
 /// Where replies end, however they are cut.
 import A2Base
+import A2RESP
 import Testing
 
-@testable import A2LoadGenerator
-
-@Suite struct ScannerTests {
+@Suite struct ReplyScannerTests {
     private struct Seen: Equatable {
         let type: UInt8
         let isNull: Bool

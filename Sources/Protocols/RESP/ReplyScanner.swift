@@ -1,18 +1,18 @@
-/// Finds reply boundaries without building values, which is all that a load generator needs.
+/// Finds reply boundaries without building values.
 ///
 /// The scanner keeps its state within a reply, so nothing is read twice. The caller keeps an incomplete line and passes
 /// it again with its rest. Nesting needs no stack: an aggregate only adds to the number of elements remaining.
 import A2Base
 
-struct ReplyScanner {
-    enum Outcome {
+public struct ReplyScanner {
+    public enum Outcome {
         case reply
         case incomplete
         case malformed
     }
 
     /// Longest line: an error's.
-    static let lineBytesMax = 1 << 20
+    public static let lineBytesMax = 1 << 20
 
     /// The remaining elements of the reply being read; 0 between replies.
     private var elementsLeft = 0
@@ -20,21 +20,23 @@ struct ReplyScanner {
     private var bulkBytesLeft = 0
     private var bulkBytesRead = 0
     /// The first byte of the reply read last.
-    private(set) var type: UInt8 = 0
+    public private(set) var type: UInt8 = 0
     /// The reply read last was a null.
-    private(set) var isNull = false
+    public private(set) var isNull = false
     /// Whether the bulk string has matched `expected` so far.
-    private(set) var isAsExpected = true
+    public private(set) var isAsExpected = true
     /// The reply read last is or contains an error, as that of EXEC may.
-    private(set) var containsError = false
+    public private(set) var containsError = false
     /// The position of an error's text in the input.
-    private(set) var line = 0..<0
+    public private(set) var line = 0..<0
     /// The length of a bulk string.
-    private(set) var bulkBytes = 0
+    public private(set) var bulkBytes = 0
+
+    public init() {}
 
     /// Scans from `at` and advances it. A value is compared with `expected`, if given.
     @inline(__always)
-    mutating func scan(
+    public mutating func scan(
         _ bytes: UnsafePointer<UInt8>, _ at: inout Int, _ end: Int, expected: UnsafePointer<UInt8>?
     ) -> Outcome {
         while true {
@@ -121,5 +123,5 @@ struct ReplyScanner {
         return true
     }
 
-    var isError: Bool { type == UInt8(ascii: "-") || type == UInt8(ascii: "!") }
+    public var isError: Bool { type == UInt8(ascii: "-") || type == UInt8(ascii: "!") }
 }
