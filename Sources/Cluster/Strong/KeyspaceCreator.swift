@@ -126,7 +126,14 @@ struct KeyspaceCreator {
         _ contents: KeyspaceDirectory.Contents, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: Int64
     ) -> [Transaction] {
         nextStepMilliseconds = .max
-        for definition in contents.declared { declare(definition, contents, now: now) }
+        for definition in contents.declared {
+            // The switch of a move creates the keyspaces of its databases.
+            if node.cluster.source.phase(of: definition.database) == nil {
+                declare(definition, contents, now: now)
+            } else {
+                nextStepMilliseconds = min(nextStepMilliseconds, now + 1000)
+            }
+        }
         var edits: [Transaction] = []
         for var creation in exchange(&creations, with: []) {
             if let entry = adoption(for: creation, in: contents.catalog) {

@@ -82,6 +82,7 @@ final class KeyspaceOwner {
     /// Whether the request has to wait for the end of a conversion.
     func holds(_ request: StrongRequest) -> Bool {
         request.intent == .run && state.conversion.holdsClients && !faults.contains(.servesWhileFrozen)
+            && (request.mayWrite || !faults.contains(.readsWhileFrozen))
     }
 
     // MARK: Batches

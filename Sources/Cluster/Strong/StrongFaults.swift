@@ -49,4 +49,8 @@ public struct StrongFaults: OptionSet, Sendable {
     public static let ignoresAttempt = StrongFaults(rawValue: 1 << 25)
     /// Only the members that the owner knows have to report.
     public static let ignoresJoiners = StrongFaults(rawValue: 1 << 26)
+    /// The freeze holds only writes.
+    public static let readsWhileFrozen = StrongFaults(rawValue: 1 << 27)
+    /// A member takes the copies of a release for leftovers, and deletes them.
+    public static let cleansUpDuringRelease = StrongFaults(rawValue: 1 << 28)
 }

@@ -150,10 +150,12 @@ public final class Node: Sendable {
     /// Call whenever the stored source may have changed, with its partition locked.
     public func adoptSource(_ stored: StoredSource) {
         let order = stored.order
-        // Before the gate opens: see `Audience.keepsExpired`.
-        listeners.audience.keepsExpired = order != nil && stored.hasPosition
-        guard cluster.source.adopt(order) else { return }
-        self[gate: .following] = order.map { _ in WriteGate("READONLY You can't write against a read only replica.") }
+        let move = stored.move
+        // Before clients may write: see `Audience.followedDatabases`.
+        listeners.audience.followedDatabases = stored.hasPosition ? order?.databases.targetMask ?? 0 : 0
+        guard cluster.source.adopt(order, move) else { return }
+        let isReplica = order != nil && move == nil
+        self[gate: .following] = isReplica ? WriteGate("READONLY You can't write against a read only replica.") : nil
         process.onSourceChange()
     }
 
@@ -182,7 +184,8 @@ public final class Node: Sendable {
     /// Stores under the lock: otherwise a thread that saw an open gate could overwrite the value of one that has closed it.
     private func refreshSlowPath() {
         gates.withLock { gates in
-            let checksAll = isLoading || !listeners.audience.events.isDisjoint(with: [.new, .miss])
+            let checksAll =
+                isLoading || cluster.source.isMoving || !listeners.audience.events.isDisjoint(with: [.new, .miss])
             let checksWrites = gates.first != nil || memory.limitBytes > 0
             slowPath.store(
                 checksAll ? SlowPath.ofAll : checksWrites ? SlowPath.ofWrites : SlowPath.none, ordering: .relaxed)

@@ -28,7 +28,7 @@ public struct Finding: Equatable, Sendable {
 
         public var isAboutLinks: Bool { [.nodeUnreachable, .linkDown, .isolated].contains(self) }
         public var stopsWrites: Bool {
-            [.writesRefused, .memoryFull, .diskFull, .followingRedis, .sourceLost].contains(self)
+            [.writesRefused, .memoryFull, .diskFull, .followingRedis].contains(self)
         }
     }
 

@@ -239,7 +239,7 @@ public final class Connection {
 }
 
 extension ClientError {
-    fileprivate init(_ failure: Transport.Failure, _ endpoint: Endpoint) {
+    public init(_ failure: Transport.Failure, _ endpoint: Endpoint) {
         switch failure {
         case .unreachable(let error): self = .connect("cannot connect to \(endpoint): \(error.reason)")
         case .connect(let reason): self = .connect("cannot connect to \(endpoint): \(reason)")

@@ -107,6 +107,13 @@ public final class Transport {
         return true
     }
 
+    /// True once the TLS handshake is complete, or if there is none. The transport must be open.
+    public func finishHandshake() throws(Failure) -> Bool {
+        guard let tls, case let result = tls.shakeHands(), result <= 0 else { return true }
+        if result == Errno.wouldBlock { return false }
+        throw lost(result)
+    }
+
     private func connect(to addresses: ArraySlice<SocketAddress>) throws(Failure) {
         close()
         var untried = addresses
@@ -167,7 +174,7 @@ public final class Transport {
     }
 
     /// Moves the bytes that `fill` has read and no reply has consumed.
-    func takeInput(into buffer: inout ByteBuffer) {
+    public func takeInput(into buffer: inout ByteBuffer) {
         buffer.append(incoming.view)
         incoming.removeAll()
     }

@@ -1,8 +1,13 @@
 /// The parts of the server process that the threads of this module need.
+import A2Backlog
 import A2Base
+import A2CRDT
+import A2Commands
 import A2Execution
+import A2Keyspace
 import A2NodeState
 import A2OS
+import A2PeerWire
 import A2Strong
 
 public struct HostLocking: PartitionLocking {
@@ -28,6 +33,8 @@ public struct KeyspaceAccess: Sendable {
     /// Wakes the event loops, and returns the `KeyspaceDirectory.generation` that all of them follow.
     let followedGeneration: @Sendable () -> UInt64
     let requestSync: @Sendable () -> Void
+    /// The reply is a status or an error, with its `+` or `-`.
+    public var submit: @Sendable (KeyspaceRequest, _ reply: @escaping @Sendable (String) -> Void) -> Void = { _, _ in }
 
     public init(
         callOwner: @escaping @Sendable (OwnerCall) -> [UInt8]?, followedGeneration: @escaping @Sendable () -> UInt64,
@@ -57,6 +64,8 @@ public struct MigrationHost: Sendable {
     let awaitLoops: @Sendable () -> Void
     /// Makes a socket a client of this node that may read all keys.
     let adoptReader: @Sendable (Int32) -> Void
+    /// Wakes the event loops, and returns the `SourceStatus.generation` that all of them have carried out.
+    public var followedMoveGeneration: @Sendable () -> UInt64 = { 0 }
 
     public init(
         _ node: Node, locking: HostLocking, clients: ReplicationClients, nextClientID: @escaping @Sendable () -> UInt64,
@@ -86,12 +95,52 @@ public struct MigrationHost: Sendable {
         return client
     }
 
+    /// Whether the node may write to its system databases now.
+    var isWritable: Bool { node.systemGate == nil && !node.isLoading && mayWrite(SystemClock.wallMilliseconds) }
+
+    func isDurable(_ position: UInt64) -> Bool { node.backlog.log == nil || node.isOnDisk(position) }
+
+    /// On spread data the node of an order first takes the partitions that it lacks; see `Placement.follower`.
+    func holdsAllPartitions() throws(FollowFailure) -> Bool {
+        guard node.cluster.holdings.isSpread else { return true }
+        let view = node.cluster.holdings.view
+        if view.waits.contains(where: { $0.reason == .memory }) {
+            throw .stop(
+                "this node needs all partitions, and they exceed 80% of maxmemory: raise it, then repeat the command")
+        }
+        return view.own.confirmed == .all
+    }
+
     func notice(_ text: String) { node.process.log(2, text) }
     func warn(_ text: String) { node.process.log(3, text) }
 
     public static func sleep(milliseconds: Int) {
         var none: [Readiness] = []
         _ = Readiness.wait(&none, timeoutMilliseconds: milliseconds)
+    }
+}
+
+extension DirectClient {
+    /// One for each partition, and empty for those that are not listed.
+    func versions(of partitions: PartitionSet) -> [VersionVector] {
+        (0..<Slots.partitionCount).map { index in
+            partitions.contains(index) ? visit(index) { $0.partition.pointee.versions } : VersionVector()
+        }
+    }
+
+    /// Whether these partitions have all the writes of another node's `versions`.
+    func hasPassed(_ barrier: [VersionVector], in partitions: PartitionSet) -> Bool {
+        partitions.array.allSatisfy { index in
+            visit(index) { visit in barrier[index].stamps.allSatisfy { visit.partition.pointee.causal.hasPassed($0) } }
+        }
+    }
+}
+
+extension PartitionVisit {
+    /// The partition must be `StoredUsers.partition`, with an open draft.
+    func setCatalogField(_ name: [UInt8], to value: [UInt8]) {
+        let fields = key(KeyspaceCatalog.key, database: StoredUsers.database).makeCollection(.hash)
+        name.withView { name in value.withView { fields?.elementToChange(name).set(.bytes($0)) } }
     }
 }
 

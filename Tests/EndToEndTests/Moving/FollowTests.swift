@@ -261,10 +261,11 @@ extension EndToEnd {
             let source = try RedisServer(program)
             let server = try ServerProcess.start(.a2)
             let redis = try source.connect()
-            let line = "migrate \(source.address) --into 127.0.0.1:\(server.port)"
+            let line = "migrate \(source.address) --into 127.0.0.1:\(server.port) --watch 0"
             try redis.texts("SWAPDB 1 2")
             let refused = try runTool(line)
             #expect(refused.status == .exited(1) && refused.output.contains("lacks the command SWAPDB"), "\(refused)")
+            #expect(try server.connect().texts("A2.MIGRATION CANCEL").joined().contains("No move is under way"))
             try redis.texts("CONFIG RESETSTAT")
             let directory = try TemporaryDirectory()
             let tool = try ChildProcess(

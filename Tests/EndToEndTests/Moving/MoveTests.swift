@@ -17,6 +17,11 @@ extension EndToEnd {
             redis.call('select', 3) redis.call('xadd', '{tag}2', '*', 'f', 'v')
             """
 
+        @Test(
+            "Clients work through the cluster before and after a switch",
+            arguments: ["sessions", "users", "second_source", "lost_keys", "redis_cluster", "sentinel"])
+        func forwarding(name: String) throws { try runSteps(name, of: "migration.py") }
+
         @Test("import-rdb --follow copies on several threads, and resumes with its password after a crash")
         func login() throws {
             let source = try RedisServer(RedisServer.programs[0], "--requirepass opensesame")
@@ -54,21 +59,22 @@ extension EndToEnd {
             let replica = try RedisServer()
             let mesh = try Mesh.durable(2)
             func migrate(_ source: RedisServer, _ flags: String = "") throws -> String {
-                try runTool("migrate \(source.address) --into \(mesh.address(0)) --yes \(flags)").output
+                try runTool("migrate \(source.address) --into \(mesh.address(0)) --watch 0 \(flags)").output
             }
             try primary.connect().texts("SET n 1")
             try replica.connect().texts("REPLICAOF 127.0.0.1 \(primary.port)")
             try eventually("the link is up") { try replica.connect().replication("master_link_status") == "up" }
-            #expect(try migrate(replica, "--force").contains("not switched: \(replica.address) is a replica"))
+            #expect(try migrate(replica, "--force").contains("\(replica.address) is a replica"))
+            #expect(try migrate(primary, "--force --no-input").contains("all nodes forward"))
             mesh.end(1, SIGKILL)
             #expect(try primary.connect().texts("INCR n") == ["2"])
-            #expect(try migrate(primary).contains("lacks the latest writes"))
+            #expect(try migrate(primary, "--yes").contains("node 2 is unreachable"))
             #expect(try primary.connect().texts("INCR n") == ["3"])
             try mesh.start(1)
             var output = ""
             try eventually("the switch", { output }) {
-                output = try migrate(primary)
-                return output.contains("switched: writes were paused")
+                output = try migrate(primary, "--yes")
+                return output.contains("switched: commands were held")
             }
             try mesh.waitUntilWritable(1)
             #expect(try mesh.connect(1).texts("INCR n") == ["4"])
@@ -101,7 +107,7 @@ extension EndToEnd {
             }
             try eventually("it is written") { try node.texts("SET \(foreign ?? 0) old") == ["OK"] }
             #expect(try redis.call("EVAL", Self.filling, "0").isNull)
-            let line = "migrate \(source.address) --into \(mesh.address(0)) --yes"
+            let line = "migrate \(source.address) --into \(mesh.address(0)) --watch 0 --yes"
             #expect(try runTool(line).output.contains("Add --force"))
             let reply = try node.texts("REPLICAOF 127.0.0.1 \(source.port)")
             try #require(reply == ["OK"])
@@ -109,8 +115,11 @@ extension EndToEnd {
             try eventually("the key is kept") { try node.texts("APPEND \(foreign ?? 0) er") == ["5"] }
             #expect(try node.texts("REPLICAOF 127.0.0.1 \(source.port) FORCE") == ["OK"])
             #expect(try node.texts("A2.LEAVE")[0].contains("follows a Redis server"))
-            let result = try runTool(line + " --force")
-            #expect(result.output.contains("switched: writes were paused"), "\(result)")
+            var output = ""
+            try eventually("the switch", { output }) {
+                output = try runTool(line + " --force").output
+                return output.contains("switched: commands were held")
+            }
             try eventually("the extra partitions are dropped") { try holdsOneThird() }
             try expectNoDifference(source.address, mesh.address(2) + " --cluster")
             #expect(try mesh.connect(1).texts("INCR after") == ["1"])
@@ -151,7 +160,7 @@ extension EndToEnd {
             try node.texts("CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lru")
             try node.texts("ACL SETUSER shop on >p ~shop:* +@all")
             let failures: KeyValuePairs = [
-                "migrate \(source.address) --into \(address)": "obstacle: the node's maxmemory",
+                "migrate \(source.address) --into \(address) --watch 0": "obstacle: the node's maxmemory",
                 "snapshot import-rdb \(source.address) --into \(address)": "has evicted keys",
                 "snapshot import-rdb redis://shop:p@\(address) --into \(source.address)": "may not DUMP all keys",
             ]

@@ -110,7 +110,7 @@ public final class HomeDestination: RemoteDestination {
     public override func serves(_ target: RemoteBatch.Target) -> Bool {
         switch target {
         case .routedAgain, .node, .slot, .shared, .partitions, .scan, .writtenHomes, .link: true
-        case .keyspace: false
+        case .keyspace, .source: false
         }
     }
 
@@ -170,7 +170,7 @@ public final class HomeDestination: RemoteDestination {
 
     private func assign(_ index: Int, of batch: RemoteBatch, _ client: ForwardingClient) {
         switch batch.pieces[index].target {
-        case .keyspace, .writtenHomes: preconditionFailure("a piece names no home")
+        case .keyspace, .source, .writtenHomes: preconditionFailure("a piece names no home")
         case .routedAgain: add(index, of: batch, to: .loopback, client)
         case .node(let peer):
             guard let link = routes.link(to: peer) else { return giveUp(batch) }

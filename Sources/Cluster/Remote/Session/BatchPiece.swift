@@ -18,7 +18,9 @@ extension RemoteBatch {
 
     public enum Target {
         case keyspace(KeyspaceID)
-        /// A session on this node that routes the piece again, because its keys have left their keyspace.
+        /// The Redis server whose data is being moved.
+        case source
+        /// A session on this node that routes the piece again, because its keys have left their keyspace or the source.
         case routedAgain
         case node(UInt8)
         case slot(Int)
@@ -35,6 +37,17 @@ extension RemoteBatch {
 
     public enum WatchRole {
         case none, firstWatch, furtherWatch, guardedTransaction
+    }
+
+    /// A SCAN continues at the next home while it has found fewer keys than it asks for.
+    struct Scan {
+        var words: [[UInt8]]
+        var missingCount: Int64
+    }
+
+    enum TokenUse {
+        case collects(cluster: UInt64)
+        case awaits(SessionToken)
     }
 
     enum State: Equatable {
@@ -56,7 +69,7 @@ extension RemoteBatch {
             switch target {
             case .slot(let slot), .shared(let slot): slot / Slots.perPartition
             case .scan(let partition): partition
-            case .keyspace, .routedAgain, .node, .partitions, .writtenHomes, .link: nil
+            case .keyspace, .source, .routedAgain, .node, .partitions, .writtenHomes, .link: nil
             }
         }
     }

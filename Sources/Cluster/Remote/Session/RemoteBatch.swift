@@ -17,17 +17,6 @@ public final class RemoteBatch {
         var isAnswered = true
     }
 
-    /// A SCAN continues at the next home while it has found fewer keys than it asks for.
-    private struct Scan {
-        var words: [[UInt8]]
-        var missingCount: Int64
-    }
-
-    private enum TokenUse {
-        case collects(cluster: UInt64)
-        case awaits(SessionToken)
-    }
-
     public let purpose: Purpose
     /// The session's, with the effects of the batch so far.
     public var tokens: TokenSession
@@ -58,13 +47,17 @@ public final class RemoteBatch {
     /// Since when it has been refused without any of it running.
     var refusedSinceMilliseconds: Int64?
     /// The batch has one command, which may wait for an event: a blocking command or WAIT.
-    private(set) var mayBlock = false
+    public private(set) var mayBlock = false
+    /// A blocking command has waited elsewhere, so its timeout is partly over.
+    public var hasWaited = false
+    /// The name and password of a restricted user whose commands use keys at the source that they do not name.
+    public private(set) var sourceLogin: [[UInt8]]?
     /// No further command may join.
     private(set) var isComplete = false
     /// The session needed no slow path when the batch began.
     let isOfPlainSession: Bool
     /// The session's database after the batch.
-    var database: Int
+    public var database: Int
     private(set) var hasOverflowed = false
     /// A WATCH has ended with an error, so the next EXEC must fail.
     private(set) var hasFailedWatch = false
@@ -119,7 +112,8 @@ public final class RemoteBatch {
     }
 
     public var firstPending: Int? { pieces.firstIndex { $0.state == .pending } }
-    var replyBytes: Int { replies.count }
+    public var pendingPieces: [Int] { pieces.indices.filter { pieces[$0].state == .pending } }
+    public var replyBytes: Int { replies.count }
     var hasLargeReplies: Bool { replies.count > ForwardedReply.bytesMax }
 
     // MARK: Building
@@ -146,6 +140,10 @@ public final class RemoteBatch {
         }
         switch route {
         case .propose(let keyspace): appendWithKeys(.keyspace(keyspace.id))
+        case .source:
+            let watchesAtSource = session.pointee.source.isWatching
+            appendWithKeys(.source)
+            finishSourcePiece(of: command, session: session, watchesAtSource: watchesAtSource)
         case .forward(.slot(let slot)): appendWithKeys(.slot(slot))
         case .forward(.shared(let slot)): appendWithKeys(.shared(slot: slot))
         case .forward(.split(let merge, let step)):
@@ -180,6 +178,32 @@ public final class RemoteBatch {
         session.pointee.tracking?.hasException = false
         item.isAnswered = session.pointee.replyMode == .on
         note(item, reply)
+    }
+
+    private func noteSourceCommand(
+        _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>
+    ) {
+        if session.pointee.access != nil, command.pointee.reach == .script || command.pointee.reach == .sort {
+            sourceLogin = [session.pointee.user.name, session.pointee.source.password]
+        }
+        guard session.pointee.tracking != nil, !command.pointee.flags.contains(.write) else { return }
+        // Only the copy could report a later write, and it may be far behind.
+        command.pointee.forEachKey(arguments) { index, _ in uncachedKeys.append(arguments[index].array) }
+    }
+
+    private func finishSourcePiece(
+        of command: Command.Reference, session: UnsafeMutablePointer<Session>, watchesAtSource: Bool
+    ) {
+        if case .wait = command.pointee.spread {
+            mayBlock = true
+            isComplete = true
+        }
+        let index = pieces.count - 1
+        switch pieces[index].watchRole {
+        case .firstWatch: session.pointee.source.isWatching = true
+        case .furtherWatch, .guardedTransaction: if !watchesAtSource { answerWithoutWatch(index) }
+        case .none: break
+        }
     }
 
     /// `append` for a command with one key that cannot block, in a plain session.
@@ -231,10 +255,13 @@ public final class RemoteBatch {
         var piece = Piece(bytes: body.count..<body.count, target: target, mayWrite: command.pointee.flags.mayWrite)
         let isWatching =
             session.pointee.spread.watch != nil || session.pointee.strong.watch != nil || session.pointee.isWatching
+            || session.pointee.source.isWatching
         let watchFlag: ItemFlags = isWatching ? .usesWatch : []
         func appendTracked(_ command: Command.Reference, _ arguments: Arguments) {
             if case .keyspace = target {
                 trackStrongReads(command, arguments: arguments, session: session, node: executor.node)
+            } else if case .source = target {
+                noteSourceCommand(command, arguments: arguments, session: session)
             }
             appendCommand(command, arguments: arguments, code: &code, executor: &executor)
         }
@@ -378,15 +405,19 @@ public final class RemoteBatch {
         pieces[0].bytes = first..<body.count
     }
 
-    /// These pieces have not run, and their keys are CRDT keys now. A watch has missed the writes since then.
+    /// These pieces have not run, and their keys are elsewhere now. A watch has missed the writes since then.
     public func routeAgain(_ indexes: [Int]) {
         if case .gathering = purpose { return pieces = [] }
         for index in indexes {
             pieces[index].target = .routedAgain
-            guard case let role = pieces[index].watchRole, role != .none else { continue }
-            hasFailedWatch = true
-            answer(index, with: role == .guardedTransaction ? nullArray : Array("+OK\r\n".utf8))
+            if pieces[index].watchRole != .none { answerWithoutWatch(index) }
         }
+    }
+
+    /// Answers a WATCH or EXEC whose client has lost its watch.
+    public func answerWithoutWatch(_ index: Int) {
+        hasFailedWatch = true
+        answer(index, with: pieces[index].watchRole == .guardedTransaction ? nullArray : Array("+OK\r\n".utf8))
     }
 
     // MARK: Replies
@@ -422,7 +453,7 @@ public final class RemoteBatch {
         if case .gathering = purpose, reply.raw.first == UInt8(ascii: "-") { pieces.removeSubrange((index + 1)...) }
     }
 
-    func answer(_ index: Int, with reply: [UInt8]) { reply.withView { answer(index, with: $0) } }
+    public func answer(_ index: Int, with reply: [UInt8]) { reply.withView { answer(index, with: $0) } }
 
     public func fail(_ index: Int, with error: CommandError) {
         if pieces[index].watchRole != .none { hasFailedWatch = true }
@@ -446,6 +477,10 @@ public final class RemoteBatch {
         case .error(let error) where firstPending != nil || blockingCommand == nil:
             blockingCommand?.forEach { command, _ in statistics.countFailure(command.pointee.index) }
             failWhole(with: error)
+        case .diversion:
+            interruption = nil
+            hasWaited = true
+            if let index = firstPending { pieces[index].target = .source }
         case .timeout:
             while let index = firstPending {
                 answer(index, with: blockingCommand == nil ? Array(":0\r\n".utf8) : nullArray)

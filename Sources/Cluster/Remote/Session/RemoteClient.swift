@@ -7,6 +7,8 @@ public final class RemoteClient {
     public enum Interruption {
         case timeout
         case error(CommandError)
+        /// Its database has moved back to Redis, where the wait continues.
+        case diversion
     }
 
     /// The one place that has seen every write to the client's watched keys.
@@ -22,7 +24,7 @@ public final class RemoteClient {
         case backpressured
     }
 
-    let id: UInt64
+    public let id: UInt64
     /// Nil once it has disconnected.
     public internal(set) var address: ClientAddress?
     public internal(set) var batch: RemoteBatch?

@@ -1,5 +1,5 @@
 /// Runs the commands of one loop's clients elsewhere: at the homes of spread data, at the owners of strong keyspaces,
-/// or at a named node.
+/// at a named node, or at the Redis server that is being moved.
 ///
 /// A client's consecutive commands form a `RemoteBatch`, and it has one under way, so no retry can reorder its pipeline.
 /// The batch runs in rounds, each at a `RemoteDestination`. Between two rounds the session ends an interrupted wait,
@@ -55,7 +55,7 @@ public final class RemoteSession {
 
     // MARK: Building a batch
 
-    /// Appends a command whose route is `forward` or `propose`.
+    /// Appends a command whose route is `forward`, `propose` or `source`.
     public func append(
         _ command: Command.Reference, _ arguments: Arguments, route: Route, from caller: Caller,
         executor: inout Executor<some PartitionLocking>
@@ -63,10 +63,10 @@ public final class RemoteSession {
         let session = caller.session
         let batch = open?.batch ?? openBatch(for: .commands, caller)
         assert(open?.client.id == session.pointee.id, "two clients share a batch")
-        if case .propose(let keyspace) = route {
-            session.pointee.strong.openKeyspace = keyspace.id
-        } else {
-            session.pointee.spread.isBatchOpen = true
+        switch route {
+        case .propose(let keyspace): session.pointee.strong.openKeyspace = keyspace.id
+        case .source: session.pointee.source.isBatchOpen = true
+        default: session.pointee.spread.isBatchOpen = true
         }
         session.pointee.refreshNeedsSlowPath()
         // The client began to watch before the data was spread.
@@ -155,8 +155,10 @@ public final class RemoteSession {
         precondition(client.batch == nil, "a client has two batches under way")
         caller.session.pointee.strong.openKeyspace = nil
         caller.session.pointee.spread.isBatchOpen = false
+        caller.session.pointee.source.isBatchOpen = false
         caller.session.pointee.refreshNeedsSlowPath()
         batch.close(caller.reply, now: now - waitedMilliseconds)
+        batch.hasWaited = waitedMilliseconds > 0
         client.batch = batch
         advance(client, now: now)
     }
@@ -171,11 +173,26 @@ public final class RemoteSession {
 
     /// If the destination has served the client meanwhile, it gets that reply instead.
     public func unblock(_ id: UInt64, _ interruption: RemoteClient.Interruption, now: Int64) {
-        guard let client = clients[id], let batch = client.batch, batch.mayBlock, batch.interruption == nil else {
-            return
-        }
+        guard let client = clients[id], let batch = client.batch, batch.mayBlock else { return }
+        if case .diversion = batch.interruption { batch.interruption = interruption }
+        guard batch.interruption == nil else { return }
         batch.interruption = interruption
         if case .inRound(let destination) = client.stage { destination.cancelWait(of: client, now: now) }
+    }
+
+    /// Sends the blocked commands of the moved databases to the source. Returns whether no other command for these
+    /// databases is under way in this cluster. Call again until then.
+    public func divert(_ move: MoveView, now: Int64) -> Bool {
+        var isDrained = true
+        for (id, client) in clients.sorted(by: { $0.key < $1.key }) {
+            guard let batch = client.batch, move.diverts(batch.context.database) else { continue }
+            switch batch.pieces.last?.target {
+            case .source, .node: continue
+            default: isDrained = false
+            }
+            if batch.interruption == nil { unblock(id, batch.blockingCommand == nil ? .timeout : .diversion, now: now) }
+        }
+        return isDrained
     }
 
     /// The client has read the replies of `progressed`. Returns false if the rest of its batch must not run.

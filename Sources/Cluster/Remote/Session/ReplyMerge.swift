@@ -3,7 +3,7 @@ import A2Base
 import A2Commands
 import A2NodeState
 
-enum ReplyMerge: Equatable {
+public enum ReplyMerge: Equatable {
     case single
     /// For each key, the reply whose next element is its value.
     case values(order: [Int])
@@ -16,12 +16,12 @@ enum ReplyMerge: Equatable {
     case array
 
     /// A reply of SCAN.
-    struct Page {
-        let cursor: ByteView
-        let keyCount: Int
-        let keys: ByteView
+    public struct Page {
+        public let cursor: ByteView
+        public let keyCount: Int
+        public let keys: ByteView
 
-        init?(_ reply: ByteView) {
+        public init?(_ reply: ByteView) {
             var reader = ValueReader(rest: reply)
             guard reader.number(after: "*") == 2, let length = reader.number(after: "$"),
                 length >= 0, length + 2 <= reader.rest.count
@@ -61,7 +61,7 @@ enum ReplyMerge: Equatable {
         }
     }
 
-    init(_ merge: SlotRoute.Merge, order: [Int]) {
+    public init(_ merge: SlotRoute.Merge, order: [Int]) {
         switch merge {
         case .values: self = .values(order: order)
         case .sum: self = .sum
@@ -79,7 +79,8 @@ enum ReplyMerge: Equatable {
         return reader.number(after: ":")
     }
 
-    func write(_ replies: [ByteView], mayWrite: Bool, _ random: inout SeededRandom, to output: inout ByteBuffer) {
+    public func write(_ replies: [ByteView], mayWrite: Bool, _ random: inout SeededRandom, to output: inout ByteBuffer)
+    {
         let errors = replies.filter { $0.raw.first == UInt8(ascii: "-") }
         if case .anySucceeds = self {
             let success = replies.first { $0.raw.first == UInt8(ascii: "+") }

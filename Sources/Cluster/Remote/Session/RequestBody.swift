@@ -77,12 +77,6 @@ extension ByteBuffer {
         for index in 0..<arguments.count { appendCounted(arguments[index]) }
     }
 
-    /// The same encoding as for a command.
-    public mutating func append(words: [[UInt8]]) {
-        append(varint: words.count)
-        for word in words { appendCounted(word) }
-    }
-
     public mutating func append(calls: ScriptCalls) {
         append(varint: calls.count)
         for call in calls {
@@ -90,19 +84,8 @@ extension ByteBuffer {
             append(words: call.words)
         }
     }
-
-    public mutating func append(vector: VersionVector) {
-        append(varint: vector.stamps.count)
-        for stamp in vector.stamps { append(littleEndian: stamp.rawValue) }
-    }
 }
 
 extension ByteReader {
-    public mutating func words() -> [[UInt8]] { (0..<count()).map { _ in lengthPrefixed().array } }
-
     public mutating func calls() -> ScriptCalls { (0..<count()).map { _ in (Int(byte()), words()) } }
-
-    public mutating func vector() -> VersionVector {
-        VersionVector((0..<min(count(), Replica.countMax)).map { _ in stamp() })
-    }
 }

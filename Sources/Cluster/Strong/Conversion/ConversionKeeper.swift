@@ -126,5 +126,7 @@ public struct ConversionKeeper {
 }
 
 extension Node {
-    var unlinkedMembers: [UInt8] { cluster.withLock { $0.peers.filter { $0.isPresent && !$0.isLinked }.map(\.node) } }
+    public var unlinkedMembers: [UInt8] {
+        cluster.withLock { $0.peers.filter { $0.isPresent && !$0.isLinked }.map(\.node) }
+    }
 }

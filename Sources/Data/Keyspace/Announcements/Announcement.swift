@@ -34,7 +34,7 @@ public enum Announcement {
 public final class Audience: Sendable {
     private let eventBits = Atomic<UInt16>(0)
     private let hearers = Atomic<UInt8>(0)
-    private let keeps = Atomic<Bool>(false)
+    private let followed = Atomic<UInt32>(0)
 
     /// The listeners that need every write, whatever its key.
     public enum Hearer: UInt8, Sendable {
@@ -59,12 +59,14 @@ public final class Audience: Sendable {
         }
     }
 
-    /// The cluster follows a Redis, which may have extended a deadline that has passed here. Expired data stays hidden
-    /// but is not freed.
-    public var keepsExpired: Bool {
-        get { keeps.load(ordering: .acquiring) }
-        set { keeps.store(newValue, ordering: .releasing) }
+    /// One bit for each database that is a copy of a Redis server. That server may have extended a deadline that has
+    /// passed here, so expired data stays hidden but is not freed, and no key is evicted.
+    public var followedDatabases: UInt32 {
+        get { followed.load(ordering: .acquiring) }
+        set { followed.store(newValue, ordering: .releasing) }
     }
+
+    func isFollowed(_ database: Int) -> Bool { followedDatabases >> database & 1 == 1 }
 
     @inline(__always)
     public var events: KeyEvents {

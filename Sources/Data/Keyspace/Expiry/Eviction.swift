@@ -46,12 +46,15 @@ public struct EvictionSampler {
     /// contributes in proportion to its eligible keys, so that every key is equally likely to be sampled.
     public mutating func sample(_ partition: inout Partition, keysMax: Int, _ context: inout ExecutionContext) {
         let databases = 0..<min(partition.databaseCount, Limits.databasesMax)
+        let audience = context.audience
         var eligibleTotal = 0
-        for database in databases { eligibleTotal += eligibleCount(in: &partition, database: database) }
+        for database in databases where !audience.isFollowed(database) {
+            eligibleTotal += eligibleCount(in: &partition, database: database)
+        }
         var eligibleSoFar = 0
         var rounding = 0
         var sampled = 0
-        for database in databases {
+        for database in databases where !audience.isFollowed(database) {
             let eligible = eligibleCount(in: &partition, database: database)
             if eligible == 0 { continue }
             // Shares are rounded at random, so that a database whose share is less than one key gets its turns.

@@ -41,6 +41,7 @@ public final class ExpiredRemoval {
         through last: UInt64 = .max,
         context: inout ExecutionContext
     ) -> UInt64? {
+        if context.audience.isFollowed(database) { return nil }
         let now = context.nowMilliseconds
         let hasExpiringHashes = partition.collections.expiringHashes > 0
         var keys: [(entry: Entry, end: Int64)] = []

@@ -80,10 +80,10 @@ extension Partition {
         // A command that only reads a hash leaves it as it is.
         let collection = collection(of: table)
         if let collection, !collection.pointee.isTouched { return }
-        guard !position.entry.isDrafted, !context.audience.keepsExpired,
+        let database = collection?.pointee.database ?? table - tables
+        guard !position.entry.isDrafted, !context.audience.isFollowed(database),
             causal.mayReclaim(position.entry, context.nowMilliseconds),
-            !keepsExpired(
-                of: collection?.pointee.owner ?? position.entry, collection?.pointee.database ?? table - tables)
+            !keepsExpired(of: collection?.pointee.owner ?? position.entry, database)
         else { return }
         context.expiredKeys &+= 1
         sweep.hasForgotten = true

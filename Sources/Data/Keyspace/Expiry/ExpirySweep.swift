@@ -38,7 +38,7 @@ final class ExpirySweep {
         _ partition: inout Partition, bucketsMax: Int, mayWrite: Bool = false, _ context: inout ExecutionContext
     ) -> Bool {
         let now = context.nowMilliseconds
-        if context.audience.keepsExpired { return false }
+        if context.audience.followedDatabases == .max { return false }
         if mayWrite { partition.removal.selectOrphans(partition, at: now) }
         if !isUnderWay {
             guard partition.earliestDeadlineMilliseconds <= now else { return false }
@@ -101,6 +101,12 @@ final class ExpirySweep {
     private func sweepBucket(
         of range: ClosedRange<UInt64>, _ partition: inout Partition, _ now: Int64, _ context: inout ExecutionContext
     ) {
+        if context.audience.isFollowed(database) {
+            // The bucket stays due, for the time when the database is no longer followed.
+            partition.deadlines.note(now, hash: position)
+            return advance(
+                to: partition.tables[database].visit(position, through: range.upperBound) { _ in }, in: range)
+        }
         var expired = InlineArray<16, UInt>(repeating: 0)
         var count = 0
         var earliest = Int64.max
@@ -157,6 +163,10 @@ final class ExpirySweep {
         self.visited += visited
         reclaimed += count + newlyGone
         partition.deadlines.note(earliest, hash: position)
+        advance(to: next, in: range)
+    }
+
+    private func advance(to next: UInt64?, in range: ClosedRange<UInt64>) {
         if let next, next <= range.upperBound {
             position = next
         } else {

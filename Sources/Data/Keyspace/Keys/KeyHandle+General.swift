@@ -182,7 +182,7 @@ extension KeyState {
         let isHeld =
             !isStandalone && !isMarks
             && (handle.decidesContest(state) || handle.isBehindHorizon
-                || handle.context.pointee.audience.keepsExpired
+                || handle.context.pointee.audience.isFollowed(handle.database)
                     && state.effectiveDeadline ?? .max <= settleCut.unixMilliseconds)
         if isMarks {
             state.settleMarks(isStandalone ? state.modified : settleCut, expiredBy: isStandalone ? .min : nil)

@@ -91,7 +91,7 @@ extension Invocation {
             throw .wrongPassword
         }
         let node = node
-        session.logIn(as: user, on: node)
+        session.logIn(as: user, password: password, on: node)
     }
 }
 

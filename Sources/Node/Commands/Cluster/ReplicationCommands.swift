@@ -48,34 +48,48 @@ private func follow(_ call: inout Invocation) throws(CommandError) {
     if let gate = node.systemGate { throw .built(gate.text) }
     var order: SourceOrder?
     if !arguments.isWord(1, "no") || !arguments.isWord(2, "one") {
-        guard let port = arguments[2].canonicalInteger.flatMap({ UInt16(exactly: $0) }) else {
-            throw .fixed("ERR Invalid master port")
-        }
-        guard SourceOrder.isHost(arguments[1].raw) else {
-            throw .fixed("ERR Invalid master host: give a name or an IP address, and a password as masterauth")
-        }
+        order = try call.sourceOrder(hostAt: 1, isForced: isForced)
         if let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .built("ERR \(obstacle)") }
-        if node.cluster.withLock({ $0.isDraining }) {
-            throw .fixed("ERR This node is leaving the cluster: send the command to another node")
-        }
-        order = SourceOrder(
-            id: call.randomWord(), node: node.id, isForced: isForced, host: arguments[1].string, port: port)
     }
     call.effect = .walk(OrderWalk(order, isForced: isForced, node))
 }
 
+extension Invocation {
+    /// The port follows the host.
+    mutating func sourceOrder(hostAt index: Int, isForced: Bool) throws(CommandError) -> SourceOrder {
+        guard let port = arguments[index + 1].canonicalInteger.flatMap({ UInt16(exactly: $0) }) else {
+            throw .fixed("ERR Invalid master port")
+        }
+        guard SourceOrder.isHost(arguments[index].raw) else {
+            throw .fixed("ERR Invalid master host: give a name or an IP address, and a password as masterauth")
+        }
+        if node.cluster.withLock({ $0.isDraining }) {
+            throw .fixed("ERR This node is leaving the cluster: send the command to another node")
+        }
+        return SourceOrder(
+            id: randomWord(), node: node.id, isForced: isForced, host: arguments[index].string, port: port)
+    }
+}
+
 /// Counts the keys, then stores the order.
-private final class OrderWalk: Walk {
+final class OrderWalk: Walk {
     private let order: SourceOrder?
+    /// Nil for REPLICAOF.
+    private let move: MoveState?
     private let isForced: Bool
     private let node: Node
-    private var keyCount = 0
+    private var keyCount: Int
     private var hasCounted = false
     private var refusal: String?
     private var isUnchanged = false
 
-    init(_ order: SourceOrder?, isForced: Bool, _ node: Node) {
+    init(_ order: SourceOrder?, move: MoveState? = nil, isForced: Bool, _ node: Node) {
+        let strong = KeyspaceReport.all(on: node).filter {
+            order?.databases.source(of: $0.keyspace.definition.database) != nil
+        }
+        keyCount = strong.reduce(0) { $0 + $1.summary.keys }
         self.order = order
+        self.move = move
         self.isForced = isForced
         self.node = node
     }
@@ -85,7 +99,9 @@ private final class OrderWalk: Walk {
             partition = nil
             return store(in: visit.storedSource)
         }
-        for database in 0..<node.clientDatabaseCount { keyCount += visit.keyCount(database: database) }
+        for database in order?.databases.targets(below: node.clientDatabaseCount) ?? [] {
+            keyCount += visit.keyCount(database: database)
+        }
         advance()
         if partition == nil {
             partition = StoredSource.partition
@@ -99,13 +115,17 @@ private final class OrderWalk: Walk {
             refusal =
                 "ERR Node \(former.node) follows \(former.address) for this cluster. Send the command to that node, "
                 + "or add FORCE if it is lost"
+        } else if let order, let move, former != nil || move.phase == .returning {
+            refusal = stored.begin(move, of: order, on: node)
+        } else if stored.move != nil, !isForced || order != nil {
+            refusal = "ERR A move from Redis is under way: finish or cancel it with a2 migrate"
         } else if !isForced, former == nil, order != nil, keyCount > 0 {
             refusal =
                 "ERR This cluster has \(keyCount) keys, which the source's keys would replace. Add FORCE to allow that"
         } else if !isForced, let former, former.address == order?.address, node.cluster.source.report.failure.isEmpty {
             isUnchanged = true
         } else if former != nil || order != nil {
-            stored.store(order)
+            stored.store(order, move: move)
         }
     }
 
@@ -176,7 +196,7 @@ extension Invocation {
     /// False, with nothing replied, unless this node follows a Redis server.
     func replyRoleOfFollower() -> Bool {
         let report = node.cluster.source.report
-        guard let order = report.order, order.node == node.id else { return false }
+        guard let order = report.order, order.node == node.id, report.move == nil else { return false }
         reply.array(5)
         reply.bulk("slave")
         reply.bulk(order.host)
@@ -205,7 +225,9 @@ extension InfoReport {
         ]
         let linkError = report.shards.lazy.map(\.linkError).first { !$0.isEmpty } ?? ""
         let errors: Fields = [("a2_source_failure", line(report.failure)), ("a2_source_link_error", line(linkError))]
-        return ofRedis + source + errors
+        // A node that forwards accepts writes, and clients check that by its role.
+        let role: Fields = report.move == nil ? ofRedis : [("role", "master")]
+        return role + source + errors
             + report.shards.enumerated().map { number, shard in
                 (
                     "a2_source_shard\(number)",

@@ -121,7 +121,7 @@ public struct KeyspaceRoute {
     }
 
     private mutating func addKeys(_ command: Command.Reference, _ arguments: Arguments, _ reach: CommandReach) {
-        let target = otherDatabase(arguments, reach)
+        let target = Self.otherDatabase(arguments, reach) ?? database
         var hasStrongKey = false
         command.pointee.forEachKey(arguments) { index, _ in
             let found = map.keyspace(of: arguments[index], database: reach == .copy && index == 2 ? target : database)
@@ -145,14 +145,14 @@ public struct KeyspaceRoute {
     }
 
     /// The destination of MOVE or COPY. The handler rejects an invalid one.
-    private func otherDatabase(_ arguments: Arguments, _ reach: CommandReach) -> Int {
-        if reach == .move { return Self.database(arguments[2]) ?? database }
+    public static func otherDatabase(_ arguments: Arguments, _ reach: CommandReach) -> Int? {
+        if reach == .move { return database(arguments[2]) }
         guard reach == .copy, let option = (3..<max(arguments.count - 1, 3)).last(where: { arguments.isWord($0, "db") })
-        else { return database }
-        return Self.database(arguments[option + 1]) ?? database
+        else { return nil }
+        return database(arguments[option + 1])
     }
 
-    private static func database(_ argument: ByteView) -> Int? {
+    public static func database(_ argument: ByteView) -> Int? {
         argument.canonicalInteger.flatMap { 0..<Int64(Limits.databasesMax) ~= $0 ? Int($0) : nil }
     }
 

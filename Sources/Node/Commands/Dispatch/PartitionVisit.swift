@@ -47,7 +47,7 @@ public struct PartitionVisit {
             database: database, at: place, nowMilliseconds: context.pointee.nowMilliseconds, body)
     }
 
-    public func flush(_ databases: Range<Int>) {
+    public func flush(_ databases: some Sequence<Int>) {
         for database in databases { partition.pointee.flush(database: database, &context.pointee) }
         context.pointee.announcements.append(.flushed(partition: partition.pointee.index))
     }

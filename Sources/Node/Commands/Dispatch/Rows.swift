@@ -47,7 +47,7 @@ public struct Command: Sendable {
         formatCommands, placementCommands,
         invitationCommands, recordCommands,
         clusterCommands, metricsCommands,
-        keyspaceCommands, versionCommands, replicationCommands, relayCommands,
+        keyspaceCommands, versionCommands, replicationCommands, migrationCommands, relayCommands,
     ]
 
     /// Every row, each followed by its subcommands: the order of `CommandSpec.index`. Never freed.

@@ -94,6 +94,9 @@ let resourceRules: [FindingRule] = [
     ) { facts in
         let source = facts.node.cluster.source.report
         guard let address = source.order?.address else { return [] }
+        if source.move?.phase.stance == .forwards, !source.progress.linkError.isEmpty {
+            return [Observation(evidence: "it has NO LINK to \(address) for its clients: \(source.progress.linkError)")]
+        }
         guard source.failure.isEmpty else {
             return [
                 Observation(evidence: "it has STOPPED following \(address), and the data is stale: \(source.failure)")
@@ -104,13 +107,30 @@ let resourceRules: [FindingRule] = [
     },
     FindingRule(
         code: .followingRedis, severity: .warning, isShared: true,
-        meaning: "The cluster follows a Redis server, and rejects the writes of clients.",
+        meaning:
+            "The cluster follows a Redis server, and rejects the writes of clients.",
         nextStep: "a2 migrate ends the move"
     ) { facts in
-        guard let order = facts.node.cluster.source.report.order else { return [] }
+        let source = facts.node.cluster.source.report
+        guard let order = source.order, source.move == nil else { return [] }
         return [
             Observation(evidence: "writes are rejected while \(facts.name(of: order.node)) follows \(order.address)")
         ]
+    },
+    FindingRule(
+        code: "move-unfinished", severity: .warning, isShared: true,
+        meaning: "A move from a Redis server, or back to it, is under way.", nextStep: "a2 migrate continues the move"
+    ) { facts in
+        let source = facts.node.cluster.source.report
+        guard let order = source.order, let move = source.move else { return [] }
+        let name = facts.name(of: order.node)
+        let evidence =
+            switch move.phase.stance {
+            case .forwards: "commands are forwarded to \(order.address) until \(name) switches"
+            case .holds: "commands WAIT until \(name) ends the switch with \(order.address)"
+            case .serves: "\(name) copies the data back to \(order.address)"
+            }
+        return [Observation(evidence: evidence)]
     },
 ]
 

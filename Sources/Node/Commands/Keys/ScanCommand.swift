@@ -210,6 +210,7 @@ extension ByteView {
             if overflow || carry { return nil }
             value = sum
         }
+        if SourceCursor(value) != nil { return 0 }
         return isNegative ? 0 &- value : value
     }
 }

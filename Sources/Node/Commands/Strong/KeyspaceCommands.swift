@@ -183,7 +183,7 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         }
         index = end
     }
-    guard call.node.cluster.source.report.order == nil else {
+    guard call.node.cluster.source.report.order?.databases.source(of: definition.database) == nil else {
         throw .fixed(
             "ERR this cluster follows a Redis server, which a strong keyspace would stop: finish the move first")
     }

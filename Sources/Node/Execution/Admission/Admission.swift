@@ -22,13 +22,15 @@ public enum Route {
     case propose(Keyspace)
     /// Run it in each of these keyspaces, and then ask again.
     case gather([Keyspace])
+    /// Append it to the client's batch for the Redis server whose data is being moved.
+    case source
     case reject(CommandError)
     /// The client speaks HTTP to the RESP port, as a browser does in a cross-protocol attack.
     case disconnect
 }
 
 public enum WaitReason {
-    /// CLIENT PAUSE, a full log buffer, a reserved partition, or subscribers that have fallen behind.
+    /// CLIENT PAUSE, a full log buffer, a reserved partition, a move's switch, or subscribers that have fallen behind.
     case node
     /// The client's host has sent too many wrong passwords.
     case passwordBrake
@@ -63,6 +65,8 @@ public struct LoopConditions {
     public var routes: RouteTable?
     /// The node was loading when the loop read its routes.
     public var wasLoading = false
+    /// Nil unless a move from Redis may concern the command.
+    public var move: MoveView?
 
     public init() {}
 }
@@ -92,6 +96,10 @@ struct Admission {
             switch caller {
             case .client(let protocolVersion, let loop):
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
+                var keyspaces = keyspaces
+                if let move = loop?.move, let route = try call.route(during: move, &keyspaces, protocolVersion) {
+                    return route
+                }
                 if let routes = loop?.routes, !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain {
                     if let route = try call.route(by: routes, keyspaces, protocolVersion, isOutOfMemory) {
                         return route
@@ -209,7 +217,49 @@ struct Admission {
         }
         guard flags.contains(.write), isShortOfMemory || !node.admitsPlainly(flags) else { return }
         if !session.pointee.strong.isHosted, let gate = node.shutGate { throw .built(gate.text) }
+        if node.cluster.source.isMoving { try checkScriptDuringMove() }
         if isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
+    }
+
+    // MARK: A move from Redis
+
+    /// Nil for a command that the cluster runs.
+    @inline(never)
+    private func route(during move: MoveView, _ keyspaces: inout KeyspaceMap?, _ protocolVersion: UInt8)
+        throws(CommandError) -> Route?
+    {
+        try checkClient(protocolVersion)
+        let target = SourceRoute(command, arguments, session.pointee, in: move)
+        let isBatchOpen = session.pointee.source.isBatchOpen
+        switch target {
+        case .refused(let error): throw error
+        case .copy, .unaffected:
+            if case .copy = target { keyspaces = nil }
+            return isBatchOpen && !isQueued && command.pointee.reach != .multi ? .wait(.earlierReplies) : nil
+        case .source:
+            // A node that is loading may not know the latest phase.
+            if node.isLoading { throw .loading }
+            if try joinsTransaction() { return .queue }
+            if move.stance == .holds {
+                if move.isOverdue { throw .switchIsStuck }
+                return .wait(.node)
+            }
+            let hasOtherBatch = session.pointee.spread.isBatchOpen || session.pointee.strong.openKeyspace != nil
+            let mayWait =
+                if case .wait = command.pointee.spread { true } else { CommandReach.mayBlock(command, arguments) }
+            return hasOtherBatch || isBatchOpen && mayWait ? .wait(.earlierReplies) : .source
+        }
+    }
+
+    /// A script of another database must not change the copy.
+    @inline(never)
+    private func checkScriptDuringMove() throws(CommandError) {
+        let database = session.pointee.database
+        let reach = command.pointee.reach
+        let written =
+            reach == .flushAll
+            ? Array(0..<Limits.databasesMax) : [database, KeyspaceRoute.otherDatabase(arguments, reach) ?? database]
+        if written.contains(where: { node.cluster.source.phase(of: $0)?.stance == .forwards }) { throw .crossesMove }
     }
 
     // MARK: Strong keyspaces

@@ -45,7 +45,7 @@ extension Executor {
             reply.pointee.queued()
         case (.reject(let error), _): reject(error, command: command, reply: reply, session: session)
         case (.disconnect, _): return .close
-        case (.run, nil), (.queue, nil), (.wait, _), (.forward, _), (.propose, _), (.gather, _): break
+        case (.run, nil), (.queue, nil), (.wait, _), (.forward, _), (.propose, _), (.gather, _), (.source, _): break
         }
         return .none
     }

@@ -156,6 +156,7 @@ extension Executor {
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
         session.pointee.strong.watch = nil
         session.pointee.spread.watch = nil
+        if exchange(&session.pointee.source.isWatching, with: false) { session.pointee.refreshNeedsSlowPath() }
         session.pointee.watchedBytes = 0
         guard session.pointee.isWatching else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }

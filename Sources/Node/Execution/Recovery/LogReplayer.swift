@@ -62,7 +62,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         clusterKey = Array(cluster.utf8).withView { Fingerprint.key(named: $0) }
         context = .allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
-        context.pointee.audience.keepsExpired = node.listeners.audience.keepsExpired
+        context.pointee.audience.followedDatabases = node.listeners.audience.followedDatabases
         context.pointee.nowMilliseconds = nowMilliseconds
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: nowMilliseconds / 1000)
         node.memory.refresh(&context.pointee.access)

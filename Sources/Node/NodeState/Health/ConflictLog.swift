@@ -63,7 +63,7 @@ public final class ConflictLog: Sendable {
         }
     }
 
-    private static func prefix(of key: ByteView) -> ByteView? {
+    static func prefix(of key: ByteView) -> ByteView? {
         let start = key.raw.prefix(200).drop { $0 < 128 && !(97...122 ~= asciiLowercased($0)) }
         return start.firstIndex(of: UInt8(ascii: ":")).map { key.slice(0, $0 + 1) }
     }

@@ -1,10 +1,10 @@
-/// The Redis server that a cluster follows, stored as two strings in a system database, so that every node knows of it
+/// The Redis server that a cluster follows, stored as strings in a system database, so that every node knows of it
 /// and the position is logged together with the writes that it counts.
 import A2Base
 import A2Keyspace
 import Synchronization
 
-/// The result of REPLICAOF.
+/// The result of REPLICAOF, or the part of an A2.MIGRATION that never changes.
 public struct SourceOrder: Equatable, Sendable {
     /// Random, so that repeating the command is a new order. Never zero.
     public let id: UInt64
@@ -14,6 +14,9 @@ public struct SourceOrder: Equatable, Sendable {
     public let isForced: Bool
     public let host: String
     public let port: UInt16
+    public var databases = DatabaseMap.whole
+    /// If it is set, the address is that of a Sentinel, which knows the source by this name.
+    public var sentinelName: String?
 
     public init(id: UInt64, node: UInt8, isForced: Bool, host: String, port: UInt16) {
         self.id = max(id, 1)
@@ -25,15 +28,25 @@ public struct SourceOrder: Equatable, Sendable {
 
     fileprivate init?(text: String) {
         let words = text.split(separator: " ")
-        guard words.count == 5, let id = UInt64(words[0]), let node = UInt8(words[1]), let port = UInt16(words[4]),
+        guard words.count >= 5, let id = UInt64(words[0]), let node = UInt8(words[1]), let port = UInt16(words[4]),
             Self.isHost(words[3].utf8)
         else { return nil }
         self.init(id: id, node: node, isForced: words[2] == "1", host: String(words[3]), port: port)
+        guard let map = words.count > 5 ? DatabaseMap(text: words[5]) : .whole else { return nil }
+        databases = map
+        sentinelName = words.count > 6 ? String(words[6]) : nil
     }
 
-    fileprivate var text: String { "\(id) \(node) \(isForced ? 1 : 0) \(host) \(port)" }
+    fileprivate var text: String {
+        "\(id) \(node) \(isForced ? 1 : 0) \(host) \(port) \(databases.text) \(sentinelName ?? "")"
+    }
 
-    public var address: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+    public var address: String {
+        (host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)") + (sentinelName.map { "/" + $0 } ?? "")
+    }
+
+    /// Names the data that the order moves.
+    public var subject: String { "\(address) \(databases.text)" }
 
     /// A name or an IP address. This excludes a URI, whose password would be stored and logged.
     public static func isHost(_ text: some Collection<UInt8>) -> Bool {
@@ -42,40 +55,77 @@ public struct SourceOrder: Equatable, Sendable {
     }
 }
 
-/// Access to the two strings. `partition` must be locked.
+/// Access to the strings. `partition` must be locked. A move's state follows its order after a line break, so that no
+/// node sees one without the other.
 public struct StoredSource {
-    private let orderKey: KeyHandle
-    private let positionKey: KeyHandle
+    private let partition: UnsafeMutablePointer<Partition>
+    private let context: UnsafeMutablePointer<ExecutionContext>
 
     public static let partition = StoredUsers.partition
     private static var orderName: ByteView { ByteView("{a2}source") }
     private static var positionName: ByteView { ByteView("{a2}position") }
+    private static let switchedCountMax = 64
 
-    public static func hasKey(_ name: ByteView) -> Bool { name == orderName || name == positionName }
+    public static func hasKey(_ name: ByteView) -> Bool { name.raw.starts(with: orderName.raw) || name == positionName }
 
     public init(_ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        func key(_ name: ByteView) -> KeyHandle {
-            KeyHandle(
-                partition: partition, context: context, database: StoredUsers.database,
-                hash: partition.pointee.hash(of: name), name: name)
-        }
-        orderKey = key(Self.orderName)
-        positionKey = key(Self.positionName)
+        self.partition = partition
+        self.context = context
     }
 
-    public var order: SourceOrder? { orderKey.bytes(of: orderKey.peek()).flatMap { SourceOrder(text: $0.string) } }
+    private func key(_ name: ByteView) -> KeyHandle {
+        KeyHandle(
+            partition: partition, context: context, database: StoredUsers.database,
+            hash: partition.pointee.hash(of: name), name: name)
+    }
+
+    private var orderKey: KeyHandle { key(Self.orderName) }
+    private var positionKey: KeyHandle { key(Self.positionName) }
+    private var switchedKey: KeyHandle { key(ByteView("{a2}source-switched")) }
+
+    private func value(of key: KeyHandle) -> ByteView? { key.bytes(of: key.peek()) }
+
+    public var order: SourceOrder? {
+        value(of: orderKey).flatMap { SourceOrder(text: $0.slice(0, $0.firstIndex(of: 10) ?? $0.count).string) }
+    }
+
+    public var move: MoveState? {
+        guard let bytes = value(of: orderKey), let end = bytes.firstIndex(of: 10) else { return nil }
+        return MoveState(decoding: bytes.dropFirst(end + 1))
+    }
+
+    /// The subjects of the orders whose data lives in this cluster now.
+    public var switched: [String] { (value(of: switchedKey)?.string ?? "").split(separator: "\n").map(String.init) }
+
+    public func note(_ order: SourceOrder, isSwitched: Bool) {
+        let subjects = switched.filter { $0 != order.subject } + (isSwitched ? [order.subject] : [])
+        subjects.suffix(Self.switchedCountMax).joined(separator: "\n").withBytes { switchedKey.set(.bytes($0)) }
+    }
+
+    public func vote(of node: UInt8) -> MoveVote? {
+        "{a2}source-vote-\(node)".withBytes { value(of: key($0)).flatMap(MoveVote.init(decoding:)) }
+    }
+
+    public func store(_ vote: MoveVote, of node: UInt8) {
+        "{a2}source-vote-\(node)".withBytes { name in vote.encoded.withView { key(name).set(.bytes($0)) } }
+    }
 
     public var hasPosition: Bool { positionKey.exists }
 
     /// Written and read only by the follower.
-    public var position: String? { positionKey.bytes(of: positionKey.peek())?.string }
+    public var position: String? { value(of: positionKey)?.string }
 
     public func store(position: String) { position.withBytes { positionKey.set(.bytes($0)) } }
 
     /// The position survives a change of address, because a promoted replica continues its primary's stream.
-    public func store(_ new: SourceOrder?) {
+    public func store(_ new: SourceOrder?, move: MoveState? = nil) {
         if new == nil || order == nil { positionKey.delete() }
-        if let new { new.text.withBytes { orderKey.set(.bytes($0)) } } else { orderKey.delete() }
+        guard let new else {
+            orderKey.delete()
+            return
+        }
+        let bytes = Array(new.text.utf8) + (move.map { [10] + $0.encoded } ?? [])
+        bytes.withView { orderKey.set(.bytes($0)) }
     }
 }
 
@@ -108,6 +158,9 @@ public struct ShardProgress: Sendable {
 
 public struct SourceReport: Sendable {
     public fileprivate(set) var order: SourceOrder?
+    /// Nil under REPLICAOF.
+    public fileprivate(set) var move: MoveState?
+    public var progress = MoveProgress()
     /// Empty except on the node that follows.
     public var shards: [ShardProgress] = []
     /// Why the follower has stopped for good; empty if it has not.
@@ -120,7 +173,32 @@ public final class SourceStatus: Sendable {
     private let current = Guarded(SourceReport())
     private let orderID = Atomic<UInt64>(0)
 
+    private let changes = Atomic<UInt64>(0)
+    private let moving = Atomic<Bool>(false)
+    /// The traffic that this node has forwarded.
+    public let workload = Guarded(Workload())
+    public let forwardingClients = Atomic<Int>(0)
+    /// It outlives the order, which a switch removes.
+    public let outcome = Guarded(MoveOutcome())
+
     public var report: SourceReport { current.withLock { $0 } }
+    /// Rises when the order, the state of its move or the source's primaries have changed.
+    public var generation: UInt64 { changes.load(ordering: .acquiring) }
+    public var isMoving: Bool { moving.load(ordering: .acquiring) }
+
+    /// Nil unless the database is being moved.
+    public func phase(of database: Int) -> MoveState.Phase? {
+        guard isMoving else { return nil }
+        return current.withLock { $0.order?.databases.source(of: database) == nil ? nil : $0.move?.phase }
+    }
+
+    public func publish(_ primaries: [SourcePrimary], of order: SourceOrder) {
+        update(order) { report in
+            if exchange(&report.progress.primaries, with: primaries) != primaries {
+                changes.add(1, ordering: .releasing)
+            }
+        }
+    }
 
     public func isCurrent(_ order: SourceOrder) -> Bool { orderID.load(ordering: .acquiring) == order.id }
 
@@ -129,12 +207,16 @@ public final class SourceStatus: Sendable {
         current.withLock { if $0.order == order { change(&$0) } }
     }
 
-    /// Returns whether the order has changed.
-    func adopt(_ order: SourceOrder?) -> Bool {
+    /// Returns whether anything has changed.
+    func adopt(_ order: SourceOrder?, _ move: MoveState?) -> Bool {
         current.withLock { report in
-            if report.order == order { return false }
-            report = SourceReport()
+            if report.order == order, report.move == move { return false }
+            if report.order != order { report = SourceReport() }
+            if move == nil { workload.withLock { $0 = Workload() } }
             report.order = order
+            report.move = move
+            changes.add(1, ordering: .releasing)
+            moving.store(move != nil, ordering: .releasing)
             orderID.store(order?.id ?? 0, ordering: .releasing)
             return true
         }
@@ -150,7 +232,7 @@ extension Node {
         case .primary where cluster.holdings.isSpread:
             "this cluster spreads its data (copies is set), and a Redis replica needs a node with all keys"
         case .replica where cluster.keyspaces.isInUse:
-            "this cluster has a strong keyspace, which cannot follow a Redis server"
+            "this cluster has a strong keyspace, which cannot follow a Redis server: use a2 migrate"
         default: nil
         }
     }

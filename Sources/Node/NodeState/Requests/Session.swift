@@ -45,6 +45,7 @@ public struct Session: ~Copyable {
     public var consistency: Consistency?
     public var spread = SpreadSession()
     public var tokens = TokenSession()
+    public var source = SourceSession()
     /// The hash of the key of the last ZRANGE or LRANGE. A removal from that key takes a job.
     public var rangeKeyHash: UInt64 = 0
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
@@ -81,13 +82,15 @@ public struct Session: ~Copyable {
         // Read before the user: once loading has finished, the directory has the cluster's users.
         let isLoading = node.isLoading
         tokens = TokenSession()
+        source.password = []
         user = node.users.standard
         isAuthenticated = user.admitsAll
         isOnProbation = isLoading && isAuthenticated
         refreshNeedsSlowPath()
     }
 
-    public mutating func logIn(as user: User, on node: Node) {
+    public mutating func logIn(as user: User, password: ByteView = .empty, on node: Node) {
+        source.password = user.access == nil ? [] : password.array
         self.user = user
         isAuthenticated = true
         isOnProbation = user.admitsAll && (isOnProbation || node.isLoading)
@@ -103,7 +106,7 @@ public struct Session: ~Copyable {
         isUnusual =
             !isAuthenticated || replyMode != .on || isMonitor || isNoTouch || isNoEvict
             || isSubscribed || tracking != nil || strong.openKeyspace != nil || consistency ?? .local != .local
-            || spread.isBatchOpen
+            || spread.isBatchOpen || source.isInvolved
     }
 
     public mutating func beginTransaction() {

@@ -129,9 +129,26 @@ extension ByteBuffer {
     }
 
     public mutating func appendCounted(_ bytes: [UInt8]) { bytes.withView { appendCounted($0) } }
+
+    /// The same encoding as for a command.
+    public mutating func append(words: [[UInt8]]) {
+        append(varint: words.count)
+        for word in words { appendCounted(word) }
+    }
+
+    public mutating func append(vector: VersionVector) {
+        append(varint: vector.stamps.count)
+        for stamp in vector.stamps { append(littleEndian: stamp.rawValue) }
+    }
 }
 
 extension ByteReader {
+    public mutating func words() -> [[UInt8]] { (0..<count()).map { _ in lengthPrefixed().array } }
+
+    public mutating func vector() -> VersionVector {
+        VersionVector((0..<min(count(), Replica.countMax)).map { _ in stamp() })
+    }
+
     /// A count or an index, small enough that sums of them cannot overflow.
     public mutating func figure() -> Int {
         let value = varint()

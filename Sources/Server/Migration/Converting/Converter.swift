@@ -55,6 +55,7 @@ public final class Converter {
     private var entry: KeyspaceCatalog.Entry? {
         node.cluster.keyspaces.contents.catalog[id].flatMap { $0.isOpen ? $0 : nil }
     }
+    private var movePhase: MoveState.Phase? { node.cluster.source.phase(of: definition.database) }
     private var mayWrite: Bool { node.shutGate == nil && host.mayWrite(SystemClock.wallMilliseconds) }
 
     private func run() {
@@ -140,6 +141,9 @@ public final class Converter {
             fail("partitions are moving; try again when A2.PLACEMENT shows no moves")
         }
         if let reason = flushes.breakReason { fail(reason) }
+        if movePhase == .forwarding || movePhase == .returning, node.cluster.source.report.order?.node == node.id {
+            fail("the database is moving from or to a Redis server")
+        }
         if node.isLoading || node.shutGate != nil { fail("writes are refused") }
         if node.memory.isFullForStrongKeys { fail("maxmemory leaves no room for a second copy of the keys") }
         if let commands = node.cluster.keyspaces.obstacles.withLock({ $0[id] }) {
@@ -171,6 +175,10 @@ public final class Converter {
         guard report.batch.isDrained else { return }
         if report.stage == .frozen {
             report.stage = .done
+        } else if let order = node.cluster.source.report.order, let phase = movePhase {
+            node.cluster.source.update(order) { $0.progress.copiedKeyspaces.insert(id) }
+            // The freeze needs every member, so one can delay it until the source's last write is here.
+            if order.node != node.id || phase == .closed { report.stage = .caughtUp }
         } else if report.order.isForced
             || SystemClock.monotonicMilliseconds - startMilliseconds >= Self.trialMilliseconds
         {
@@ -184,6 +192,7 @@ public final class Converter {
         if report.stage >= .frozen {
             if report.stage == .frozen, hasPassed(answer.barrier, in: report.held), sync() { report.stage = .done }
         } else if copied.isEmpty {
+            if faults.contains(.cleansUpDuringRelease), state.phase == .frozen { _ = sweep(report.held) }
             if state.phase == .frozen { reportFrozen() } else { report.stage = .caughtUp }
         } else if report.feed == nil {
             if hasPassed(answer.barrier, in: copied), sweep(copied) { report.feed = FeedRequest(reader: 0) }
@@ -247,20 +256,12 @@ public final class Converter {
         }
     }
 
-    private var versions: [VersionVector] {
-        (0..<Slots.partitionCount).map { index in
-            report.held.contains(index) ? client.visit(index) { $0.partition.pointee.versions } : VersionVector()
-        }
-    }
+    private var versions: [VersionVector] { client.versions(of: report.held) }
 
     private func hasPassed(_ barrier: [VersionVector], in partitions: PartitionSet) -> Bool {
         if barrier.isEmpty { return partitions.isEmpty }
         return faults.contains(.skipsBarrier)
-            || partitions.array.allSatisfy { index in
-                client.visit(index) { visit in
-                    barrier[index].stamps.allSatisfy { visit.partition.pointee.causal.hasPassed($0) }
-                }
-            }
+            || client.hasPassed(barrier, in: partitions)
     }
 
     /// Puts all that this node has applied on its disk.
@@ -301,10 +302,7 @@ public final class Converter {
     private func set(_ field: KeyspaceCatalog.Field, to value: [UInt8]) {
         visit(StoredUsers.partition) { visit in
             client.openDraft()
-            let fields = visit.key(KeyspaceCatalog.key, database: StoredUsers.database).makeCollection(.hash)
-            field.name(of: id, node: node.id).withView { name in
-                value.withView { fields?.elementToChange(name).set(.bytes($0)) }
-            }
+            visit.setCatalogField(field.name(of: id, node: node.id), to: value)
         }
         host.announceWrites()
     }

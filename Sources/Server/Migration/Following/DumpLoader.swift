@@ -21,9 +21,9 @@ struct SourceKey {
 
 extension SourceKey {
     /// The key that `reader` has just read.
-    init(_ item: RDBItem, _ reader: RDBReader) {
+    init(_ item: RDBItem, _ reader: RDBReader, database: Int) {
         self.init(
-            database: reader.database, name: reader.name, item: item, value: reader.value, deadline: reader.deadline)
+            database: database, name: reader.name, item: item, value: reader.value, deadline: reader.deadline)
     }
 
     ///     key = database, parts per element (0: a string), [type], has a deadline, [deadline(8)], name, value

@@ -1,5 +1,6 @@
 /// The thread that carries out REPLICAOF. For each order it starts a thread per shard of the source, which connects
 /// again after every broken link, and they all end when the order is replaced or one of them cannot continue.
+/// During a move this thread is the node's `MoveMember`, and `MoveCoordinator` starts the following.
 import A2Base
 import A2Commands
 import A2Execution
@@ -11,15 +12,22 @@ import A2PeerWire
 import A2RESPClient
 import Synchronization
 
-enum FollowFailure: Error {
+enum FollowFailure: Error, CustomStringConvertible {
     /// Connecting again may help.
     case link(String)
     /// The operator has to act.
     case stop(String)
     case cancelled
 
+    var description: String {
+        switch self {
+        case .link(let reason), .stop(let reason): reason
+        case .cancelled: "another command has replaced the order"
+        }
+    }
+
     /// For the commands that resume a follower that has stopped.
-    static let remedy = "Remove the cause, then run REPLICAOF with FORCE for a new full transfer"
+    static let remedy = "Remove the cause, then repeat REPLICAOF with FORCE, or a2 migrate with --force"
 
     static func linking<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(FollowFailure) -> Value {
         do { return try body() } catch { throw .link("\(error)") }
@@ -38,7 +46,12 @@ public enum Follower {
             var finished: SourceOrder?
             while true {
                 wakeUp.clear()
-                let current = host.node.cluster.source.report.order
+                let report = host.node.cluster.source.report
+                let current = report.order
+                if let order = current, report.move != nil {
+                    MoveMember(host, order, login).run(wakeUp)
+                    continue
+                }
                 if current?.node != host.node.id { login.save(for: nil) }
                 guard let order = current, order != finished else {
                     wakeUp.wait(timeoutMilliseconds: -1)
@@ -53,7 +66,7 @@ public enum Follower {
     }
 
     private static func awaitGate(_ host: MigrationHost) {
-        while host.node.systemGate != nil || host.node.isLoading || !host.mayWrite(SystemClock.wallMilliseconds) {
+        while !host.isWritable {
             MigrationHost.sleep(milliseconds: 20)
         }
     }
@@ -79,13 +92,15 @@ public enum Follower {
         if let error { host.warn("the option replicaof is ignored, and this node accepts writes: \(error)") }
     }
 
-    private static func follow(_ run: FollowRun, _ wakeUp: WakeUp) {
-        run.host.notice("following \(run.order.address): all nodes reject writes until REPLICAOF NO ONE")
+    static func follow(_ run: FollowRun, _ wakeUp: WakeUp) {
+        let effect = run.isOfMove ? "forward commands there until the switch" : "reject writes until REPLICAOF NO ONE"
+        run.host.notice("following \(run.order.address): all nodes \(effect)")
         run.publish { $0.shards = [ShardProgress(address: run.order.address)] }
         run.host.awaitLoops()
         var shards: [SourceShard] = []
         run.retry(shard: 0) { () throws(FollowFailure) in shards = try run.shards() }
         let positions = SourcePositions(run, shards)
+        run.positions.withLock { $0 = positions }
         run.publish { report in
             if !shards.isEmpty { report.shards = shards.map { ShardProgress(address: "\($0.endpoint)") } }
         }
@@ -121,13 +136,26 @@ final class FollowRun: Sendable {
     let host: MigrationHost
     let order: SourceOrder
     let login: SourceLogin
+    let isOfMove: Bool
+    /// Nil until the source's shards are known.
+    fileprivate let positions = Guarded<SourcePositions?>(nil)
     private let hasStopped = Atomic<Bool>(false)
+    private let cancelled = Atomic<Bool>(false)
     private let haveMembersSettled = Atomic<Bool>(false)
 
     init(_ host: MigrationHost, _ order: SourceOrder, _ login: SourceLogin) {
         self.host = host
         self.order = order
         self.login = login
+        isOfMove = host.node.cluster.source.isMoving
+    }
+
+    var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
+
+    /// No write begins after this call.
+    func cancel() {
+        cancelled.store(true, ordering: .relaxed)
+        hasStopped.store(true, ordering: .relaxed)
     }
 
     var isActive: Bool { host.node.cluster.source.isCurrent(order) && !hasStopped.load(ordering: .relaxed) }
@@ -140,7 +168,9 @@ final class FollowRun: Sendable {
     func stop(_ reason: String) {
         if hasStopped.exchange(true, ordering: .relaxed) { return }
         publish { $0.failure = reason }
-        host.warn("stopped following \(order.address), and writes are still rejected: \(reason)")
+        host.warn(
+            "stopped following \(order.address), and writes are still \(isOfMove ? "forwarded" : "rejected"): \(reason)"
+        )
     }
 
     /// Once the stable cut has passed the order, every member rejects writes. Once it has passed that moment too, the
@@ -189,45 +219,46 @@ final class FollowRun: Sendable {
         }
     }
 
-    // MARK: Connecting
+    // MARK: Catching up
 
-    /// With the credentials that are configured now.
-    func connect(to address: Endpoint) throws(FollowFailure) -> Connection {
-        login.save(for: order)
-        let settings = host.node.settings
-        var endpoint = Endpoint(host: address.host, port: address.port)
-        if !settings.text(.masterauth).isEmpty { endpoint.password = settings.text(.masterauth) }
-        if !settings.text(.masteruser).isEmpty { endpoint.user = settings.text(.masteruser) }
-        if settings.flag(.tlsReplication) { endpoint.encrypt(as: settings) }
-        do {
-            return try Connection(endpoint, protocolVersion: .two, replyBytesMax: 1 << 32) { [self] in !isActive }
-        } catch {
-            // A server that does not know AUTH quotes its arguments.
-            let text = endpoint.password.map { error.description.replacing($0, with: "(redacted)") }
-            guard case .authentication = error else { throw .link(text ?? error.description) }
-            throw .link((text ?? error.description) + " (set masterauth and masteruser)")
+    /// The point at which a shard's writes so far have been applied.
+    enum Goal {
+        case stream(StreamPosition?)
+        case scanRound(Int64)
+    }
+
+    func goals(for ends: [StreamPosition?]) -> [Goal] {
+        let shards = host.node.cluster.source.report.shards
+        return ends.enumerated().map { index, end in
+            // The current round may have begun before now.
+            index < shards.count && shards[index].isScanning ? .scanRound(shards[index].offset + 2) : .stream(end)
         }
     }
 
-    /// Asks the server that the order names, or else one of `others`.
-    func shards(or others: [Endpoint] = []) throws(FollowFailure) -> [SourceShard] {
-        var failure = FollowFailure.cancelled
-        for endpoint in [Endpoint(host: order.host, port: order.port)] + others {
-            do throws(FollowFailure) {
-                let connection = try connect(to: endpoint)
-                let info = try FollowFailure.linking { try connection.reply(to: .init(words: "INFO")).text ?? "" }
-                let own = host.node.cluster.withLock { $0.clusterID?.description }
-                if let own, InfoText(info)["a2_cluster_id"] == own {
-                    throw .stop("\(endpoint) is a node of this cluster: run REPLICAOF NO ONE")
-                }
-                return try FollowFailure.linking { try SourceShard.all(of: connection) }
-            } catch {
-                guard case .link = error else { throw error }
-                if case .cancelled = failure { failure = error }
+    func hasReached(_ goals: [Goal]) -> Bool {
+        let shards = host.node.cluster.source.report.shards
+        guard let positions = positions.withLock({ $0 }), !positions.isIncomplete, shards.count == goals.count else {
+            return false
+        }
+        return goals.enumerated().allSatisfy { index, goal in
+            switch (goal, positions[index].stream) {
+            case (.scanRound(let round), _): shards[index].offset >= round
+            case (.stream(let end?), let own?): own.replicationID == end.replicationID && own.offset >= end.offset
+            case (.stream, _): false
             }
         }
-        throw failure
     }
+
+    // MARK: Connecting
+
+    private var dialler: SourceDialler {
+        login.save(for: order)
+        return SourceDialler(node: host.node, order: order) { [self] in !isActive }
+    }
+
+    func connect(to address: Endpoint) throws(FollowFailure) -> Connection { try dialler.connect(to: address) }
+
+    func shards(or others: [Endpoint] = []) throws(FollowFailure) -> [SourceShard] { try dialler.shards(or: others) }
 }
 
 extension DirectClient {

@@ -114,19 +114,22 @@ final class ScanFollower {
             let channel = parts[2].split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
             let digits = channel[0].drop { $0 != UInt8(ascii: "@") }.dropFirst().dropLast(2)
             guard channel.count == 2, let database = UInt16(String(decoding: digits, as: UTF8.self)) else { continue }
+            isNotified = true
+            guard isMoved(Int(database)) else { continue }
             let name = channel[0].starts(with: "__keyspace".utf8) ? Array(channel[1]) : parts[3]
             if changed.insert(WaitedKey(database: Int(database), name: name)).inserted {
                 changedBytes += name.count + 64
             }
-            isNotified = true
         }
         if changedBytes > Self.changedBytesMax { throw .link("the source changes keys faster than they are copied") }
     }
 
+    private func isMoved(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
+
     private func copyAll(mayBeEmpty: Bool) throws(FollowFailure) {
-        let databases = try FollowFailure.linking { try fetcher.keyCounts() }.map(\.database)
-        try writer.beginTransfer(isEmpty: databases.isEmpty && !mayBeEmpty)
-        for database in databases {
+        let databases = try FollowFailure.linking { try fetcher.keyCounts() }.filter { isMoved($0.database) }
+        try writer.beginTransfer(keyCount: mayBeEmpty ? nil : databases.reduce(0) { $0 + $1.keys })
+        for (database, _) in databases {
             var cursor: String? = "0"
             while cursor != nil {
                 let names = try FollowFailure.linking { try fetcher.scan(database, &cursor) }
@@ -147,7 +150,8 @@ final class ScanFollower {
         try writer.pauseBetweenKeys()
     }
 
-    private func store(_ dump: KeyFetcher.Dump?, as name: ByteView, in database: Int) throws(FollowFailure) {
+    private func store(_ dump: KeyFetcher.Dump?, as name: ByteView, in source: Int) throws(FollowFailure) {
+        guard let database = run.order.databases.target(of: source) else { return }
         guard let dump else {
             guard database < Limits.databasesMax, writer.owns(name) else { return }
             return try writer.store(SourceKey(database: database, name: name))
@@ -159,6 +163,6 @@ final class ScanFollower {
         try writer.store(
             SourceKey(database: database, name: name, item: item, value: reader.value, deadline: dump.deadline))
         withExtendedLifetime(reader) {}
-        if case .collection(.stream, _) = item { streams.insert(WaitedKey(database: database, name: name.array)) }
+        if case .collection(.stream, _) = item { streams.insert(WaitedKey(database: source, name: name.array)) }
     }
 }

@@ -82,7 +82,7 @@ final class ShardFollower {
         let (checked, keyCount) = try receive(dump, link)
         if checked.moduleRecords > 0 { run.host.warn("the settings of \(link.endpoint)'s modules are not copied") }
         link.keepAlive()
-        try writer.beginTransfer(isEmpty: keyCount == 0)
+        try writer.beginTransfer(keyCount: keyCount)
         try store(dump, link)
         // A primary that is itself a replica passes its stream on without a new SELECT.
         var position = start
@@ -100,7 +100,8 @@ final class ShardFollower {
             writer.publish { $0.dumpBytes = dump.count }
             return got
         } body: { (item, reader) throws(FollowFailure) in
-            try writer.check(item, reader.name, database: reader.database)
+            guard let database = run.order.databases.target(of: reader.database) else { return }
+            try writer.check(item, reader.name, database: database)
             keyCount += 1
         }
         return (reader, keyCount)
@@ -118,7 +119,8 @@ final class ShardFollower {
             offset += got
             return got
         } body: { (item, reader) throws(FollowFailure) in
-            try loader.add(SourceKey(item, reader))
+            guard let database = run.order.databases.target(of: reader.database) else { return }
+            try loader.add(SourceKey(item, reader, database: database))
             keyCount += 1
             if keyCount % 1024 == 0 {
                 writer.publish {
@@ -212,8 +214,9 @@ final class ShardFollower {
 
     /// Returns the reason why the command cannot be applied.
     private func apply(_ arguments: Arguments, _ database: inout Int) -> String? {
+        let target = run.order.databases.target(of: database)
         guard let found = CommandTable.shared.find(arguments[0]) else {
-            return Self.changesNoValue(arguments) ? nil : "a2 does not have this command"
+            return target == nil || Self.changesNoValue(arguments) ? nil : "a2 does not have this command"
         }
         let command = CommandTable.shared.resolve(found, arguments)
         let flags = command.pointee.flags
@@ -225,7 +228,10 @@ final class ShardFollower {
             return Self.changesNoValue(arguments) ? nil : "a primary does not send this command"
         }
         guard command.pointee.accepts(argumentCount: arguments.count) else { return "wrong number of arguments" }
-        if command.pointee.hasKeys, database >= run.host.node.configuration.selectableCount {
+        if !run.order.databases.isWhole, let outcome = applyInPart(command, arguments, database: database) {
+            return outcome.error
+        }
+        if command.pointee.hasKeys, target ?? 0 >= run.host.node.configuration.selectableCount {
             return "a2 does not have database \(database)"
         }
         if writer.isPartOfCluster {
@@ -233,11 +239,11 @@ final class ShardFollower {
             command.pointee.forEachKey(arguments) { index, _ in if !writer.owns(arguments[index]) { moved = index } }
             if let moved { return ShardWriter.slotHasMoved(arguments[moved]) }
         }
-        writer.client.database = min(database, Limits.databasesMax - 1)
+        writer.client.database = min(target ?? 0, Limits.databasesMax - 1)
         guard let error = writer.client.call(command, arguments) else { return nil }
         // An operator loads and deletes a library on each shard.
         let isRepeated = error.hasSuffix("already exists") || error.hasSuffix("Library not found")
-        return writer.isPartOfCluster && flags.contains(.managesFunctions) && isRepeated ? nil : error
+        return writer.sharesLibraries && flags.contains(.managesFunctions) && isRepeated ? nil : error
     }
 
     /// PFDEBUG changes an encoding, and before Redis 7.0 SCRIPT is sent for the cache of scripts.
@@ -247,22 +253,43 @@ final class ShardFollower {
 
     private struct Outcome { var error: String? }
 
+    /// For a move of single databases. Nil for a command that its handler runs.
+    private func applyInPart(_ command: Command.Reference, _ arguments: Arguments, database: Int) -> Outcome? {
+        func isMoved(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
+        if command.pointee.flags.contains(.managesFunctions) {
+            // The cluster's other libraries must stay.
+            if arguments.isWord(1, "flush") { return Outcome() }
+            let flushes = arguments.isWord(1, "restore") && arguments.isWord(arguments.count - 1, "flush")
+            return flushes ? Outcome(error: "it would remove this cluster's other libraries") : nil
+        }
+        if let other = KeyspaceRoute.otherDatabase(arguments, command.pointee.reach),
+            isMoved(database) || isMoved(other)
+        {
+            return Outcome(error: "it names a database, and only some databases are moved")
+        }
+        return command.pointee.hasKeys && !isMoved(database) && !command.pointee.flags.contains(.pubsub)
+            ? Outcome() : nil
+    }
+
     /// Nil for a command that its handler runs.
     private func applyKeyless(_ arguments: Arguments, _ database: inout Int) -> Outcome? {
-        let databases = 0..<run.host.node.clientDatabaseCount
+        let databases = writer.databases
         if arguments.isWord(0, "select") {
             guard arguments.count == 2, let number = arguments[1].canonicalInteger.flatMap({ UInt16(exactly: $0) })
             else { return Outcome(error: "invalid database") }
             database = Int(number)
         } else if arguments.isWord(0, "replconf") {
             owesAcknowledgement = true
-        } else if arguments.isWord(0, "publish"), arguments.count > 1, arguments.isWord(1, "__sentinel__:hello") {
+        } else if arguments.isWord(0, "publish"), arguments.count > 1,
+            run.isOfMove || arguments.isWord(1, "__sentinel__:hello")
+        {
+            // In a move, each `MoveMember` subscribes by itself.
             // The source's Sentinels find each other on this channel, which must not reach this cluster's subscribers.
             return Outcome()
         } else if arguments.isWord(0, "flushall") {
             writer.flush(databases)
         } else if arguments.isWord(0, "flushdb") {
-            if databases.contains(database) { writer.flush(database..<database + 1) }
+            writer.flush(databases.filter { $0 == run.order.databases.target(of: database) })
         } else if !arguments.isWord(0, "ping"), !arguments.isWord(0, "multi"), !arguments.isWord(0, "exec") {
             return nil
         }

@@ -12,6 +12,8 @@ import A2RDB
 
 final class ShardWriter {
     let client: DirectClient<HostLocking>
+    /// Those that the source fills, by their numbers here.
+    let databases: [Int]
     private let run: FollowRun
     private let node: Node
     private let positions: SourcePositions
@@ -30,6 +32,7 @@ final class ShardWriter {
     init(run: FollowRun, shard: SourceShard, index: Int, positions: SourcePositions) {
         self.run = run
         node = run.host.node
+        databases = run.order.databases.targets(below: node.clientDatabaseCount)
         self.shard = shard
         self.index = index
         self.positions = positions
@@ -45,6 +48,8 @@ final class ShardWriter {
 
     var position: SourcePositions.Shard { positions[index] }
     var isPartOfCluster: Bool { ownsSlot != nil }
+    /// Other shards, or the applications in other databases, have libraries here too.
+    var sharesLibraries: Bool { isPartOfCluster || !run.order.databases.isWhole }
 
     func publish(_ change: (inout ShardProgress) -> Void) { run.publish { change(&$0.shards[index]) } }
 
@@ -60,9 +65,9 @@ final class ShardWriter {
     private func awaitTurn() throws(FollowFailure) {
         while true {
             guard run.isActive else { throw .cancelled }
-            if let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .stop(obstacle) }
+            if !run.isOfMove, let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .stop(obstacle) }
             let now = SystemClock.wallMilliseconds
-            if try holdsAllPartitions(), node.systemGate == nil, run.host.mayWrite(now),
+            if try run.host.holdsAllPartitions(), node.systemGate == nil, run.host.mayWrite(now),
                 node.scripts.long.withLock({ $0 == nil })
             {
                 return client.setClock(now)
@@ -70,17 +75,6 @@ final class ShardWriter {
             try keepAlive()
             MigrationHost.sleep(milliseconds: 2)
         }
-    }
-
-    /// On spread data the node first takes the partitions that it lacks; see `Placement.follower`.
-    private func holdsAllPartitions() throws(FollowFailure) -> Bool {
-        guard node.cluster.holdings.isSpread else { return true }
-        let view = node.cluster.holdings.view
-        if view.waits.contains(where: { $0.reason == .memory }) {
-            throw .stop(
-                "this node needs all partitions, and they exceed 80% of maxmemory: raise it, then repeat REPLICAOF")
-        }
-        return view.own.confirmed == .all
     }
 
     /// Checked under the lock, because the holding that `awaitTurn` has read may be that of an earlier order.
@@ -116,17 +110,18 @@ final class ShardWriter {
 
     func requireMemory() throws(FollowFailure) {
         guard node.memory.isOverLimit else { return }
-        throw .stop("the source's data does not fit into maxmemory: raise it, then repeat REPLICAOF")
+        throw .stop("the source's data does not fit into maxmemory: raise it, then repeat REPLICAOF or a2 migrate")
     }
 
     // MARK: Removing keys
 
     /// FLUSHDB and FLUSHALL, in a transaction. They reach only the shard's slots.
-    func flush(_ databases: Range<Int>) {
+    func flush(_ databases: [Int]) {
+        if databases.isEmpty { return }
         for partition in 0..<Slots.partitionCount { flush(databases, in: client.held(partition)) }
     }
 
-    private func flush(_ databases: Range<Int>, in visit: PartitionVisit) {
+    private func flush(_ databases: [Int], in visit: PartitionVisit) {
         let first = visit.partition.pointee.index * Slots.perPartition
         let owned = ownsSlot?[first..<first + Slots.perPartition].count { $0 } ?? Slots.perPartition
         if owned == Slots.perPartition { return visit.flush(databases) }
@@ -146,20 +141,23 @@ final class ShardWriter {
         return names
     }
 
-    private var hasKeys: Bool {
-        (0..<Slots.partitionCount).contains { partition in
+    private func hasKeys(moreThan count: Int) -> Bool {
+        var missing = count + 1
+        for partition in 0..<Slots.partitionCount {
             let first = partition * Slots.perPartition
-            if ownsSlot?[first..<first + Slots.perPartition].contains(true) == false { return false }
-            return client.visit(partition) { visit in
-                (0..<node.clientDatabaseCount).contains { !ownedNames(in: $0, visit, limit: 1).isEmpty }
+            if ownsSlot?[first..<first + Slots.perPartition].contains(true) == false { continue }
+            for database in databases where missing > 0 {
+                missing -= client.visit(partition) { ownedNames(in: database, $0, limit: missing).count }
             }
         }
+        return missing <= 0
     }
 
     // MARK: Full transfers
 
-    /// Removes the shard's keys in every region. A source that has no keys at all is taken to have lost them.
-    func beginTransfer(isEmpty: Bool) throws(FollowFailure) {
+    /// Removes the shard's keys in every region. A source that has no keys at all is taken to have lost them. In a
+    /// move, the cluster's own clients refill it at once, so having few keys counts too. `keyCount` is nil after a flush.
+    func beginTransfer(keyCount: Int?) throws(FollowFailure) {
         publish { $0.phase = .waiting }
         while !run.isOnlyWriter {
             guard run.isActive else { throw .cancelled }
@@ -168,10 +166,15 @@ final class ShardWriter {
         }
         try awaitTurn()
         if node.cluster.holdings.isSpread, !run.order.isForced { try withdrawOrderIfKeysExist() }
-        if isEmpty, !run.order.isForced || position.loadedUnder == run.order.id, hasKeys {
+        if let keyCount, keyCount == 0 || run.isOfMove, !run.order.isForced || position.loadedUnder == run.order.id,
+            hasKeys(moreThan: keyCount == 0 ? 0 : 2 * keyCount + 10)
+        {
             throw .stop(
-                "the source has no keys, perhaps after a restart without its data. The keys here were kept. Run "
-                    + "REPLICAOF NO ONE to use them, or REPLICAOF with FORCE to remove them")
+                "the source has \(keyCount == 0 ? "no" : "only \(keyCount)") keys, perhaps after a restart without its data. "
+                    + "The keys here were kept. Run "
+                    + (run.isOfMove
+                        ? "a2 migrate with --cancel --force to use them, or with --force to remove them"
+                        : "REPLICAOF NO ONE to use them, or REPLICAOF with FORCE to remove them"))
         }
         try transact {
             $0.stream = nil
@@ -186,7 +189,7 @@ final class ShardWriter {
             try awaitTurn()
             try write(in: partition) { visit in
                 client.openDraft()
-                flush(0..<node.clientDatabaseCount, in: visit)
+                flush(databases, in: visit)
             }
             run.host.announceWrites()
         }
@@ -197,7 +200,7 @@ final class ShardWriter {
     private func withdrawOrderIfKeysExist() throws(FollowFailure) {
         client.begin()
         let keyCount = (0..<Slots.partitionCount).reduce(0) { sum, partition in
-            (0..<node.clientDatabaseCount).reduce(sum) { $0 + client.held(partition).keyCount(database: $1) }
+            databases.reduce(sum) { $0 + client.held(partition).keyCount(database: $1) }
         }
         guard run.isActive, keyCount > 0, !client.held(StoredSource.partition).storedSource.hasPosition else {
             return client.rollBack()
@@ -223,9 +226,9 @@ final class ShardWriter {
         }
     }
 
-    /// In a transaction. Every shard of a cluster has its own libraries, so none removes those of the others.
+    /// In a transaction.
     func load(_ libraries: [[UInt8]]) throws(FollowFailure) {
-        if !isPartOfCluster { _ = client.call(.init(words: "FUNCTION", "FLUSH")) }
+        if !sharesLibraries { _ = client.call(.init(words: "FUNCTION", "FLUSH")) }
         for text in libraries {
             guard let error = client.call(.init(words: "FUNCTION", "LOAD", "REPLACE") + [text]) else { continue }
             let firstLine = Array(text.prefix { $0 != 10 }).withView(\.quoted)

@@ -13,6 +13,8 @@ import A2RDB
 
 final class KeyEncoder {
     let commands = ReplicaCommands()
+    /// A collection is sent whole if the receiver's copy has less than this left to live.
+    var expiryMarginMilliseconds: Int64 = 0
     private(set) var hasDumpedFieldDeadlines = false
     private let node: Node
     private let feed: ChangeFeed
@@ -169,7 +171,8 @@ final class KeyEncoder {
     /// False if the key has to be sent whole, which replaces anything that this has sent.
     private func sendElements(_ names: [[UInt8]], _ key: WaitedKey, _ handle: KeyHandle) -> Bool {
         guard let outline = outlines[key],
-            outline.deadline ?? .max > handle.nowMilliseconds, let collection = handle.peekCollection(),
+            outline.deadline ?? .max > handle.nowMilliseconds + expiryMarginMilliseconds,
+            let collection = handle.peekCollection(),
             collection.type == outline.type, !collection.isContested
         else { return false }
         commands.select(key.database)

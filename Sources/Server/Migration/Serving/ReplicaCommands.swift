@@ -1,18 +1,28 @@
 /// The commands for a Redis replica, encoded.
 import A2Base
+import A2NodeState
 
 final class ReplicaCommands {
     var bytes = ByteBuffer(capacity: 64 << 10)
+    var databases = DatabaseMap.whole
     private var database = -1
+    private var commandCount = 0
+
+    /// The commands since the last call, for a receiver that replies to each.
+    func take() -> (bytes: [UInt8], count: Int) {
+        defer { bytes.removeAll() }
+        return (bytes.array, exchange(&commandCount, with: 0))
+    }
 
     func select(_ database: Int) {
         if database == self.database { return }
         self.database = database
-        append("SELECT", Array("\(database)".utf8))
+        append("SELECT", Array("\(databases.source(of: database) ?? database)".utf8))
     }
 
     /// The caller adds exactly `count` arguments.
     func begin(_ name: StaticString, count: Int) {
+        commandCount += 1
         bytes.append(UInt8(ascii: "*"))
         bytes.append(decimal: count + 1)
         bytes.append("\r\n")

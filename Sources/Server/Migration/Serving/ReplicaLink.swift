@@ -4,8 +4,10 @@ import A2OS
 import A2RESP
 import A2TLS
 
-struct ReplicaFailure: Error {
+struct ReplicaFailure: Error, CustomStringConvertible {
     let reason: String
+
+    var description: String { reason }
 
     init(_ reason: String) { self.reason = reason }
 

@@ -38,7 +38,7 @@ final class StrongKeyReader {
     /// An owner forgets a feed that is not used.
     private static let renewalMilliseconds: Int64 = 15_000
 
-    init(_ host: MigrationHost, tracksChanges: Bool) throws(ReplicaFailure) {
+    init(_ host: MigrationHost, tracksChanges: Bool, databases: DatabaseMap = .whole) throws(ReplicaFailure) {
         self.host = host
         let contents = host.node.cluster.keyspaces.contents
         map = contents.map
@@ -49,7 +49,7 @@ final class StrongKeyReader {
             node: host.node, locking: KeyspaceLocking(host.locking),
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount), random: SeededRandom(seed: Entropy.seed)
         )
-        feeds = map.keyspaces.map { Feed($0, executor) }
+        feeds = map.keyspaces.filter { databases.source(of: $0.definition.database) != nil }.map { Feed($0, executor) }
         guard tracksChanges else { return }
         let (own, other) = try ReplicaFailure.wrapping { try Socket.pair() }
         host.adoptReader(other)
@@ -65,6 +65,9 @@ final class StrongKeyReader {
     }
 
     var hasChanges: Bool { feeds.contains(where: \.hasChanges) }
+
+    /// Makes `forEachChanged` ask every keyspace.
+    func expectChanges() { for feed in feeds { feed.hasChanges = true } }
 
     /// Call often.
     func check() throws(ReplicaFailure) {

@@ -62,7 +62,7 @@ extension EventLoop {
         }
         switch (route, found) {
         case (.reject, _): session.pointee.migration = nil
-        case (.run, let found?), (.propose, let found?), (.forward, let found?):
+        case (.run, let found?), (.propose, let found?), (.forward, let found?), (.source, let found?):
             if let hosted {
                 hosted.scriptCalls += executor.monitoredCalls.take() ?? []
             } else if monitors.isWanted {
@@ -135,6 +135,9 @@ extension EventLoop {
             loop.refusal = connection.pointee.refusal.take()
             if loop.refusal != nil { node.memory.countRefusedWrite() }
             spread.describe(in: &loop)
+            if node.cluster.source.isMoving || connection.session.pointee.source.isInvolved {
+                loop.move = moveView(for: connection.session)
+            }
         }
         let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)
         return executor.route(command, arguments, connection.session, from: caller)

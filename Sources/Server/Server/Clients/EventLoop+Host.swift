@@ -49,7 +49,8 @@ extension EventLoop {
         case .redeem(let digest, let key):
             shared.redeem(secretDigest: digest, key: key, from: connection, reply: reserveReply(connection))
         case .files(let request): request.answer(on: node, log: shared.log, reserveReply(connection))
-        case .keyspaces(let request): shared.mailboxes[0].post(.keyspaces(request, reserveReply(connection)))
+        case .keyspaces(let request):
+            shared.mailboxes[0].post(.keyspaces(request, reply: reserveReply(connection).complete(line:)))
         case .relay(let peer, let commands): relay(commands, to: peer, for: connection)
         case .save(.background): shared.log?.snapshots.ask()
         case .save(.andWait):
@@ -123,6 +124,7 @@ extension EventLoop {
             case .keyspaces(let request, let reply):
                 usesOtherNodes = true
                 catalog?.submit(request, reply, now: steadyMilliseconds)
+            case .moveChanged: usesOtherNodes = true
             case .drain: drain()
             }
         }

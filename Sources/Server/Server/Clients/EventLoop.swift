@@ -10,6 +10,7 @@ import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2PeerWire
@@ -38,6 +39,7 @@ final class EventLoop {
     let remote: RemoteSession
     let homes: HomeDestination
     let keyspaces: KeyspaceDestination
+    let source: SourceDestination
     let spread: PlacementFollower
     let links: DirectLinkTable
     let hosted: HostedClients
@@ -98,8 +100,9 @@ final class EventLoop {
         keyspaces = KeyspaceDestination(
             node: node, loop: index, leaseMilliseconds: lease ?? SystemClock.wallMilliseconds)
         homes = HomeDestination(node: node)
+        source = SourceDestination(node: node)
         remote = RemoteSession(
-            node: node, destinations: [homes, keyspaces], statistics: node.statistics.loops[index],
+            node: node, destinations: [homes, keyspaces, source], statistics: node.statistics.loops[index],
             random: SeededRandom(seed: Entropy.seed))
         remote.defaultConsistency = limits.consistency
         spread = PlacementFollower(node, homes: homes, loopIndex: index)
@@ -219,7 +222,8 @@ final class EventLoop {
     @inline(__always)
     private func take(_ event: PollEvent) {
         if event.token >= DirectLinkTable.firstToken {
-            if event.token < Acceptor.firstToken { return links.note(event) }
+            if event.token < SourceDestination.firstToken { return links.note(event) }
+            if event.token < Acceptor.firstToken { return source.note(event) }
             if event.token == Self.mailboxToken { return readMailbox() }
             return acceptor.accept(event.token, poller) { adopt($0, $1) }
         }

@@ -42,7 +42,9 @@ enum LoopMessage: Sendable {
     case link(DirectLink)
     case peers(DirectPeers)
     /// For the first loop, which keeps their catalog.
-    case keyspaces(KeyspaceRequest, PendingReply)
+    case keyspaces(KeyspaceRequest, reply: @Sendable (String) -> Void)
+    /// A move from Redis has changed its phase or its primaries.
+    case moveChanged
     /// Serve what has arrived, send the pending replies, then stop.
     case drain
 }

@@ -15,6 +15,14 @@ struct PendingReply: Sendable {
         mailbox.post(.reply(self, bytes: writer.takeAll(), closes: closes))
     }
 
+    /// A status or an error, with its `+` or `-`.
+    func complete(line: String) {
+        complete { writer in
+            let text = String(line.dropFirst())
+            if line.hasPrefix("-") { writer.error(text) } else { text.withBytes { writer.simple($0) } }
+        }
+    }
+
     /// OK, or the error.
     func complete(failure: String?) {
         complete { if let failure { $0.error(failure) } else { $0.ok() } }

@@ -41,6 +41,10 @@ extension MigrationHost {
                 let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
                 shared.mailboxes[0].post(.adoptReader(descriptor: socket, client: client))
             }, keyspaces: KeyspaceAccess(shared))
+        followedMoveGeneration = {
+            for mailbox in shared.mailboxes { mailbox.post(.moveChanged) }
+            return shared.counters.map { $0.moveGeneration.load(ordering: .acquiring) }.min() ?? 0
+        }
     }
 }
 
@@ -56,6 +60,7 @@ extension KeyspaceAccess {
                 for mailbox in shared.mailboxes { mailbox.wakeUp.signal() }
                 return shared.followedKeyspaceGeneration
             }, requestSync: { shared.log?.mailbox.post(.sync) })
+        submit = { shared.mailboxes[0].post(.keyspaces($0, reply: $1)) }
     }
 }
 

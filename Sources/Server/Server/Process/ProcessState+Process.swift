@@ -67,7 +67,10 @@ extension ProcessInterface {
                 patienceMilliseconds: partition == nil ? 0 : 20)
         }
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
-        onSourceChange = { box.shared?.followerWakeUp.signal() }
+        onSourceChange = {
+            box.shared?.followerWakeUp.signal()
+            for mailbox in box.shared?.mailboxes ?? [] { mailbox.post(.moveChanged) }
+        }
         onRecordsChange = {
             box.shared?.stop.wakeUp.signal()
             box.shared?.secrets?.joiners.wakeUp.signal()

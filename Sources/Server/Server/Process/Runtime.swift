@@ -144,7 +144,7 @@ final class Runtime {
     func recover() throws(StoreFailure) {
         guard let store else { return }
         // Only the end of the log shows whether the cluster follows a Redis server.
-        shared.node.listeners.audience.keepsExpired = true
+        shared.node.listeners.audience.followedDatabases = .max
         recovered = try store.load(into: shared)
         MigrationHost(shared).adoptStoredSource()
     }

@@ -4,6 +4,7 @@ import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2RESP
@@ -68,6 +69,11 @@ extension EventLoop {
             session.pointee.strong.redirect = .allowed
         }
         let effect = executor.follow(route, command, arguments, reply: connection.reply, session: session)
+        if case .source = route, let command {
+            // No other node counts it.
+            executor.statistics.count(command.pointee.index, ticks: 0)
+            remote.append(command, arguments, route: route, from: connection.caller, executor: &executor)
+        }
         guard hasKeyspaces || spread.isActive, let command else { return effect }
         var route = route
         if case .to(let keyspace) = exchange(&session.pointee.strong.redirect, with: .refused) {
@@ -113,7 +119,7 @@ extension EventLoop {
         if exchange(&spread.routes.hasLostTracking, with: false) { invalidateAllCaches() }
     }
 
-    private func invalidateAllCaches() {
+    func invalidateAllCaches() {
         guard node.listeners.tracking.clientCount > 0 else { return }
         for case let connection? in connections.slots where !connection.session.pointee.spread.isHosted {
             invalidate(nil, for: connection.session.pointee.place)
@@ -160,7 +166,7 @@ extension EventLoop {
 
     var nextRemoteMilliseconds: Int64 {
         if hasRemoteOutput { return 0 }
-        let destinations = min(homes.nextTickMilliseconds, keyspaces.nextTickMilliseconds)
+        let destinations = min(homes.nextTickMilliseconds, keyspaces.nextTickMilliseconds, source.nextTickMilliseconds)
         return min(destinations, min(nextLinkMilliseconds, catalog?.nextStepMilliseconds ?? .max))
     }
 
@@ -173,6 +179,7 @@ extension EventLoop {
         usesOtherNodes = true
         let now = steadyMilliseconds
         followKeyspaces()
+        if node.cluster.source.generation != 0 { stepSource() }
         keyspaces.tick(now: now)
         homes.tick(now: now, isBusyHere: spread.hasScriptJobs)
         // Twice, so that a request through the loopback and its reply take one turn.
@@ -315,15 +322,17 @@ extension EventLoop {
         counters.keyspaceGeneration.store(generation, ordering: .releasing)
     }
 
-    /// Continues the wait in the keyspace, with the time that is left.
+    /// Continues the wait elsewhere, with the time that is left.
+    func continueWait(_ waiter: Waiter, of connection: UnsafeMutablePointer<Connection>, by route: Route) {
+        guard withdraw(waiter) else { return }
+        waiter.command.forEach { remote.append($0, $1, route: route, from: connection.caller, executor: &executor) }
+        sendBatch(of: connection, waitedMilliseconds: steadyMilliseconds - waiter.startMilliseconds)
+    }
+
     private func move(_ waiter: Waiter, of connection: UnsafeMutablePointer<Connection>, by map: KeyspaceMap) {
         waiter.command.forEach { command, arguments in
             switch KeyspaceRoute.of(command, arguments, connection.session.pointee, in: map) {
-            case .keyspace(let keyspace):
-                guard withdraw(waiter) else { return }
-                remote.append(
-                    command, arguments, route: .propose(keyspace), from: connection.caller, executor: &executor)
-                sendBatch(of: connection, waitedMilliseconds: steadyMilliseconds - waiter.startMilliseconds)
+            case .keyspace(let keyspace): continueWait(waiter, of: connection, by: .propose(keyspace))
             case .refused(let error): cancelWait(of: connection, .error(error))
             case .local, .spanning: break
             }

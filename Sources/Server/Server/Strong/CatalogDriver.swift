@@ -20,7 +20,7 @@ extension ProcessState {
 final class CatalogDriver {
     let keeper: CatalogKeeper
     private let shared: ProcessState
-    private var tickets: [UInt64: PendingReply] = [:]
+    private var tickets: [UInt64: (String) -> Void] = [:]
     private var lastTicket: UInt64 = 0
 
     init(_ shared: ProcessState) {
@@ -34,7 +34,7 @@ final class CatalogDriver {
 
     func isDue(now: Int64) -> Bool { isInUse && keeper.isDue(now: now) }
 
-    func submit(_ request: KeyspaceRequest, _ reply: PendingReply, now: Int64) {
+    func submit(_ request: KeyspaceRequest, _ reply: @escaping (String) -> Void, now: Int64) {
         lastTicket += 1
         tickets[lastTicket] = reply
         keeper.submit(request, ticket: lastTicket, now: now)
@@ -45,10 +45,7 @@ final class CatalogDriver {
         keeper.conversions.unstarted.removeAll { Converter.start($0, MigrationHost(shared)) }
         if exchange(&keeper.wantsSync, with: false), shared.node.diskGate == nil { shared.log?.mailbox.post(.sync) }
         for (ticket, reply) in exchange(&keeper.answers, with: []) {
-            tickets.removeValue(forKey: ticket)?.complete { writer in
-                let text = String(reply.dropFirst())
-                if reply.hasPrefix("-") { writer.error(text) } else { text.withBytes { writer.simple($0) } }
-            }
+            tickets.removeValue(forKey: ticket)?(reply)
         }
         shared.voting.post(exchange(&keeper.inputs, with: []))
     }

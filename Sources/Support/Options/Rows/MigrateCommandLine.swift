@@ -7,25 +7,39 @@ extension Subcommand {
         flags: [
             CommandFlag("into", value: "URI", "The a2 node that is to follow the source for its cluster."),
             CommandFlag(
-                "source-address", value: "HOST:PORT", "Address at which that node reaches the source, if it differs."),
-            CommandFlag("force", "Replace the keys that the cluster has, and start the copy again."),
-            CommandFlag("ignore-obstacles", "Continue although the check has found something that a2 lacks."),
+                "db", value: "N[:M]", isRepeatable: true,
+                "Move only database N of the source, into the empty database M. Give it in every run."),
+            CommandFlag(
+                "strong", value: "DB:PREFIX", isRepeatable: true,
+                "Make these keys strong at the switch. auto accepts the check's proposals, and none declines them."),
+            CommandFlag("watch", value: "SECONDS", "How long the first check reads the source's commands (default 5)."),
+            CommandFlag("check", "Only check the source and its workload, and change nothing."),
+            CommandFlag("cancel", "End a move before its switch, once the clients use the source again."),
+            CommandFlag("back", "After a switch, copy the data back to the source, and forward to it again."),
+            CommandFlag(
+                "source-address", value: "HOST:PORT", "Address at which the nodes reach the source, if it differs."),
+            CommandFlag("force", "Replace the keys that the receiving side has, and start the copy again."),
+            CommandFlag("ignore-obstacles", "Continue although the check has found an obstacle."),
             CommandFlag("no-verify", "Do not compare the keys before the switch."),
             CommandFlag(
-                "writers-stopped", "Switch although the source is a replica or refuses CLIENT PAUSE: no client writes."),
+                "writers-stopped", "Switch although the source cannot be closed: no client writes to it directly."),
             SharedFlags.quiet,
         ] + SharedFlags.asking + SharedFlags.credentials,
         description:
-            "SOURCE is HOST:PORT or a URI, for a Redis Cluster that of any node. The tool checks that a2 has what "
-            + "the source uses, lets the node copy and follow it with REPLICAOF, compares all keys, and asks whether "
-            + "to switch. The switch pauses the source's writes, waits for the last of them, makes the source reject "
-            + "writes, and lets the cluster accept them. Without a terminal or --yes it ends before the switch. The "
-            + "cluster keeps following when the tool ends, and running it again continues the move.",
+            "SOURCE is HOST:PORT or a URI, for a Redis Cluster that of any node, or redis+sentinel://HOST:PORT/NAME. "
+            + "The first run checks the source and its workload, and lets the cluster copy and follow it. All nodes "
+            + "then forward their clients' commands to the source, so the clients can move one by one. Each run "
+            + "compares the keys and lists the clients that still use the source directly. With --yes, the cluster "
+            + "holds its clients for a moment, closes the source, and serves the data itself. The nodes do all this, so "
+            + "the tool may end at any time, and running it again continues the move.",
         examples: [
-            ("a2 migrate old:6379 --into localhost:6379", "move, and ask before the switch"),
-            ("a2 migrate redis://:secret@old:6379 --into new:6379 --yes", "move and switch"),
+            ("a2 migrate old:6379 --into new:6379 --strong auto", "copy and forward; then move the clients"),
+            ("a2 migrate old:6379 --into new:6379 --yes", "switch"),
+            ("a2 migrate redis://:secret@other:6379 --into new:6379 --db 0:1", "take in a second server"),
         ],
         manual: ManualNotes(
-            exitStatuses: [(ExitStatus.negative, "The check found an obstacle, the follower stopped, or keys differ.")],
-            environment: [SharedFlags.passwordVariable], seeAlso: ["a2-snapshot(1)"]))
+            exitStatuses: [
+                (ExitStatus.negative, "The check found an obstacle, keys differ, or the switch was undone.")
+            ],
+            environment: [SharedFlags.passwordVariable], seeAlso: ["a2-snapshot(1)", "a2-guide-moving-from-redis(7)"]))
 }

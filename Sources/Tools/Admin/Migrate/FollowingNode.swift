@@ -11,7 +11,6 @@ struct FollowingNode {
     let sources: [Connection]
 
     private static let unlinkedMillisecondsMax: Int64 = 15_000
-    private static let membersMillisecondsMax: Int64 = 120_000
 
     private struct Shard {
         let fields: [InfoText.Field]
@@ -63,27 +62,8 @@ struct FollowingNode {
         }
     }
 
-    /// Waits for the other members to apply all that the node has. If some do not, returns their names.
-    func awaitMembers() throws -> String? {
-        let end = SystemClock.monotonicMilliseconds + Self.membersMillisecondsMax
-        while true {
-            let peers = (try connection.ask("A2.PEERS").elements ?? []).map(PeerLine.init).filter(\.isPresent)
-            let count = Set(peers.map(\.id)).count
-            if try connection.ask("WAIT", "\(count)", "1000").integer ?? 0 >= count { return nil }
-            let absent = peers.filter { $0.isGivenUp && !$0.isConnected }
-            guard absent.isEmpty, SystemClock.monotonicMilliseconds < end else {
-                return absent.isEmpty ? "a member" : absent.map(\.name).joined(separator: ", ")
-            }
-        }
-    }
-
     /// Returns when the node has applied every write that the source has made so far.
     func catchUp(withinMilliseconds limit: Int64, _ progress: Progress? = nil) throws {
-        if try catchesUp(withinMilliseconds: limit, progress) { return }
-        throw ToolFailure.refused("\(connection.endpoint) has not caught up with the source in \(limit / 1000) s")
-    }
-
-    func catchesUp(withinMilliseconds limit: Int64, _ progress: Progress? = nil) throws -> Bool {
         defer { progress?.end() }
         var linked = SystemClock.monotonicMilliseconds
         let end = linked + limit
@@ -95,8 +75,11 @@ struct FollowingNode {
             let missing = zip(try shards(&linked), targets).map { shard, target in
                 shard["state"] == "following" ? min(max(target, 0), 1 << 52) - shard.number("offset") : 1
             }
-            if missing.allSatisfy({ $0 <= 0 }) { return true }
-            guard SystemClock.monotonicMilliseconds < end else { return false }
+            if missing.allSatisfy({ $0 <= 0 }) { return }
+            guard SystemClock.monotonicMilliseconds < end else {
+                throw ToolFailure.refused(
+                    "\(connection.endpoint) has not caught up with the source in \(limit / 1000) s")
+            }
             round += 1
             progress?.show("\(String(humanBytes: Int(missing.reduce(0) { $0 + max($1, 0) }))) behind")
             MigrationHost.sleep(milliseconds: round < 200 ? 2 : 20)

@@ -1,4 +1,4 @@
-/// `a2 migrate`: check, copy, follow, verify, switch. The node does the copying, so the tool may end at any step and
+/// `a2 migrate`: check, copy, forward, verify, switch. The nodes do the work, so the tool may end at any step and
 /// continues when it is run again.
 import A2Base
 import A2DataTools
@@ -15,7 +15,7 @@ public enum MigrateMain {
         Tool.run(arguments) { tool in try Move(tool).run() }
     }
 
-    /// `import-rdb --follow`: the second and third steps alone.
+    /// `import-rdb --follow`: a read-only copy, as with REPLICAOF.
     static func follow(_ tool: Tool) throws -> Int32 {
         let partial = [
             "output", "key", "counter-keys", "keep-existing", "skip-unsupported", "node-id", "cluster", "check",
@@ -26,163 +26,225 @@ public enum MigrateMain {
         guard NodeAccess.isNode(try tool.operand(0, "URI")) else {
             throw UsageError("--follow needs a running server, as HOST:PORT or a URI")
         }
-        try Move(tool).follow { _, _ in }
-        tool.note("all nodes reject writes until a2 migrate switches, or until REPLICAOF NO ONE")
+        try Move(tool).followAsReplica()
+        tool.note("all nodes reject writes until a2 migrate takes over, or until REPLICAOF NO ONE")
         return ExitStatus.success
     }
 }
 
-private final class Move {
+private struct Move {
     private let tool: Tool
-    private let endpoint: Endpoint
-    private let source: LiveRedis
-    private let target: LiveRedis
-    private let node: FollowingNode
+    private let source: MoveSource
+    private let target: MoveTarget
+
+    private static let poolsShownMax = 50
 
     init(_ tool: Tool) throws {
-        guard let into = tool.value("into") else {
-            throw UsageError("\(tool.arguments.invoked.name) needs --into URI, a node of the a2 cluster")
-        }
+        let actions = ["check", "cancel", "back"].filter(tool.has)
+        guard actions.count <= 1 else { throw UsageError("give only one of --check, --cancel and --back") }
+        _ = try StrongChoice(tool.arguments.values("strong"))
         self.tool = tool
-        endpoint = try NodeAccess.endpoint(try tool.operand(0, "SOURCE"), tool.arguments)
-        source = try LiveRedis(try NodeAccess.connect(endpoint, tool: "migrate"), ImportRules(tool), tool)
-        let connection = try NodeAccess.connect(into, tool.arguments)
-        guard try connection.info()["a2_version"] != nil else {
-            throw UsageError("\(connection.endpoint) is not an a2 node")
-        }
-        target = try LiveRedis(connection, ImportRules(tool), tool, isFollower: true)
-        node = FollowingNode(connection, sources: source.connections)
+        source = try MoveSource(tool)
+        target = try MoveTarget(tool)
     }
 
     private func step(_ number: Int, _ text: String) { tool.print("[\(number)/5] \(text)") }
 
     func run() throws -> Int32 {
-        step(1, "check")
-        try check()
-        try follow(announcing: step)
-        step(4, "verify")
-        let diff = try verify()
-        step(5, "switch")
-        guard confirm() else {
-            tool.print("not switched: the cluster keeps following. Run this command again with --yes to switch")
+        if tool.has("check") {
+            return try MoveCheck(try source.connect(tool), into: target, tool).hasObstacles
+                ? ExitStatus.negative : ExitStatus.success
+        }
+        var status = try target.status()
+        if status.phase != nil { try joinRunningMove(status) }
+        if tool.has("cancel") {
+            try cancel()
             return ExitStatus.success
         }
-        var open = diff.map { Array($0.differences.keys) } ?? []
-        var uncompared = 0
-        try Switch(sources: source.connections, node: node, tool: tool).run { end in
-            // These keys changed too often to be compared while the source took writes.
-            while !open.isEmpty, SystemClock.monotonicMilliseconds < end, var part = diff {
-                let keys = Array(open.suffix(128))
-                open.removeLast(keys.count)
-                part.keep(only: keys)
-                let changing = try part.recheck(source, target) {}
-                try requireEqual(part, except: changing)
-                uncompared += changing.count
-            }
-        }
-        if case let count = open.count + uncompared, count > 0 {
-            tool.print("\(count) keys that change all the time were not compared, to keep the pause short")
+        status = try target.wait("an earlier switch") { !$0.isChanging }
+        if tool.has("back") {
+            try goBack(status)
+        } else if status.phase == nil, status.list("switched").contains(source.order.subject), !tool.has("force") {
+            try forgetLogin()
+            tool.print("switched already: the cluster has the data of \(source.order.address)")
+        } else {
+            try move(status)
         }
         return ExitStatus.success
     }
 
-    func follow(announcing step: (Int, String) -> Void) throws {
-        step(2, "copy")
-        try attach()
+    private func joinRunningMove(_ status: MoveStatus) throws {
+        guard status.subject == source.order.subject || tool.has("force") && !tool.has("cancel") && !tool.has("back")
+        else {
+            let databases = status["databases"] == "all" ? "" : " with --db \(status["databases"])"
+            throw ToolFailure.refused(
+                "the cluster is moving \(status["source"])\(databases): name that, or cancel it first")
+        }
+        guard status.number("node") != target.survey.first.id else { return }
+        let runner = target.survey.members.first { $0.id == status.number("node") }
+        // Two nodes must never run one switch.
+        if let runner {
+            throw ToolFailure.refused(
+                "\(runner.name) runs this move: name it with --into. If it is lost, run a2 cluster remove first")
+        }
+        guard tool.has("force") else {
+            throw ToolFailure.refused("the node that ran this move is gone: add --force to take over")
+        }
+        try target.run(source.command("START", options: try StrongChoice(status).options))
+    }
+
+    private func move(_ status: MoveStatus) throws {
+        let server = try source.connect(tool)
+        step(1, "check")
+        if status["source"].isEmpty, !tool.has("force") { try target.requireEmpty(source.order.databases) }
+        let check = try MoveCheck(server, into: target, tool)
+        guard !check.hasObstacles || tool.has("ignore-obstacles") else {
+            throw ToolFailure.refused("nothing was changed: remove the obstacles, or add --ignore-obstacles")
+        }
+        step(2, "forward")
+        try target.configureAll(source.login(isEncrypted: server.connections[0].isEncrypted))
+        try target.run(source.command("START", options: check.strong.options))
+        try awaitForwarding()
+        step(3, "copy")
+        try awaitCopy(of: server)
+        step(4, "verify")
+        if tool.has("no-verify") { tool.print("skipped") } else { try verify(server) }
+        step(5, "switch")
+        tool.print("connections through the cluster: \(try target.forwardingClientCount())")
+        try listDirectClients(of: server)
+        guard confirm() else {
+            return tool.print("not switched: point all clients at the cluster, then run this command again with --yes")
+        }
+        try target.run(["A2.MIGRATION", "SWITCH"] + (tool.has("writers-stopped") ? ["FORCE"] : []))
+        let end = try awaitSwitch()
+        guard end.phase == nil, end.list("switched").contains(source.order.subject) else {
+            throw ToolFailure.refused("not switched, and the cluster keeps forwarding: \(end["failure"])")
+        }
+        try forgetLogin()
+        tool.print("switched: commands were held for \(end.number("pause-ms")) ms, and the cluster has the data now")
+    }
+
+    func followAsReplica() throws {
+        let server = try source.connect(tool)
+        if try target.status()["source"].isEmpty, !tool.has("force") { try target.requireEmpty(.whole) }
+        let login = source.login(isEncrypted: server.connections[0].isEncrypted)
+        if !login.isEmpty { try target.run(["CONFIG", "SET"] + login) }
+        try target.run(["REPLICAOF", source.order.host, "\(source.order.port)"] + (tool.has("force") ? ["FORCE"] : []))
+        try awaitCopy(of: server)
+    }
+
+    private func awaitForwarding() throws {
+        try target.wait("starting") { $0["obstacle"].isEmpty }
+        tool.print("all nodes forward commands to \(source.order.address)")
+    }
+
+    private func awaitCopy(of server: LiveRedis) throws {
+        let node = FollowingNode(target.connection, sources: server.connections)
         let keyCount = try node.awaitTransfer(Progress(tool, "copying"))
-        step(3, "follow")
         try node.catchUp(withinMilliseconds: 3_600_000, Progress(tool, "catching up"))
         // A node that has resumed after a restart no longer knows the count.
         tool.print((keyCount > 0 ? "\(keyCount) keys were copied, and " : "") + "the cluster follows every write")
     }
 
-    private func check() throws {
-        let check = try SourceCheck(source, tool)
-        check.print(tool)
-        let ownLimit = Int64(try node.connection.setting("maxmemory") ?? "") ?? 0
-        var limits = [(name: "the node", bytes: ownLimit, dataBytes: ownLimit)]
-        // A member that evicts keys removes them everywhere.
-        let survey = try? MemberSurvey(node.connection.endpoint)
-        if survey == nil { tool.print("note: the other members could not be listed: check their maxmemory yourself") }
-        for member in survey?.members ?? [] where member.id != survey?.first.id {
-            guard let info = member.info else {
-                tool.print("note: \(member.name) does not answer this tool: check its maxmemory yourself")
-                continue
+    private func awaitSwitch() throws -> MoveStatus {
+        let end = try target.wait("switching") { !$0.isChanging }
+        end.list("warnings").forEach(tool.warn)
+        return end
+    }
+
+    /// The next source may need another login, or none.
+    private func forgetLogin() throws {
+        let password = source.endpoint.password == nil ? [] : ["masterauth", "", "masteruser", ""]
+        try target.configureAll(password + (source.endpoint.scheme == .encrypted ? ["tls-replication", "no"] : []))
+    }
+
+    /// Returns whether there are any.
+    @discardableResult
+    private func listDirectClients(of server: LiveRedis) throws -> Bool {
+        let lists = try server.connections.compactMap { try SourceServer($0).directClients() }
+        let clients = lists.joined().filter { source.order.databases.target(of: $0.database) != nil }
+        let count = lists.isEmpty ? "unknown, because it refuses CLIENT LIST" : "\(clients.count)"
+        tool.print("direct connections to the source: \(count)")
+        // The connections of a pool differ only in their ports.
+        let pools = Dictionary(grouping: clients) {
+            "\($0.address.split(separator: ":").dropLast()) \($0.database) \($0.name)"
+        }
+        for (_, pool) in pools.sorted(by: { $0.key < $1.key }).prefix(Self.poolsShownMax) {
+            let name = pool[0].name.isEmpty ? "" : "  " + Quoting.word(Array(pool[0].name.utf8))
+            let others = pool.count > 1 ? "  and \(pool.count - 1) more of that host" : ""
+            tool.print("  \(pool[0].address)  database \(pool[0].database)\(name)\(others)")
+        }
+        return !clients.isEmpty
+    }
+
+    private func cancel() throws {
+        let count = try target.forwardingClientCount()
+        // Under --db, subscribers may belong to the cluster's other applications.
+        let hasSubscribers = source.order.databases.isWhole && target.hasSubscribers
+        guard count == 0 && !hasSubscribers || tool.has("force") else {
+            throw ToolFailure.refused(
+                "not cancelled: \(count > 0 ? "\(count) connections" : "subscribers") use the source through the cluster, "
+                    + "and would lose contact with it. Point them at the source, or add --force")
+        }
+        try target.run(["A2.MIGRATION", "CANCEL"])
+        guard try awaitSwitch().phase == nil else {
+            throw ToolFailure.refused("not cancelled: the switch back was faster")
+        }
+        try forgetLogin()
+        tool.print(
+            "cancelled: the cluster keeps its keys, and no longer exchanges any write with \(source.order.address)")
+    }
+
+    private func goBack(_ status: MoveStatus) throws {
+        if status.phase == nil {
+            let server = try source.connect(tool)
+            guard try !listDirectClients(of: server) else {
+                throw ToolFailure.refused(
+                    "nothing was changed: the source must have no direct client while it gets the data")
             }
-            // On spread data its limit applies to its share of the keys.
-            let planned = min(max(info.integer("a2_partitions_planned") ?? .max, 1), Int64(Slots.partitionCount))
-            let limit = min(max(info.integer("maxmemory") ?? 0, 0), 1 << 52)
-            limits.append((member.name, limit, limit * Int64(Slots.partitionCount) / planned))
+            try target.configureAll(source.login(isEncrypted: server.connections[0].isEncrypted))
+            try target.run(source.command("BACK"))
+            let end = try awaitSwitch()
+            guard end.phase != nil else {
+                throw ToolFailure.refused("not switched back, and the cluster keeps the data: \(end["failure"])")
+            }
+            tool.print("switched back: commands were held for \(end.number("pause-ms")) ms")
         }
-        let tooLow = limits.filter { $0.bytes > 0 && $0.dataBytes < check.estimatedBytes }
-        for (name, limit, _) in tooLow {
-            tool.print("obstacle: \(name)'s maxmemory is \(String(humanBytes: Int(limit)))")
-        }
-        guard tooLow.isEmpty && check.obstacles.isEmpty || tool.has("ignore-obstacles") else {
-            throw ToolFailure.refused("nothing was changed: remove the obstacles, or add --ignore-obstacles")
-        }
+        try awaitForwarding()
+        tool.print("point all clients at the source, then run this command with --cancel instead of --back")
     }
 
-    private func attach() throws {
-        let address = try tool.value("source-address").map { try Endpoint(uri: $0) } ?? endpoint
-        guard address.socketPath == nil else {
-            throw UsageError("the node connects by TCP: give --source-address HOST:PORT")
-        }
-        try requireNoSpreadKeys()
-        if let password = endpoint.password {
-            _ = try node.connection.ask("CONFIG", "SET", "masterauth", password, "masteruser", endpoint.user ?? "")
-        }
-        if source.connections[0].isEncrypted { _ = try node.connection.ask("CONFIG", "SET", "tls-replication", "yes") }
-        let command: [[UInt8]] = .init(words: "REPLICAOF", address.host, "\(address.port)")
-        let reply = try node.connection.call(command + (tool.has("force") ? .init(words: "FORCE") : []))
-        guard let error = reply.errorText else { return }
-        throw ToolFailure.refused("\(node.connection.endpoint): \(error.replacing("FORCE", with: "--force"))")
-    }
-
-    /// On spread data the follower finds other nodes' keys only after the whole cluster has begun to reject writes.
-    private func requireNoSpreadKeys() throws {
-        let info = try node.connection.info()
-        guard info.integer("a2_spread") == 1, info["a2_source"] == nil, !tool.has("force") else { return }
-        let members = (try? MemberSurvey(node.connection.endpoint))?.members.compactMap(\.info) ?? [info]
-        guard members.contains(where: { info in (0..<16).contains { info["db\($0)"] != nil } }) else { return }
-        throw ToolFailure.refused(
-            "the cluster has keys, which the source's keys would replace. Add --force to allow that")
-    }
-
-    /// The result still lists the keys that could not be compared.
-    private func verify() throws -> ValueDiff? {
-        guard !tool.has("no-verify") else {
-            tool.print("skipped")
-            return nil
-        }
-        var diff = try ValueDiff(.server(source), .server(target), tool)
+    private func verify(_ server: LiveRedis) throws {
+        let node = FollowingNode(target.connection, sources: server.connections)
+        var copy = try LiveRedis(target.connection, ImportRules(tool), tool, isFollower: true)
+        copy.databases = source.order.databases.ofTargets
+        var diff = try ValueDiff(.server(server), .server(copy), tool)
         var changing: Set<WaitedKey> = []
-        for _ in 0..<4 where !diff.differences.isEmpty {
-            changing.formUnion(try diff.recheck(source, target) { try node.catchUp(withinMilliseconds: 600_000) })
+        for round in 0..<6 where !diff.differences.isEmpty {
+            let changed = try diff.recheck(server, copy) {
+                try node.catchUp(withinMilliseconds: 600_000)
+                // On spread data, a key is read at its home, which may be behind the follower.
+                MigrationHost.sleep(milliseconds: round * round * 10)
+            }
+            changing.formUnion(changed)
         }
-        try requireEqual(diff, except: changing)
+        let different = diff.sorted.filter { !changing.contains($0.key) }
+        guard different.isEmpty, diff.report.isComplete else {
+            for (key, values) in different.prefix(20) { tool.print(ValueDiff.line(key, values)) }
+            for key in diff.report.skippedKeys { tool.print("not compared: the key \(key)") }
+            throw ToolFailure.refused(
+                "\(different.count) keys differ, so nothing was switched: copy again with --force")
+        }
         let open = diff.differences.count
         tool.print(
             "no difference in \(diff.comparedCount) keys"
-                + (open > 0 ? "; \(open) that change often are compared at the switch" : ""))
-        return diff
-    }
-
-    private func requireEqual(_ diff: ValueDiff, except changing: Set<WaitedKey> = []) throws(ToolFailure) {
-        let different = diff.sorted.filter { !changing.contains($0.key) }
-        if different.isEmpty, diff.report.isComplete { return }
-        for (key, values) in different.prefix(20) { tool.print(ValueDiff.line(key, values)) }
-        for key in diff.report.skippedKeys { tool.print("not compared: the key \(key)") }
-        throw .refused(
-            "\(different.count) keys differ, so nothing was switched. See them with a2 snapshot diff --values, or copy again with --force"
-        )
+                + (open > 0 ? "; \(open) change too often to be compared" : ""))
     }
 
     private func confirm() -> Bool {
         if tool.has("yes") { return true }
         guard Terminal.isTerminal(0), !tool.has("no-input") else { return false }
-        Terminal.print(
-            "The source will reject writes, and the a2 cluster will accept them. Type 'switch' to do it now: ")
+        Terminal.print("The source will reject the writes of direct connections. Type 'switch' to do it now: ")
         return readLine() == "switch"
     }
 }

@@ -14,6 +14,8 @@ public struct LiveRedis: ImportSource {
     private let tool: Tool
     /// For a sample: the number of keys to read from each database of each shard.
     var keysMax = Int.max
+    /// Only these are read, and their keys get the target's numbers.
+    public var databases = DatabaseMap.whole
 
     /// Connects to all shards first, so that an unreachable one fails the import before it has written anything.
     /// `isFollower`: it will be read while it follows a source, and so holds all keys even in a spread cluster.
@@ -51,7 +53,7 @@ public struct LiveRedis: ImportSource {
     ) throws(ToolFailure) {
         for (_, fetcher) in shards {
             let progress = Progress(tool, "reading \(fetcher.connection.endpoint)")
-            for (database, _) in try asking(fetcher.keyCounts) {
+            for (database, _) in try asking(fetcher.keyCounts) where databases.target(of: database) != nil {
                 var cursor: String? = "0"
                 // SCAN may return a key twice during rehashing.
                 var seen: Set<UInt128> = []
@@ -65,13 +67,13 @@ public struct LiveRedis: ImportSource {
             }
             progress.end()
         }
-        if rules.wants(StoredCode.libraries.key) { try readLibraries(&report, body) }
+        if databases.isWhole, rules.wants(StoredCode.libraries.key) { try readLibraries(&report, body) }
     }
 
     /// Passes `body` those of the keys that exist.
     func read(_ keys: [WaitedKey], _ body: (ImportedKey) throws(ToolFailure) -> Void) throws(ToolFailure) {
         var report = ImportReport()
-        for (database, keys) in Dictionary(grouping: keys, by: \.database) {
+        for (database, keys) in Dictionary(grouping: keys, by: { databases.source(of: $0.database) ?? $0.database }) {
             if database == StoredCode.database {
                 try readLibraries(&report, body)
                 continue
@@ -109,7 +111,8 @@ public struct LiveRedis: ImportSource {
                 name.withView { report.skip("key of type \(type ?? "unknown")", named: $0, database: database) }
                 continue
             }
-            guard let key = report.admit(item, reader, database: database, deadline: dump.deadline, rules) else {
+            let target = databases.target(of: database) ?? database
+            guard let key = report.admit(item, reader, database: target, deadline: dump.deadline, rules) else {
                 continue
             }
             try body(key)

@@ -19,6 +19,8 @@ public struct SourceCheck {
     public private(set) var obstacles: [String] = []
     /// The operator has to carry these over.
     private(set) var notes: [String] = []
+    /// How often the source has run each command, by its name in INFO.
+    public private(set) var calls: [String: Int] = [:]
     private var unknownSettings: Set<String> = []
 
     private static let sampleKeys = 20_000
@@ -30,7 +32,6 @@ public struct SourceCheck {
     ]
 
     public init(_ source: LiveRedis, _ tool: Tool) throws {
-        var calls: [String: Int] = [:]
         for (_, fetcher) in source.shards {
             let info = try fetcher.connection.info("all")
             version = info["valkey_version"].map { "Valkey \($0)" } ?? "Redis \(info["redis_version"] ?? "")"
@@ -41,15 +42,15 @@ public struct SourceCheck {
                 calls[String(field.name.dropFirst(8)), default: 0] += Int(count ?? .max)
             }
             for (database, keys) in try fetcher.keyCounts() {
+                guard let target = source.databases.target(of: database) else { continue }
                 keyCount += keys
-                if database >= Limits.databasesMax {
+                if target >= Limits.databasesMax {
                     obstacles.append("database \(database) has keys, but a2 ends at 15")
                 }
             }
             if info.integer("number_of_cached_scripts") ?? 0 > 0 {
                 note("cached scripts are not copied: clients must load them again after NOSCRIPT")
             }
-            if let text = Self.otherWriter(of: info) { note("the source \(text)") }
             try checkServer(fetcher.connection)
         }
         for (name, count) in calls.sorted(by: { $0.key < $1.key }) where count > 0 && !Self.hasCommand(name) {
@@ -89,7 +90,7 @@ public struct SourceCheck {
             note("set \(option.name) on every node: the source has '\(value)'")
         }
         if reply["requirepass"]?.text?.isEmpty == false { note("set requirepass or password-file on every node") }
-        if let count = reply["min-replicas-to-write"]?.text, count != "0" {
+        if let count = reply["min-replicas-to-write"]?.text, count != "0", try !SourceServer(connection).isClosed() {
             note("a2 lacks the setting min-replicas-to-write (\(count)): let clients use WAIT")
         }
         unknownSettings.formUnion((reply.entries ?? []).compactMap(\.key.text).filter { !known.contains($0) })
@@ -143,16 +144,5 @@ public struct SourceCheck {
             tool.note("\(check.unknownSettings.count) settings tune parts of Redis that a2 lacks; --json lists them")
         }
         return check.obstacles.isEmpty ? ExitStatus.success : ExitStatus.negative
-    }
-}
-
-extension SourceCheck {
-    public static func otherWriter(of source: InfoText) -> String? {
-        if source["role"] == "slave" {
-            return "is a replica, so writes to its primary would be lost. For the switch, run a2 migrate with "
-                + "\(source["master_host"] ?? ""):\(source["master_port"] ?? "") as the source; the copy is kept"
-        }
-        guard source["a2_version"] != nil else { return nil }
-        return "is an a2 node, whose peers cannot be paused. For the switch, stop the writers and add --writers-stopped"
     }
 }

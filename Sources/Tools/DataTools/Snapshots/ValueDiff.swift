@@ -100,10 +100,6 @@ public struct ValueDiff {
         return Set(differences.keys.filter { before[$0] != after[$0] })
     }
 
-    public mutating func keep(only keys: [WaitedKey]) {
-        differences = keys.reduce(into: [:]) { $0[$1] = differences[$1] }
-    }
-
     private func values(of keys: [WaitedKey], _ server: LiveRedis) throws -> [WaitedKey: ComparedValue] {
         var values: [WaitedKey: ComparedValue] = [:]
         try server.read(keys) { key in

@@ -1,0 +1,183 @@
+/// A2.MIGRATION, the commands behind `a2 migrate`. The handlers record a request, and `MoveCoordinator` carries it out.
+import A2Base
+import A2Consensus
+import A2NodeState
+import A2Options
+import A2RESP
+import Synchronization
+
+private let changing: CommandFlags = [.admin, .noScript, .noMulti]
+
+let migrationCommands: [Command] = [
+    Command(
+        name: "A2.MIGRATION", arity: -2,
+        summary: "Groups the subcommands with which a2 migrate moves a Redis server into the cluster, and back.",
+        since: "0.10.0", group: "a2", complexity: "See each subcommand.",
+        subcommands: [
+            Command(
+                name: "BACK", arity: -4, flags: changing.union([.walks, .readsAllKeys]),
+                arguments: "host port [SENTINEL name] [DATABASES map] [FORCE]",
+                summary:
+                    "Starts to replace the server's data by that of the cluster, which then forwards to it again. Without FORCE, the cluster must have switched from that server with the same databases.",
+                since: "0.10.0", group: "a2", conflict: "all members must be up", handler: begin),
+            Command(
+                name: "CANCEL", arity: 2, flags: changing,
+                summary: "Ends a move before its switch. The cluster keeps its copy of the keys.", since: "0.10.0",
+                group: "a2", handler: request),
+            Command(
+                name: "START", arity: -4, flags: changing.union(.walks),
+                arguments:
+                    "host port [SENTINEL name] [DATABASES map] [STRONG db:prefix [STRONG db:prefix ...]] [PROPOSALS <ACCEPT | DECLINE>] [FORCE]",
+                summary:
+                    "Makes this node copy and follow the server, and all nodes forward their clients' commands to it. A map such as 0:1,2:2 moves only these databases. FORCE replaces existing keys, copies again, or takes over from a lost node.",
+                since: "0.10.0", group: "a2",
+                conflict: "one move runs at a time; of two concurrent commands the later wins",
+                handler: begin),
+            Command(
+                name: "STATUS", arity: 2, flags: changing.union([.walks, .readsAllKeys, .relayable]),
+                summary: "Describes the move as this node sees it, and the outcome of its latest switch.",
+                since: "0.10.0", group: "a2", tips: "nondeterministic_output"
+            ) { call in call.effect = .walk(StatusWalk()) },
+            Command(
+                name: "SWITCH", arity: -2, flags: changing, arguments: "[FORCE]",
+                summary:
+                    "Starts to close the server and to serve its data from the cluster. FORCE allows a server that cannot be closed.",
+                since: "0.10.0", group: "a2", conflict: "all members must be up", handler: request),
+        ])
+]
+
+@Sendable
+private func begin(_ call: inout Invocation) throws(CommandError) {
+    let arguments = call.arguments
+    if let gate = call.node.systemGate { throw .built(gate.text) }
+    let isForced = arguments.count % 2 == 1
+    guard !isForced || arguments.isWord(arguments.count - 1, "force") else { throw .syntax }
+    var order = try call.sourceOrder(hostAt: 2, isForced: isForced)
+    var move = MoveState(arguments.isWord(1, "back") ? .returning : .forwarding, step: call.randomWord())
+    let scope: CommitScope = call.node.settings.text(.strongCommit) == "local" ? .local : .automatic
+    for index in stride(from: 4, to: arguments.count - 1, by: 2) {
+        let value = arguments[index + 1]
+        if arguments.isWord(index, "sentinel"), SourceOrder.isHost(value.raw) {
+            order.sentinelName = value.string
+        } else if arguments.isWord(index, "databases"), let map = DatabaseMap(text: value.string[...]) {
+            order.databases = map
+        } else if arguments.isWord(index, "strong"), let declaration = try? StrongDeclaration(value.string),
+            declaration.prefix.count <= KeyspaceDefinition.prefixBytesMax,
+            move.wantedKeyspaces.count < KeyspaceDefinition.countMax
+        {
+            move.wantedKeyspaces.append(KeyspaceDefinition(declaration, scope: scope))
+        } else if arguments.isWord(index, "proposals"),
+            let answer = MoveState.Proposals(rawValue: value.string.lowercased())
+        {
+            move.proposals = answer
+        } else {
+            throw .syntax
+        }
+    }
+    let targets = order.databases.targets(below: call.node.configuration.selectableCount)
+    guard order.databases.isWhole || targets == order.databases.targets(below: Limits.databasesMax) else {
+        throw .databaseOutOfRange
+    }
+    if let stray = move.wantedKeyspaces.first(where: { !targets.contains($0.database) }) {
+        throw .built("ERR database \(stray.database) of this cluster is not among those that the move fills")
+    }
+    call.effect = .walk(OrderWalk(order, move: move, isForced: isForced, call.node))
+}
+
+extension StoredSource {
+    /// Begins a move back, or continues an earlier order. Returns the error if it refuses.
+    func begin(_ wanted: MoveState, of new: SourceOrder, on node: Node) -> String? {
+        guard let former = order else {
+            guard new.isForced || switched.contains(new.subject) else {
+                return
+                    "ERR This cluster has not switched from \(new.address) with these databases. Add FORCE to replace that server's data"
+            }
+            store(new, move: wanted)
+            return nil
+        }
+        guard former.databases == new.databases, move == nil || former.address == new.address || new.isForced,
+            move != nil || wanted.phase == .forwarding
+        else {
+            return
+                "ERR This cluster follows \(former.address) for the databases \(former.databases.text): finish or cancel that first"
+        }
+        // A node that takes over keeps the phase, so that it completes or undoes an interrupted switch.
+        var state = move ?? wanted
+        if former.node == new.node, state.phase != .forwarding || wanted.phase != .forwarding { return nil }
+        if wanted.phase == .forwarding {
+            state.wantedKeyspaces = wanted.wantedKeyspaces
+            state.proposals = wanted.proposals
+        }
+        let isNew = new.isForced || move == nil || !node.cluster.source.report.failure.isEmpty
+        if isNew { state.step = wanted.step }
+        store(isNew ? new : former, move: state)
+        return nil
+    }
+}
+
+@Sendable
+private func request(_ call: inout Invocation) throws(CommandError) {
+    let isForced = call.arguments.count == 3 && call.arguments.isWord(2, "force")
+    guard isForced || call.arguments.count == 2 else { throw .syntax }
+    let source = call.node.cluster.source
+    let report = source.report
+    guard let order = report.order, let move = report.move else { throw .fixed("ERR No move is under way") }
+    guard order.node == call.node.id else {
+        throw .built("ERR Node \(order.node) runs this move: send the command to that node")
+    }
+    let cancels = call.arguments.isWord(1, "cancel")
+    guard report.progress.request == nil, move.phase == .forwarding || cancels && move.phase == .returning else {
+        throw .fixed("TRYAGAIN A switch is under way")
+    }
+    source.update(order) { $0.progress.request = cancels ? .cancel : .switchOver(isForced: isForced) }
+    call.reply.ok()
+}
+
+private final class StatusWalk: Walk {
+    private var switched: [String] = []
+
+    override init() {
+        super.init()
+        partition = StoredSource.partition
+    }
+
+    override func visit(_ visit: inout PartitionVisit) {
+        switched = visit.storedSource.switched
+        partition = nil
+    }
+
+    override func finish(_ call: inout Invocation) {
+        let source = call.node.cluster.source
+        let report = source.report
+        let outcome = source.outcome.withLock { $0 }
+        let existing =
+            call.node.cluster.keyspaces.map.keyspaces.map(\.definition) + (report.move?.formerKeyspaces ?? [])
+        let lists: KeyValuePairs = [
+            "strong": (report.move?.wantedKeyspaces ?? []).map(\.declaration), "existing": existing.map(\.declaration),
+            "switched": switched, "warnings": outcome.warnings,
+        ]
+        call.reply.map(11 + lists.count)
+        call.reply.field("source", report.order?.address)
+        call.reply.field("databases", report.order?.databases.text)
+        call.reply.field("node", report.order.map { Int64($0.node) })
+        call.reply.field("phase", report.move?.phase.rawValue)
+        call.reply.field("proposals", report.move?.proposals.rawValue)
+        call.reply.field("busy", Int64(report.progress.request == nil ? 0 : 1))
+        call.reply.field("obstacle", report.order?.node == call.node.id ? report.progress.obstacle : nil)
+        call.reply.field("clients", Int64(source.forwardingClients.load(ordering: .relaxed)))
+        call.reply.field("failure", outcome.failure)
+        call.reply.field("pause-ms", outcome.pauseMilliseconds)
+        call.reply.bulk("workload")
+        call.reply.bulk(bytes: source.workload.withLock { $0.encoded })
+        for (name, texts) in lists {
+            call.reply.bulk(name)
+            call.reply.array(texts.count)
+            for text in texts { call.reply.bulk(text) }
+        }
+    }
+}
+
+extension KeyspaceDefinition {
+    /// As the option `strong` takes it.
+    public var declaration: String { "\(database):\(prefix.text)" }
+}

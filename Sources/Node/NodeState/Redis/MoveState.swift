@@ -1,0 +1,213 @@
+/// The replicated state of a move from Redis, or back to it. `MoveCoordinator` writes it, and each `MoveMember` votes.
+import A2Base
+import A2Consensus
+
+/// What a node does with the commands for the moved databases.
+public enum MoveStance: Sendable {
+    case forwards, holds, serves
+}
+
+public struct MoveState: Equatable, Sendable {
+    public enum Phase: String, Sendable {
+        /// The source has the data, and the cluster has a copy.
+        case forwarding
+        /// The strong keyspaces copy their keys.
+        case preparing
+        /// Members collect the source's last replies. From here on, the source may have been closed.
+        case freezing
+        /// The source is closed, and members put its last writes on their disks.
+        case closed
+        /// The decision for the cluster.
+        case switched
+        /// The cluster has the data, and copies it to the source.
+        case returning
+        /// Members finish the commands that they have begun.
+        case draining
+        /// Members report their last writes.
+        case drained
+        /// The decision for the source.
+        case returned
+
+        public var stance: MoveStance {
+            switch self {
+            case .forwarding, .preparing: .forwards
+            case .returning: .serves
+            case .freezing, .closed, .switched, .draining, .drained, .returned: .holds
+            }
+        }
+    }
+
+    /// The operator's answer to the keyspaces that the check proposes, kept for the next run of the tool.
+    public enum Proposals: String, Sendable {
+        case ask, accept, decline
+    }
+
+    public var phase: Phase
+    /// Random, and new in each phase, so that no earlier vote counts.
+    public var step: UInt64
+    /// For each partition, the writes that a member must have before it votes; or empty.
+    public var barrier: [VersionVector] = []
+    public var proposals = Proposals.ask
+    /// The keyspaces that the operator has asked for.
+    public var wantedKeyspaces: [KeyspaceDefinition] = []
+    /// The keyspaces that were dropped to make room for the copy.
+    public var formerKeyspaces: [KeyspaceDefinition] = []
+
+    public init(_ phase: Phase, step: UInt64) {
+        self.phase = phase
+        self.step = max(step, 1)
+    }
+
+    /// The keyspaces that the switch creates.
+    public var keyspaces: [KeyspaceDefinition] { (formerKeyspaces + wantedKeyspaces).outermost }
+
+    var encoded: [UInt8] {
+        var bytes = ByteBuffer()
+        for word in [phase.rawValue, proposals.rawValue] { bytes.appendCounted(Array(word.utf8)) }
+        bytes.append(littleEndian: step)
+        bytes.append(vectors: barrier)
+        for list in [wantedKeyspaces, formerKeyspaces] { bytes.append(words: list.map(\.encoded)) }
+        return bytes.array
+    }
+
+    init?(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        guard let phase = Phase(rawValue: reader.lengthPrefixed().string) else { return nil }
+        self.phase = phase
+        proposals = Proposals(rawValue: reader.lengthPrefixed().string) ?? .ask
+        step = reader.littleEndian(UInt64.self)
+        barrier = reader.partitionVectors()
+        wantedKeyspaces = reader.words().compactMap { $0.withView(KeyspaceDefinition.init(decoding:)) }
+        formerKeyspaces = reader.words().compactMap { $0.withView(KeyspaceDefinition.init(decoding:)) }
+        guard reader.isValid else { return nil }
+    }
+}
+
+extension [KeyspaceDefinition] {
+    /// Without those that another one covers. Of two for the same keys, the first stays.
+    public var outermost: [KeyspaceDefinition] {
+        reduce([]) { kept, next in kept.contains { $0.covers(next) } ? kept : kept.filter { !next.covers($0) } + [next]
+        }
+    }
+}
+
+public struct MoveVote: Equatable, Sendable {
+    /// The `MoveState.step` that the member has completed; 0 for none.
+    public var step: UInt64 = 0
+    /// The members that it knows, who have to vote too.
+    public var members: [UInt8] = []
+    /// In the phase `drained`, the writes that it has.
+    public var versions: [VersionVector] = []
+    /// Why it cannot reach the source; otherwise empty.
+    public var linkError = ""
+
+    public init() {}
+
+    var encoded: [UInt8] {
+        var bytes = ByteBuffer()
+        bytes.append(littleEndian: step)
+        bytes.appendCounted(members)
+        bytes.append(vectors: versions)
+        bytes.appendCounted(Array(linkError.utf8))
+        return bytes.array
+    }
+
+    init?(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        step = reader.littleEndian(UInt64.self)
+        members = reader.lengthPrefixed().array
+        versions = reader.partitionVectors()
+        linkError = reader.lengthPrefixed().string
+        guard reader.isValid else { return nil }
+    }
+}
+
+extension ByteBuffer {
+    fileprivate mutating func append(vectors: [VersionVector]) {
+        append(UInt8(vectors.isEmpty ? 0 : 1))
+        for vector in vectors { append(vector: vector) }
+    }
+}
+
+extension ByteReader {
+    fileprivate mutating func partitionVectors() -> [VersionVector] {
+        byte() == 0 ? [] : (0..<Slots.partitionCount).map { _ in vector() }
+    }
+}
+
+public struct SourcePrimary: Equatable, Sendable {
+    public let host: String
+    public let port: UInt16
+    public let slots: [ClosedRange<Int>]
+
+    public init(host: String, port: UInt16, slots: [ClosedRange<Int>]) {
+        self.host = host
+        self.port = port
+        self.slots = slots
+    }
+}
+
+/// The state that the threads of one node share about a move.
+public struct MoveProgress: Sendable {
+    public enum Request: Sendable {
+        /// `isForced`: the operator has stopped the source's writers, so it need not be closed.
+        case switchOver(isForced: Bool)
+        case cancel
+    }
+
+    /// Ascending by slot. Empty until this node has reached the source.
+    public internal(set) var primaries: [SourcePrimary] = []
+    /// Why this node cannot reach the source; otherwise empty.
+    public var linkError = ""
+    /// The adoptions for which this node has copied its part.
+    public var copiedKeyspaces: Set<KeyspaceID> = []
+    /// The coordinator clears it when it is done.
+    public var request: Request?
+    /// What the coordinator is waiting for; otherwise empty.
+    public var obstacle = "the move is starting"
+}
+
+/// The end of the coordinator's latest attempt to switch, in either direction.
+public struct MoveOutcome: Sendable {
+    /// Empty if it has succeeded.
+    public var failure = ""
+    public var pauseMilliseconds: Int64 = 0
+    public var warnings: [String] = []
+
+    public init() {}
+}
+
+/// A session's part in forwarding to the source.
+public struct SourceSession: Sendable {
+    public var isBatchOpen = false
+    public var isWatching = false
+    /// That of a restricted user, whose scripts have to run at the source with that user's rights.
+    public var password: [UInt8] = []
+
+    public var isInvolved: Bool { isBatchOpen || isWatching }
+}
+
+/// A cursor of the source in the form that clients get. a2's own cursors are lower, so a scan that continues on the
+/// other side after a switch starts again instead of skipping keys. It fits into a double.
+public struct SourceCursor {
+    public var shard = 0
+    public var inner: UInt64 = 0
+
+    private static let mark: UInt64 = 7
+    private static let innerBits: UInt64 = 41
+    private static let shardBits: UInt64 = 9
+
+    public init() {}
+
+    public init?(_ number: UInt64) {
+        guard number >> (Self.innerBits + Self.shardBits) == Self.mark else { return nil }
+        shard = Int(number >> Self.innerBits & (1 << Self.shardBits - 1))
+        inner = number & (1 << Self.innerBits - 1)
+    }
+
+    /// Nil if a part is too large.
+    public var number: UInt64? {
+        guard inner >> Self.innerBits == 0, shard >> Self.shardBits == 0 else { return nil }
+        return (Self.mark << Self.shardBits | UInt64(shard)) << Self.innerBits | inner
+    }
+}

@@ -1,0 +1,95 @@
+/// The uses of keys that behave differently on a2 than on one Redis server, summarized by key prefix.
+import A2Base
+
+public struct Workload: Sendable {
+    public enum Kind: UInt8, Sendable {
+        case lock, queue, conditionalUpdate
+        /// One command, transaction or script uses several keys.
+        case together
+        /// The same in a way that spread data refuses.
+        case acrossSlots
+        case acrossDatabases
+        /// A transaction uses keys, and also manages the server or the connection.
+        case mixedTransaction
+
+        /// No keyspace helps with the others, which cannot be forwarded.
+        public var isAboutKeys: Bool { self != .acrossDatabases && self != .mixedTransaction }
+    }
+
+    public struct Use: Sendable {
+        public let kind: Kind
+        public let database: Int
+        /// The command that was seen first.
+        public let example: String
+        /// For each family of keys, the bytes with which all its keys began.
+        public fileprivate(set) var prefixes: [[UInt8]]
+
+        public init(_ kind: Kind, database: Int, example: String, keys: [[UInt8]]) {
+            self.kind = kind
+            self.database = database
+            self.example = example
+            prefixes = keys.map { Array($0.prefix(Workload.prefixBytesMax)) }
+        }
+    }
+
+    private struct Identity: Hashable {
+        let kind: Kind
+        let database: Int
+        var families: [[UInt8]]
+    }
+
+    public private(set) var uses: [Use] = []
+    private var places: [Identity: Int] = [:]
+
+    private static let prefixBytesMax = 200
+    private static let usesMax = 1024
+    private static let familiesMax = 16
+
+    public init() {}
+
+    /// The key up to the first colon after a letter. Without one, up to the first digit, which tends to begin an id.
+    public static func family(of key: [UInt8]) -> [UInt8] {
+        key.withView { ConflictLog.prefix(of: $0)?.array } ?? Array(key.prefix { !(48...57 ~= $0) })
+    }
+
+    public static func commonPrefix(_ keys: [[UInt8]]) -> [UInt8] {
+        keys.dropFirst().reduce(keys.first ?? []) { common, key in zip(common, key).prefix { $0 == $1 }.map(\.0) }
+    }
+
+    /// Beyond its limits, the summary only gets coarser.
+    public mutating func add(_ seen: Use) {
+        let groups = Dictionary(grouping: seen.prefixes, by: Self.family).sorted {
+            $0.key.lexicographicallyPrecedes($1.key)
+        }
+        var identity = Identity(kind: seen.kind, database: seen.database, families: groups.map(\.key))
+        var use = seen
+        use.prefixes = groups.map { Self.commonPrefix($0.value) }
+        if groups.isEmpty || groups.count > Self.familiesMax || uses.count >= Self.usesMax && places[identity] == nil {
+            identity.families = []
+            use.prefixes = [Self.commonPrefix(use.prefixes)]
+        }
+        if let place = places[identity] {
+            uses[place].prefixes = zip(uses[place].prefixes, use.prefixes).map { Self.commonPrefix([$0, $1]) }
+        } else {
+            places[identity] = uses.count
+            uses.append(use)
+        }
+    }
+
+    public var encoded: [UInt8] {
+        var bytes = ByteBuffer()
+        for use in uses {
+            bytes.append([use.kind.rawValue, UInt8(clamping: use.database)])
+            bytes.appendCounted(Array(use.example.utf8))
+            bytes.append(words: use.prefixes)
+        }
+        return bytes.array
+    }
+
+    public mutating func add(encoded bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        while !reader.isAtEnd, reader.isValid, let kind = Kind(rawValue: reader.byte()) {
+            add(Use(kind, database: Int(reader.byte()), example: reader.lengthPrefixed().string, keys: reader.words()))
+        }
+    }
+}

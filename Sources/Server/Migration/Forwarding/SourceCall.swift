@@ -1,0 +1,129 @@
+/// One piece of a batch in the form that the source needs, and its reply in the form that the client needs.
+import A2Base
+import A2Commands
+import A2NodeState
+import A2Remote
+
+struct SourceCall {
+    let piece: Int
+    let isTransaction: Bool
+    private(set) var commands: [[[UInt8]]] = []
+    /// The places of the primaries that run it.
+    private(set) var shards: [Int]
+    /// The database that a transaction selects.
+    private(set) var selectedDatabase: Int?
+    /// Of a blocking command; 0 for none.
+    private(set) var timeoutMilliseconds: Int64 = 0
+    /// The arguments of a blocking XREAD that mean "after the last entry", each with that of its key.
+    private(set) var streamEnds: [(id: Int, key: Int)] = []
+    /// The texts or hashes of its scripts.
+    private var scriptArguments: [[UInt8]] = []
+    private var merge = ReplyMerge.single
+    /// For a scan: the shard of its cursor, and the one in which it continues.
+    private var scan: (shard: Int, next: Int?)?
+
+    /// A call without keys goes to `usualShard`.
+    init(piece: Int, of batch: RemoteBatch, primaries: [SourcePrimary], usualShard: Int, reader: inout BodyReader) {
+        let body = batch.requestBody(of: [piece])
+        self.piece = piece
+        isTransaction = ItemFlags(rawValue: body[0]).contains(.isTransaction)
+        shards = [min(usualShard, primaries.count - 1)]
+        body.withView { bytes in
+            reader.begin(bytes)
+            for _ in 0..<(reader.nextItem()?.commandCount ?? 0) {
+                reader.withNextCommand { command, arguments in
+                    commands.append(arguments.words)
+                    if let command { examine(command, arguments, primaries) }
+                }
+            }
+        }
+    }
+
+    private mutating func examine(_ command: Command.Reference, _ arguments: Arguments, _ primaries: [SourcePrimary]) {
+        let flags = command.pointee.flags
+        if primaries.count > 1 {
+            var key: Int? = flags.contains(.pubsub) && !isTransaction ? 1 : nil
+            command.pointee.forEachKey(arguments) { index, _ in key = key ?? index }
+            if let slot = key.map({ Slots.slot(of: arguments[$0]) }) {
+                shards = [primaries.firstIndex { $0.slots.contains { $0 ~= slot } } ?? 0]
+            }
+        }
+        if command.pointee.reach == .select {
+            selectedDatabase = KeyspaceRoute.database(arguments[1]) ?? selectedDatabase
+        }
+        if flags.contains(.runsScript) { scriptArguments.append(commands[commands.count - 1][1]) }
+        if isTransaction { return }
+        if case .everyHome(let rule) = command.pointee.spread {
+            shards = Array(primaries.indices)
+            merge = ReplyMerge(rule, order: [])
+        } else if flags.contains(.managesFunctions) {
+            shards = Array(primaries.indices)
+            merge = .allSucceed
+        } else if command.pointee.reach == .scan, let cursor = unwrapCursor(at: 1) {
+            shards = [min(cursor.shard, primaries.count - 1)]
+            scan = (shards[0], shards[0] + 1 < primaries.count ? shards[0] + 1 : nil)
+        } else if ["hscan", "sscan", "zscan"].contains(where: { arguments.isWord(0, $0) }), unwrapCursor(at: 2) != nil {
+            scan = (0, nil)
+        } else if CommandReach.mayBlock(command, arguments) {
+            examineBlocking(flags, arguments)
+        }
+    }
+
+    /// Nil for an invalid cursor, which the source rejects.
+    private mutating func unwrapCursor(at index: Int) -> SourceCursor? {
+        guard let number = UInt64(commands[0][index].text) else { return nil }
+        let cursor = SourceCursor(number) ?? SourceCursor()
+        commands[0][index] = Array("\(cursor.inner)".utf8)
+        return cursor
+    }
+
+    private mutating func examineBlocking(_ flags: CommandFlags, _ arguments: Arguments) {
+        guard flags.contains(.blocksByOption) else {
+            let seconds = Double(arguments[flags.contains(.movableKeys) ? 1 : arguments.count - 1].string) ?? 0
+            timeoutMilliseconds = Int64(exactly: (seconds * 1000).rounded(.up)) ?? 0
+            return
+        }
+        let keys = arguments.streamKeys
+        let option = (0..<max(keys.lowerBound - 1, 0)).last { arguments.isWord($0, "block") }
+        timeoutMilliseconds = option.flatMap { arguments[$0 + 1].canonicalInteger } ?? 0
+        guard flags.contains(.readOnly) else { return }
+        streamEnds = keys.map { (id: $0 + keys.count, key: $0) }.filter { arguments.isWord($0.id, "$") }
+    }
+
+    /// Whether a script quotes the name of a command that leaves its database. The source would not translate a number.
+    func leavesDatabase(in batch: RemoteBatch) -> Bool {
+        scriptArguments.contains { argument in
+            let hash = argument.withView { ScriptHash(digits: $0) }
+            let text = batch.scripts.first { $0.hash == hash }?.text ?? argument
+            return text.split { $0 == UInt8(ascii: "'") || $0 == UInt8(ascii: "\"") }.contains {
+                $0.count <= 8 && ["select", "flushall", "swapdb"].contains(Array($0).text.lowercased())
+            }
+        }
+    }
+
+    /// Takes one reply from each of its shards.
+    func reply(from replies: [[UInt8]], mayWrite: Bool, _ random: inout SeededRandom) -> [UInt8] {
+        if let scan { return replies[0].withView { Self.wrapCursor(in: $0, of: scan.shard, next: scan.next) } }
+        if replies.count == 1 { return replies[0] }
+        var merged = ByteBuffer()
+        Array(replies.joined()).withView { bytes in
+            var start = 0
+            let views = replies.map { bytes.slice(exchange(&start, with: start + $0.count), $0.count) }
+            merge.write(views, mayWrite: mayWrite, &random, to: &merged)
+        }
+        return merged.array
+    }
+
+    private static func wrapCursor(in reply: ByteView, of shard: Int, next: Int?) -> [UInt8] {
+        guard let page = ReplyMerge.Page(reply), let inner = UInt64(page.cursor.string),
+            let shard = inner == 0 ? next : shard
+        else { return reply.array }
+        var cursor = SourceCursor()
+        cursor.shard = shard
+        cursor.inner = inner
+        guard let text = cursor.number?.description else {
+            return Array("-ERR the source's cursor is too large\r\n".utf8)
+        }
+        return Array("*2\r\n$\(text.count)\r\n\(text)\r\n*\(page.keyCount)\r\n".utf8) + page.keys.raw
+    }
+}

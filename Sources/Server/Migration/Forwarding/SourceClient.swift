@@ -1,0 +1,294 @@
+/// Runs the rounds of one client at the source. A write that may have arrived is never sent again.
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2RESP
+import A2RESPClient
+import A2Remote
+
+final class SourceClient {
+    private enum Stage {
+        case idle
+        /// Nothing of the round is at the source: the move holds it, or its sessions are not ready.
+        case waiting
+        /// A blocking XREAD learns the ends of its streams, so that it misses no entry if it has to wait again elsewhere.
+        case findingStreamEnds(SourceCall)
+        /// For each call and each of its shards, the places of its replies.
+        case sent([(call: SourceCall, places: [ClosedRange<Int>])])
+    }
+
+    let remote: RemoteClient
+    var reports: [RemoteDestination.Report] = []
+    private let node: Node
+    private let unblocker: Unblocker
+    private var stage = Stage.idle
+    /// By the place of their primary.
+    private var sessions: [Int: ShardSession] = [:]
+    private var usualShard = 0
+    /// The session that has all watched keys; nil if the watch is lost.
+    private var watch: ShardSession?
+    private var unblocking: Unblocker.Attempt?
+    /// Since when the round has found no working link, and when it may try again.
+    private var patienceStartMilliseconds: Int64 = 0
+    private var retryMilliseconds: Int64 = 0
+    private var observer = WorkloadObserver()
+    private var reader = BodyReader()
+    private var random: SeededRandom
+
+    private static let retryPauseMilliseconds: Int64 = 50
+    private static let unblockMillisecondsMax: Int64 = 2000
+
+    init(_ remote: RemoteClient, unblocker: Unblocker, on node: Node) {
+        self.remote = remote
+        self.unblocker = unblocker
+        self.node = node
+        random = SeededRandom(seed: remote.id)
+    }
+
+    var isIdle: Bool { if case .idle = stage { true } else { false } }
+    /// The source may still run one of its commands.
+    var isAtSource: Bool { if case .sent = stage { true } else { false } }
+    /// A link that has failed while sending reports no further event.
+    var needsTicks: Bool {
+        if case .waiting = stage { return true }
+        return unblocking != nil || !isIdle && !sessions.values.contains(where: \.link.isAwaitingReplies)
+    }
+
+    func beginRound(now: Int64) {
+        stage = .waiting
+        patienceStartMilliseconds = now
+    }
+
+    func transfer(_ poller: borrowing Poller, token: UInt64) {
+        for shard in sessions.keys.sorted() { sessions[shard]?.link.transfer(poller, token: token, on: node) }
+    }
+
+    func closeLinks(except primaries: [SourcePrimary]) {
+        for (shard, session) in sessions.sorted(by: { $0.key < $1.key }) {
+            let own = session.link.primary
+            if shard < primaries.count, primaries[shard].host == own.host, primaries[shard].port == own.port {
+                continue
+            }
+            session.link.close(because: "\(session.link.endpoint) is no longer the source's primary")
+        }
+    }
+
+    func advance(in move: MoveView, primaries: [SourcePrimary], now: Int64) {
+        guard !isIdle, let batch = remote.batch else {
+            return sessions = sessions.filter { $0.value.link.failure == nil }
+        }
+        if case .sent(let calls) = stage {
+            let mustEnd = batch.mayBlock && (batch.interruption != nil || move.stance != .forwards)
+            guard haveRepliesArrived(unblocks: mustEnd, of: batch, now: now) else { return }
+            takeReplies(to: calls, of: batch, now: now)
+        } else if case .findingStreamEnds(let call) = stage {
+            guard takeStreamEnds(of: call, batch) else { return }
+        }
+        stage = .waiting
+        if batch.firstPending != nil, batch.interruption == nil {
+            if !move.diverts(batch.context.database) {
+                batch.routeAgain(batch.pendingPieces)
+            } else if move.stance == .holds {
+                patienceStartMilliseconds = now
+                guard move.isOverdue else { return }
+                for piece in batch.pendingPieces { batch.fail(piece, with: .switchIsStuck) }
+            } else {
+                if now >= retryMilliseconds { start(batch, databases: move.databases, primaries: primaries, now: now) }
+                guard batch.firstPending == nil else { return }
+            }
+        }
+        stage = .idle
+        reports.append(.roundEnded)
+    }
+
+    // MARK: Sending
+
+    private func start(_ batch: RemoteBatch, databases: DatabaseMap, primaries: [SourcePrimary], now: Int64) {
+        guard !primaries.isEmpty else { return retry(batch, because: "this node has not found its primary", now: now) }
+        let calls = batch.pendingPieces.map {
+            SourceCall(piece: $0, of: batch, primaries: primaries, usualShard: usualShard, reader: &reader)
+        }
+        if !databases.isWhole, case let refused = calls.filter({ $0.leavesDatabase(in: batch) }), !refused.isEmpty {
+            return refused.forEach { batch.fail($0.piece, with: .crossesMove) }
+        }
+        let database = databases.source(of: batch.context.database) ?? 0
+        var isReady = true
+        for shard in primaries.indices where calls.contains(where: { $0.shards.contains(shard) }) {
+            let session = sessions[shard] ?? ShardSession(SourceLink(to: primaries[shard], on: node))
+            sessions[shard] = session
+            switch session.prepare(for: batch, database: database) {
+            case .ready: break
+            case .pending:
+                isReady = false
+                if !hasPatience(now: now) { session.link.close(because: "\(session.link.endpoint) does not answer") }
+            case .failed(let reason, let isFinal):
+                sessions[shard] = nil
+                guard isFinal else { return retry(batch, because: reason, now: now) }
+                return calls.forEach { batch.fail($0.piece, with: .built("NOPERM " + reason)) }
+            }
+        }
+        guard isReady else { return }
+        if let link = sessions[calls[0].shards[0]]?.link, !calls[0].streamEnds.isEmpty {
+            for end in calls[0].streamEnds {
+                link.append(
+                    [Array("XREVRANGE".utf8), calls[0].commands[0][end.key]] + [[UInt8]](words: "+", "-", "COUNT", "1"))
+            }
+            stage = .findingStreamEnds(calls[0])
+        } else {
+            send(calls, of: batch)
+        }
+        for shard in primaries.indices { sessions[shard]?.link.flush() }
+    }
+
+    private func hasPatience(now: Int64) -> Bool {
+        now - patienceStartMilliseconds < node.cluster.keyspaces.timeoutMilliseconds
+    }
+
+    private func retry(_ batch: RemoteBatch, because reason: String, now: Int64) {
+        retryMilliseconds = now + Self.retryPauseMilliseconds
+        if hasPatience(now: now) { return }
+        let error = CommandError.built("TRYAGAIN The Redis server that is being moved is unavailable: \(reason)")
+        for piece in batch.pendingPieces { batch.fail(piece, with: error) }
+    }
+
+    private func send(_ calls: [SourceCall], of batch: RemoteBatch) {
+        var sent: [(call: SourceCall, places: [ClosedRange<Int>])] = []
+        for call in calls {
+            let own = call.shards.compactMap { sessions[$0] }
+            guard followWatch(batch.pieces[call.piece].watchRole, of: call, in: own[0]) else {
+                batch.answerWithoutWatch(call.piece)
+                continue
+            }
+            let commands =
+                call.isTransaction ? [.init(words: "MULTI")] + call.commands + [.init(words: "EXEC")] : call.commands
+            let places = own.map { session in
+                let all = commands.map(session.link.append)
+                return all[0]...all[all.count - 1]
+            }
+            sent.append((call, places))
+            usualShard = call.shards[0]
+            for use in observer.uses(
+                of: call.commands, isTransaction: call.isTransaction, database: batch.context.database)
+            {
+                node.cluster.source.workload.withLock { $0.add(use) }
+            }
+            guard batch.mayBlock else { continue }
+            unblocker.connect(to: own[0].link.primary)
+            // The source ends the wait by itself, but it would grant the whole timeout again.
+            reports.append(
+                .blocked(timeoutMilliseconds: exchange(&batch.hasWaited, with: true) ? call.timeoutMilliseconds : 0))
+        }
+        stage = .sent(sent)
+    }
+
+    /// False if the call depends on a watch that this session does not have.
+    private func followWatch(_ role: RemoteBatch.WatchRole, of call: SourceCall, in session: ShardSession) -> Bool {
+        guard role != .none || call.isTransaction else { return true }
+        if role == .furtherWatch || role == .guardedTransaction {
+            guard watch.take() === session else { return false }
+        } else if session.isWatching {
+            // The client's own UNWATCH or DISCARD has run on this node.
+            session.link.append(.init(words: "UNWATCH"))
+        }
+        session.isWatching = !call.isTransaction
+        watch = call.isTransaction ? nil : session
+        return true
+    }
+
+    // MARK: Receiving
+
+    /// A round does not end before its CLIENT UNBLOCK has, which could otherwise hit the next command.
+    private func haveRepliesArrived(unblocks: Bool, of batch: RemoteBatch, now: Int64) -> Bool {
+        if let attempt = unblocking, now - attempt.firstMilliseconds > Self.unblockMillisecondsMax,
+            batch.interruption != nil || attempt.isUnderWay
+        {
+            sessions[usualShard]?.link.close(because: "the source does not end a blocking command")
+        } else if unblocking?.isUnderWay == true {
+            return false
+        }
+        guard sessions.values.contains(where: \.link.isAwaitingReplies) else {
+            unblocking = nil
+            return true
+        }
+        unblocking = unblocks ? sessions[usualShard].map { unblocker.unblock($0, after: unblocking, now: now) } : nil
+        return false
+    }
+
+    private func takeReplies(
+        to calls: [(call: SourceCall, places: [ClosedRange<Int>])], of batch: RemoteBatch, now: Int64
+    ) {
+        defer { sessions = sessions.filter { $0.value.link.failure == nil } }
+        if sessions.values.contains(where: \.link.hasOverflowed) { return batch.noteOverflow(of: batch.pendingPieces) }
+        var arrived: [Int: [[UInt8]]] = [:]
+        var obstacle: String?
+        // A read that is sent again must not see a write that follows it.
+        let lastWrite = calls.last { batch.pieces[$0.call.piece].mayWrite }?.call.piece ?? -1
+        for (call, places) in calls {
+            let piece = batch.pieces[call.piece]
+            var parts: [ArraySlice<[UInt8]>] = []
+            for (shard, range) in zip(call.shards, places) {
+                let replies = arrived[shard] ?? sessions[shard]?.link.takeReplies() ?? []
+                arrived[shard] = replies
+                if range.upperBound < replies.count { parts.append(replies[range]) }
+            }
+            if parts.count < places.count {
+                obstacle = "the connection has broken"
+                if call.piece <= lastWrite { batch.fail(call.piece, with: piece.mayWrite ? .brokenWrite : .brokenRead) }
+            } else if parts[0].contains(where: { $0.starts(with: "-MOVED ".utf8) || $0.starts(with: "-ASK ".utf8) }) {
+                obstacle = "the key's slot has moved"
+            } else if !batch.mayBlock || parts[0].last?.starts(with: "-UNBLOCKED client unblocked".utf8) != true {
+                answer(
+                    call, of: batch, with: call.reply(from: parts.compactMap(\.last), mayWrite: piece.mayWrite, &random)
+                )
+            }
+        }
+        if batch.mayBlock { patienceStartMilliseconds = now }
+        if let obstacle { retry(batch, because: obstacle, now: now) }
+    }
+
+    private func answer(_ call: SourceCall, of batch: RemoteBatch, with reply: [UInt8]) {
+        let session = sessions[call.shards[0]]
+        // The source's scripts were flushed. The client loads its own again, which reaches only this cluster.
+        if !batch.scripts.isEmpty,
+            reply.starts(with: "-NOSCRIPT".utf8) || call.isTransaction && reply.contains("-NOSCRIPT".utf8)
+        {
+            session?.loadedScripts = []
+        }
+        if reply.isErrorReply, batch.pieces[call.piece].watchRole != .none { watch = nil }
+        if let database = call.selectedDatabase {
+            // Only a move of all databases lets a transaction select one. The next round selects it again.
+            session?.database = -1
+            if reply.first == UInt8(ascii: "*"), !reply.starts(with: "*-1".utf8) { batch.database = database }
+        }
+        guard reply.isErrorReply else { return batch.answer(call.piece, with: reply) }
+        batch.fail(call.piece, with: .bytes(Array(reply.dropFirst().dropLast(2))))
+    }
+
+    /// False while the replies are missing.
+    private func takeStreamEnds(of call: SourceCall, _ batch: RemoteBatch) -> Bool {
+        guard let link = sessions[call.shards[0]]?.link, link.failure == nil else { return true }
+        if link.isAwaitingReplies { return false }
+        var words = call.commands[0]
+        for (end, reply) in zip(call.streamEnds, link.takeReplies()) {
+            guard !reply.isErrorReply else {
+                answer(call, of: batch, with: reply)
+                return true
+            }
+            words[end.id] = reply.parsedReply?.elements?.first?.elements?.first?.bytes ?? Array("0-0".utf8)
+        }
+        var body = ByteBuffer()
+        body.append(ItemFlags().rawValue)
+        body.append(words: words)
+        batch.replaceCommand(with: body.array)
+        return true
+    }
+}
+
+extension CommandError {
+    fileprivate static let brokenWrite = CommandError.fixed(
+        "UNCERTAIN The connection to the Redis server that is being moved has broken; the write may or may not take effect"
+    )
+    fileprivate static let brokenRead = CommandError.fixed(
+        "TRYAGAIN The connection to the Redis server that is being moved has broken")
+}

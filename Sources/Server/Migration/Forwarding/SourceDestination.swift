@@ -1,0 +1,111 @@
+/// Sends one loop's commands to the Redis server whose databases are being moved, on one connection for each client
+/// and shard. All times are monotonic milliseconds.
+import A2Base
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Remote
+import Synchronization
+
+public final class SourceDestination: RemoteDestination {
+    /// The `SourceStatus.generation` of `move`.
+    public private(set) var generation: UInt64 = 0
+    public private(set) var move = MoveView()
+    public private(set) var nextTickMilliseconds = Int64.max
+    private let node: Node
+    private let unblocker: Unblocker
+    private var primaries: [SourcePrimary] = []
+    private var stanceSinceMilliseconds: Int64 = 0
+    private var hasNewStance = false
+    /// By client id.
+    private var clients: [UInt64: SourceClient] = [:] {
+        didSet { publishClientCount() }
+    }
+    private var publishedClientCount = 0
+    /// The ids of the clients with an event, and of those that wait for the next tick. 0 is the unblocker.
+    private var due: [UInt64] = []
+    private var ticking: Set<UInt64> = []
+
+    /// The poller's tokens for its links begin here, above those of the links to other nodes.
+    public static var firstToken: UInt64 { 3 << 62 }
+    private static let tickMilliseconds: Int64 = 2
+
+    public init(node: Node) {
+        self.node = node
+        unblocker = Unblocker(on: node)
+    }
+
+    /// The source runs no command of this loop.
+    public var isDrained: Bool { !clients.values.contains(where: \.isAtSource) }
+
+    public func takeHasNewStance() -> Bool { exchange(&hasNewStance, with: false) }
+
+    private func publishClientCount() {
+        let change = clients.count - exchange(&publishedClientCount, with: clients.count)
+        node.cluster.source.forwardingClients.add(change, ordering: .relaxed)
+    }
+
+    /// Brings `move` up to date.
+    public func followMove(now: Int64) {
+        defer {
+            move.isOverdue =
+                move.stance == .holds && now - stanceSinceMilliseconds > node.cluster.keyspaces.timeoutMilliseconds
+        }
+        guard exchange(&generation, with: node.cluster.source.generation) != generation else { return }
+        let report = node.cluster.source.report
+        move.databases = report.order?.databases ?? .whole
+        if exchange(&move.stance, with: report.move?.phase.stance ?? .serves) != move.stance {
+            stanceSinceMilliseconds = now
+            hasNewStance = true
+        }
+        primaries = report.progress.primaries
+        unblocker.closeLinks(except: primaries)
+        for (id, client) in clients.sorted(by: { $0.key < $1.key }) {
+            if !primaries.isEmpty { client.closeLinks(except: primaries) }
+            due.append(id)
+            nextTickMilliseconds = 0
+        }
+    }
+
+    public override func serves(_ target: RemoteBatch.Target) -> Bool {
+        if case .source = target { true } else { false }
+    }
+
+    public override func startRound(of batch: RemoteBatch, for remote: RemoteClient, now: Int64) {
+        if clients[remote.id] == nil { clients[remote.id] = SourceClient(remote, unblocker: unblocker, on: node) }
+        clients[remote.id]?.beginRound(now: now)
+        advance(remote.id, now: now)
+    }
+
+    public override func cancelWait(of client: RemoteClient, now: Int64) { advance(client.id, now: now) }
+
+    public override func release(_ client: RemoteClient, now: Int64) {
+        if !clients.isEmpty { clients[client.id] = nil }
+    }
+
+    public func note(_ event: PollEvent) { due.append(event.token - Self.firstToken) }
+
+    /// Call once a turn.
+    public func step(_ poller: borrowing Poller, now: Int64) {
+        if now >= nextTickMilliseconds {
+            due += exchange(&ticking, with: []).sorted()
+            nextTickMilliseconds = .max
+        }
+        for id in exchange(&due, with: []) {
+            if id == 0 { unblocker.transfer(poller, token: Self.firstToken) }
+            clients[id]?.transfer(poller, token: Self.firstToken + id)
+            advance(id, now: now)
+        }
+    }
+
+    private func advance(_ id: UInt64, now: Int64) {
+        if let client = clients[id] {
+            client.advance(in: move, primaries: primaries, now: now)
+            for each in exchange(&client.reports, with: []) { report(each, of: client.remote) }
+            if client.needsTicks { ticking.insert(id) }
+            if client.isIdle, move.stance == .serves { clients[id] = nil }
+        }
+        if unblocker.needsTicks { ticking.insert(0) }
+        if !ticking.isEmpty { nextTickMilliseconds = min(nextTickMilliseconds, now + Self.tickMilliseconds) }
+    }
+}

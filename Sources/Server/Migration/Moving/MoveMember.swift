@@ -1,0 +1,213 @@
+/// Every node's part in a move: it finds the source's primaries for the event loops, passes the source's messages to
+/// local subscribers, and votes for each phase. Only the votes depend on the node that follows the source.
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2NodeState
+import A2OS
+import A2PeerWire
+import A2RESP
+import A2RESPClient
+
+final class MoveMember {
+    private let host: MigrationHost
+    private let node: Node
+    private let order: SourceOrder
+    private let login: SourceLogin
+    private let client: DirectClient<HostLocking>
+    private let dialler: SourceDialler
+    private let faults = MoveFaults.injected
+    private var subscription: Connection?
+    private var nextSubscriptionMilliseconds: Int64 = 0
+    private var pingMilliseconds: Int64 = 0
+    private var stored = MoveVote()
+    /// The next vote, which waits until the log is on the disk up to this position.
+    private var pledge: (vote: MoveVote, position: UInt64)?
+
+    private static let retryMilliseconds = 200
+    private static let lookupMilliseconds: Int64 = 1000
+    private static let silenceMillisecondsMax: Int64 = 5000
+
+    init(_ host: MigrationHost, _ order: SourceOrder, _ login: SourceLogin) {
+        self.host = host
+        self.order = order
+        self.login = login
+        node = host.node
+        client = host.client(replaysPrimary: false)
+        dialler = SourceDialler(node: node, order: order) { !host.node.cluster.source.isCurrent(order) }
+    }
+
+    /// Returns when the order has ended.
+    func run(_ wakeUp: WakeUp) {
+        var locator: Thread?
+        var coordinator: Thread?
+        while true {
+            wakeUp.clear()
+            let report = node.cluster.source.report
+            guard report.order == order, let move = report.move else { break }
+            locator =
+                locator ?? (try? Thread.start(name: "a2-locator") { [host, dialler] in Self.locate(host, dialler) })
+            // A node learns its id when it joins.
+            if coordinator == nil, host.isWritable, order.node == node.id {
+                coordinator = try? Thread.start(name: "a2-move") { [host, dialler, login] in
+                    MoveCoordinator(host, dialler, login).run()
+                }
+            }
+            subscribe(to: report.progress.primaries)
+            deliverMessages()
+            if host.isWritable { vote(on: move, report.progress) }
+            var interests = [Readiness(wakeUp.descriptor)] + (subscription.map { [Readiness($0.descriptor)] } ?? [])
+            let pause = stored.step == move.step ? Self.retryMilliseconds : move.phase.stance == .holds ? 1 : 10
+            _ = Readiness.wait(&interests, timeoutMilliseconds: pause)
+        }
+        subscription = nil
+        coordinator?.join()
+        locator?.join()
+    }
+
+    /// Runs on its own thread, because a server that is down takes seconds to ask.
+    private static func locate(_ host: MigrationHost, _ dialler: SourceDialler) {
+        let source = host.node.cluster.source
+        while !dialler.isGivenUp() {
+            var pause = lookupMilliseconds
+            do {
+                let shards = try dialler.currentShards()
+                source.publish(
+                    shards.map { SourcePrimary(host: $0.endpoint.host, port: $0.endpoint.port, slots: $0.slots) },
+                    of: dialler.order)
+                host.node.process.onSourceChange()
+            } catch {
+                pause = Int64(retryMilliseconds)
+                source.update(dialler.order) { if $0.progress.primaries.isEmpty { $0.progress.linkError = "\(error)" } }
+            }
+            let end = SystemClock.monotonicMilliseconds + pause
+            while SystemClock.monotonicMilliseconds < end, !dialler.isGivenUp() {
+                MigrationHost.sleep(milliseconds: 50)
+            }
+        }
+    }
+
+    // MARK: Messages
+
+    /// The replication stream would not do: it stalls during a full transfer, and has no messages in a Redis Cluster.
+    private func subscribe(to primaries: [SourcePrimary]) {
+        let now = SystemClock.monotonicMilliseconds
+        guard now >= nextSubscriptionMilliseconds else { return }
+        login.save(for: order)
+        guard let primary = primaries.first else { return }
+        nextSubscriptionMilliseconds = now + Int64(Self.retryMilliseconds)
+        if let known = subscription, known.endpoint.host == primary.host, known.endpoint.port == primary.port {
+            return ping(known, now: now)
+        }
+        subscription = nil
+        var linkError = ""
+        do {
+            let connection = try dialler.connect(to: Endpoint(host: primary.host, port: primary.port))
+            _ = try connection.reply(to: .init(words: "PSUBSCRIBE", "*"))
+            Socket.setKeepAlive(connection.descriptor, seconds: SourceLink.keepAliveSeconds)
+            subscription = connection
+        } catch { linkError = "\(error)" }
+        node.cluster.source.update(order) { $0.progress.linkError = linkError }
+    }
+
+    private func ping(_ connection: Connection, now: Int64) {
+        if connection.repliesAwaited == 0, now - pingMilliseconds >= Self.lookupMilliseconds {
+            pingMilliseconds = now
+            try? connection.send(.init(words: "PING"))
+        }
+        let isSilent = now - pingMilliseconds > Self.silenceMillisecondsMax
+        node.cluster.source.update(order) { $0.progress.linkError = isSilent ? "it does not answer" : "" }
+    }
+
+    /// Nil for the talk of the source's Sentinels, and for the events of keys that the source does not serve for us.
+    private func localChannel(for channel: [UInt8]) -> [UInt8]? {
+        if channel.starts(with: "__sentinel__:".utf8) { return nil }
+        guard let start = ["__keyspace@", "__keyevent@"].first(where: { channel.starts(with: $0.utf8) }) else {
+            return channel
+        }
+        let digits = channel.dropFirst(start.count).prefix { 48...57 ~= $0 }
+        guard let database = Int(Array(digits).text).flatMap(order.databases.target),
+            ![.returning, .draining, .drained].contains(node.cluster.source.phase(of: database))
+        else { return nil }
+        return Array("\(start)\(database)".utf8) + channel[digits.endIndex...]
+    }
+
+    private func deliverMessages() {
+        guard let connection = subscription else { return }
+        do { while try connection.receive() != nil {} } catch { subscription = nil }
+        guard connection.hasPushes else { return }
+        for push in connection.takePushes() {
+            guard let parts = push.elements?.compactMap(\.bytes), parts.count == 4,
+                let channel = localChannel(for: parts[2])
+            else { continue }
+            node.listeners.channels.deliver(Publication(Topic(.channel, channel), parts[3], position: 0))
+        }
+        host.announceWrites()
+    }
+
+    // MARK: Voting
+
+    /// A vote follows a sync, so that no crash takes this node back to an earlier phase.
+    private func vote(on move: MoveState, _ progress: MoveProgress) {
+        var vote = stored
+        vote.linkError = progress.linkError
+        if stored.step != move.step, pledge?.vote.step != move.step, isReady(for: move, progress) {
+            // The log reports positions of its own writes only, so one has to follow the frames of the peers.
+            var next = vote
+            next.step = move.step
+            next.versions = move.phase == .drained ? client.versions(of: node.cluster.holdings.view.own.held) : []
+            store(vote)
+            pledge = (next, node.backlog.end)
+            if !faults.contains(.votesBeforeSync) { host.keyspaces.requestSync() }
+        }
+        if let (next, position) = pledge, host.isDurable(position) || faults.contains(.votesBeforeSync) {
+            pledge = nil
+            vote = next
+            vote.members = node.memberNodes
+        }
+        if vote != stored { store(vote) }
+    }
+
+    private func isReady(for move: MoveState, _ progress: MoveProgress) -> Bool {
+        let generation = node.cluster.source.generation
+        guard host.followedMoveGeneration() >= generation || faults.contains(.votesBeforeDrain),
+            move.barrier.isEmpty || client.hasPassed(move.barrier, in: node.cluster.holdings.view.own.takingClients)
+        else { return false }
+        switch move.phase {
+        case .forwarding, .returning: return subscription != nil
+        case .preparing:
+            let copied = node.cluster.keyspaces.contents.adopting.filter { progress.copiedKeyspaces.contains($0.id) }
+            return move.keyspaces.allSatisfy { wanted in copied.contains { $0.definition.covers(wanted) } }
+        case .closed:
+            // The reply follows the last message that a member has published there.
+            _ = try? subscription?.call("PING", timeoutMilliseconds: 1000)
+            deliverMessages()
+            return true
+        case .freezing, .draining, .drained: return true
+        case .switched, .returned: return false
+        }
+    }
+
+    private func store(_ vote: MoveVote) {
+        stored = vote
+        client.setClock(SystemClock.wallMilliseconds)
+        client.visit(StoredSource.partition) { $0.storedSource.store(vote, of: node.id) }
+        host.announceWrites()
+    }
+}
+
+/// See `Mutations`.
+public struct MoveFaults: OptionSet, Sendable {
+    public let rawValue: UInt8
+
+    public init(rawValue: UInt8) { self.rawValue = rawValue }
+
+    /// A member votes while the source still has commands of its clients.
+    public static let votesBeforeDrain = MoveFaults(rawValue: 1 << 0)
+    public static let votesBeforeSync = MoveFaults(rawValue: 1 << 1)
+    /// The switch does not wait for the end of the source's stream.
+    public static let skipsCatchUp = MoveFaults(rawValue: 1 << 2)
+    /// The way back does not wait for the last writes of the other members.
+    public static let skipsLastWrites = MoveFaults(rawValue: 1 << 3)
+}

@@ -1,0 +1,103 @@
+/// The coordinator's access to the stored state of a move, and its ways to wait. Every call throws once the order has
+/// been replaced.
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Execution
+import A2NodeState
+import A2OS
+
+struct MoveRecord {
+    let client: DirectClient<HostLocking>
+    private let host: MigrationHost
+    private let order: SourceOrder
+
+    /// The limit for each wait during which clients are held.
+    static let pauseMillisecondsMax: Int64 = 2000
+
+    init(_ host: MigrationHost, _ order: SourceOrder) {
+        self.host = host
+        self.order = order
+        client = host.client(replaysPrimary: false)
+    }
+
+    var state: MoveState {
+        get throws {
+            let report = host.node.cluster.source.report
+            guard report.order == order, let move = report.move else { throw FollowFailure.cancelled }
+            return move
+        }
+    }
+
+    func publish(obstacle: String) { host.node.cluster.source.update(order) { $0.progress.obstacle = obstacle } }
+
+    /// Polls until `obstacle` returns nil. Throws it at the end of the time.
+    func wait(milliseconds: Int64 = .max, _ obstacle: () throws -> String?) throws {
+        let start = SystemClock.monotonicMilliseconds
+        while let text = try obstacle() {
+            _ = try state
+            publish(obstacle: text)
+            let elapsed = SystemClock.monotonicMilliseconds - start
+            guard elapsed < milliseconds else { throw FollowFailure.stop(text) }
+            MigrationHost.sleep(milliseconds: elapsed < 500 ? 1 : 20)
+        }
+    }
+
+    /// The writes of `body` are one frame. The move ends if it leaves no state.
+    func edit(_ body: (inout MoveState?, PartitionVisit) -> Void) throws {
+        try wait { host.isWritable ? nil : "this node accepts no writes" }
+        client.setClock(SystemClock.wallMilliseconds)
+        let isCurrent = client.visit(StoredSource.partition) { visit in
+            guard visit.storedSource.order == order else { return false }
+            client.openDraft()
+            var move = visit.storedSource.move
+            body(&move, visit)
+            visit.storedSource.store(move == nil ? nil : order, move: move)
+            return true
+        }
+        host.announceWrites()
+        host.keyspaces.requestSync()
+        guard isCurrent else { throw FollowFailure.cancelled }
+    }
+
+    /// Returns once the phase would survive a crash.
+    func enter(_ phase: MoveState.Phase, barrier: [VersionVector] = []) throws {
+        try edit { move, _ in
+            move?.phase = phase
+            move?.step = Entropy.seed | 1
+            move?.barrier = barrier
+        }
+        let position = host.node.backlog.end
+        host.keyspaces.requestSync()
+        try wait { host.isDurable(position) ? nil : "this node waits for its disk" }
+    }
+
+    /// The votes so far for the current phase, and why one is missing.
+    func votes() throws -> (votes: [MoveVote], obstacle: String?) {
+        let step = try state.step
+        var needed = host.node.memberNodes
+        return client.visit(StoredSource.partition) { visit in
+            var votes: [MoveVote] = []
+            while votes.count < needed.count {
+                let member = needed[votes.count]
+                let vote = visit.storedSource.vote(of: member) ?? MoveVote()
+                guard vote.step == step else {
+                    let reason =
+                        vote.linkError.isEmpty
+                        ? "is down, behind or busy" : "cannot reach the source: \(vote.linkError)"
+                    return (votes, "node \(member) \(reason)")
+                }
+                votes.append(vote)
+                // A member that has just joined may have copied an earlier phase. One that has left never votes.
+                if visit.storedSource.move?.phase.stance == .holds {
+                    needed += vote.members.filter { !needed.contains($0) }
+                }
+            }
+            return (votes, nil)
+        }
+    }
+
+    func awaitVotes(milliseconds: Int64 = pauseMillisecondsMax) throws {
+        try wait(milliseconds: milliseconds) { try votes().obstacle }
+    }
+}

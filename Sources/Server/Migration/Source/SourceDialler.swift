@@ -1,0 +1,92 @@
+/// Finds the primaries of an order's source, and opens blocking connections to them.
+import A2Base
+import A2NodeState
+import A2Options
+import A2PeerWire
+import A2RESP
+import A2RESPClient
+
+struct SourceDialler: Sendable {
+    let node: Node
+    let order: SourceOrder
+    /// Ends every wait of its connections.
+    let isGivenUp: @Sendable () -> Bool
+
+    static let clientName = "a2-move"
+
+    /// With the credentials that are configured now.
+    func connect(to address: Endpoint) throws(FollowFailure) -> Connection {
+        let endpoint = address.withSourceLogin(node.settings)
+        do {
+            return try Connection(
+                endpoint, protocolVersion: .two, clientName: node.cluster.source.isMoving ? Self.clientName : nil,
+                replyBytesMax: 1 << 32, isGivenUp: isGivenUp)
+        } catch {
+            // A server that does not know AUTH quotes its arguments.
+            let text = endpoint.password.map { error.description.replacing($0, with: "(redacted)") }
+            guard case .authentication = error else { throw .link(text ?? error.description) }
+            throw .link((text ?? error.description) + " (set masterauth and masteruser)")
+        }
+    }
+
+    /// Asks the server that the order names, or else one of `others`.
+    func shards(or others: [Endpoint] = []) throws(FollowFailure) -> [SourceShard] {
+        var named = Endpoint(host: order.host, port: order.port)
+        if let name = order.sentinelName {
+            named = try FollowFailure.linking {
+                try named.withSourceLogin(node.settings).primary(named: name, isGivenUp: isGivenUp)
+            }
+        }
+        var failure = FollowFailure.cancelled
+        for endpoint in [named] + others {
+            do throws(FollowFailure) {
+                let connection = try connect(to: endpoint)
+                let info = try FollowFailure.linking { try connection.reply(to: .init(words: "INFO")).text ?? "" }
+                let own = node.cluster.withLock { $0.clusterID?.description }
+                if let own, InfoText(info)["a2_cluster_id"] == own {
+                    throw .stop("\(endpoint) is a node of this cluster: run REPLICAOF NO ONE")
+                }
+                return try FollowFailure.linking { try SourceShard.all(of: connection) }
+            } catch {
+                guard case .link = error else { throw error }
+                if case .cancelled = failure { failure = error }
+            }
+        }
+        throw failure
+    }
+
+    /// During a move, in which every node knows the former shards.
+    func currentShards() throws(FollowFailure) -> [SourceShard] {
+        let known = node.cluster.source.report.progress.primaries
+        return try shards(or: known.count > 1 ? known.map { Endpoint(host: $0.host, port: $0.port) } : [])
+    }
+}
+
+extension Endpoint {
+    func withSourceLogin(_ settings: Settings) -> Endpoint {
+        var endpoint = Endpoint(host: host, port: port)
+        if !settings.text(.masterauth).isEmpty { endpoint.password = settings.text(.masterauth) }
+        if !settings.text(.masteruser).isEmpty { endpoint.user = settings.text(.masteruser) }
+        if settings.flag(.tlsReplication) { endpoint.encrypt(as: settings) }
+        return endpoint
+    }
+
+    /// Asks the Sentinel at this address. It gets the primary's login only if it demands one.
+    public func primary(named name: String, isGivenUp: @escaping () -> Bool = { false }) throws(ClientError) -> Endpoint
+    {
+        var anonymous = self
+        anonymous.password = nil
+        var sentinel = try Connection(
+            anonymous, protocolVersion: .two, mayBeUnauthenticated: true, isGivenUp: isGivenUp)
+        if sentinel.needsAuthentication { sentinel = try Connection(self, protocolVersion: .two, isGivenUp: isGivenUp) }
+        let parts = try sentinel.reply(to: .init(words: "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)).elements?
+            .compactMap(\.text)
+        guard let parts, parts.count == 2, SourceOrder.isHost(parts[0].utf8), let port = UInt16(parts[1]) else {
+            throw .refused("the Sentinel \(self) knows no primary named \(name)")
+        }
+        var primary = self
+        primary.host = parts[0]
+        primary.port = port
+        return primary
+    }
+}

@@ -1,0 +1,112 @@
+/// Closes a server of the source to writes and opens it again, and lists the clients that this would shut out.
+///
+/// A primary that demands more replicas than it can have rejects every write, and keeps its data. The demand is the
+/// former one plus a million, so any node can restore the setting, also after a crash.
+import A2NodeState
+import A2RESP
+import A2RESPClient
+
+public struct SourceServer {
+    public struct Client {
+        public let address: String
+        public let name: String
+        public let database: Int
+    }
+
+    let connection: Connection
+
+    private static let closedMin = 1_000_000
+    private static let demand = "min-replicas-to-write"
+    private static let lag = "min-replicas-max-lag"
+    /// For a server that refuses CONFIG: thirty days.
+    private static let lastingPauseMilliseconds = 30 * 86_400_000
+    private static let ownNames = [SourceLink.clientName, SourceDialler.clientName, "a2-migrate", "a2-snapshot"]
+
+    public init(_ connection: Connection) { self.connection = connection }
+
+    func info(_ section: String) throws(ClientError) -> InfoText {
+        InfoText(try connection.call("INFO", section).text ?? "")
+    }
+
+    /// Without replicas, Sentinels, monitors and a2's own connections. Nil if the server refuses to list them.
+    public func directClients() throws(ClientError) -> [Client]? {
+        let reply = try connection.call("CLIENT", "LIST")
+        guard !reply.isError, let text = reply.text else { return nil }
+        return text.split(whereSeparator: \.isNewline).compactMap { line in
+            let fields = line.split(separator: " ")
+            func field(_ name: String) -> String {
+                String(fields.first { $0.hasPrefix(name + "=") }?.dropFirst(name.count + 1) ?? "")
+            }
+            let name = field("name")
+            // One of a2's own connections may not have named itself yet.
+            let isNew = ["0", "1"].contains(field("age")) && ["NULL", "auth", "ping"].contains(field("cmd"))
+            guard !isNew, !Self.ownNames.contains(name), !name.hasPrefix("sentinel-"),
+                !field("flags").contains(where: "SMO".contains)
+            else { return nil }
+            return Client(
+                address: field("addr"), name: name.isEmpty ? field("lib-name") : name, database: Int(field("db")) ?? 0)
+        }
+    }
+
+    /// Whether databases that stay there have keys or clients.
+    func isShared(beside databases: DatabaseMap) throws(ClientError) -> Bool {
+        if databases.isWhole { return false }
+        let filled = try KeyFetcher(connection).keyCounts().map(\.database)
+        return (filled + (try directClients() ?? []).map(\.database)).contains { databases.target(of: $0) == nil }
+    }
+
+    func requireNoClient(in databases: DatabaseMap) throws(ClientError) {
+        guard let all = try directClients() else { throw .refused("\(connection.endpoint) refuses CLIENT LIST") }
+        guard let client = all.first(where: { databases.target(of: $0.database) != nil }) else { return }
+        throw .refused(
+            "the client \(client.address) uses database \(client.database) of \(connection.endpoint) directly")
+    }
+
+    /// Those that a failover could promote.
+    func replicas() throws(ClientError) -> [Endpoint] {
+        try info("replication").sections.flatMap(\.fields).filter { $0.name.hasPrefix("slave") }.compactMap { field in
+            let parts = InfoText.parts(of: field.value)
+            guard let host = parts.first(where: { $0.name == "ip" })?.value,
+                let port = parts.first(where: { $0.name == "port" }).flatMap({ UInt16($0.value) }), port > 0
+            else { return nil }
+            return Endpoint(host: host, port: port)
+        }
+    }
+
+    private func setting(_ name: String) throws(ClientError) -> Int? {
+        try connection.call("CONFIG", "GET", name)[name]?.text.flatMap { Int32($0) }.map(Int.init)
+    }
+
+    private func set(_ name: String, to value: Int) throws(ClientError) -> Bool {
+        try !connection.call("CONFIG", "SET", name, "\(value)").isError
+    }
+
+    public func isClosed() throws(ClientError) -> Bool { try setting(Self.demand) ?? 0 >= Self.closedMin }
+
+    /// False if the server refuses CONFIG.
+    func close() throws(ClientError) -> Bool {
+        guard let demand = try setting(Self.demand), let lag = try setting(Self.lag) else { return false }
+        // A lag of 0 turns the demand off.
+        guard try set(Self.demand, to: Self.closedMin + (lag == 0 ? 0 : demand % Self.closedMin)) else { return false }
+        return lag > 0 ? true : try set(Self.lag, to: 10)
+    }
+
+    /// False if the server refuses that too.
+    func pauseWrites() throws(ClientError) -> Bool {
+        try !connection.call("CLIENT", "PAUSE", "\(Self.lastingPauseMilliseconds)", "WRITE").isError
+    }
+
+    func open() throws(ClientError) {
+        guard let demand = try setting(Self.demand), demand >= Self.closedMin else {
+            // A server that is busy with a script refuses the question too.
+            _ = try connection.reply(to: .init(words: "PING"))
+            _ = try connection.call("CLIENT", "UNPAUSE")
+            return
+        }
+        _ = try connection.reply(to: .init(words: "CONFIG", "SET", Self.demand, "\(demand - Self.closedMin)"))
+    }
+
+    /// Returns whether the server stays closed or open after a restart.
+    @discardableResult
+    func persist() throws(ClientError) -> Bool { try !connection.call("CONFIG", "REWRITE").isError }
+}

@@ -1,0 +1,204 @@
+/// The first step of `a2 migrate`: whether the cluster can hold the source's data, and serve its workload.
+import A2Base
+import A2Commands
+import A2DataTools
+import A2Migration
+import A2NodeState
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
+
+/// The values of --strong.
+struct StrongChoice {
+    var keyspaces: [KeyspaceDefinition] = []
+    var proposals = MoveState.Proposals.ask
+
+    init(_ values: [String]) throws(UsageError) {
+        if values.contains("auto"), values.contains("none") {
+            throw UsageError("give either --strong auto or --strong none")
+        }
+        for value in values {
+            switch value {
+            case "auto": proposals = .accept
+            case "none": proposals = .decline
+            default:
+                guard let declaration = try? StrongDeclaration(value) else {
+                    throw UsageError(
+                        "--strong takes auto, none or DB:PREFIX, such as 0:lock: or, for a whole database, 0:")
+                }
+                keyspaces.append(KeyspaceDefinition(database: declaration.database, prefix: declaration.prefix))
+            }
+        }
+    }
+
+    /// The choice of an earlier run.
+    init(_ status: MoveStatus) throws(UsageError) {
+        try self.init(status.list("strong"))
+        proposals = MoveState.Proposals(rawValue: status["proposals"]) ?? .ask
+    }
+
+    /// For A2.MIGRATION START.
+    var options: [String] {
+        keyspaces.flatMap { ["STRONG", $0.declaration] } + (proposals == .ask ? [] : ["PROPOSALS", proposals.rawValue])
+    }
+}
+
+struct MoveCheck {
+    private(set) var strong: StrongChoice
+    private(set) var hasObstacles = false
+    private let tool: Tool
+    private let source: LiveRedis
+    private let target: MoveTarget
+    private let status: MoveStatus
+
+    private static let watchSecondsDefault = 5
+    private static let findingsShownMax = 20
+    private static let claimingCommands = [
+        "setnx", "hsetnx", "watch", "lpop", "rpop", "blpop", "brpop", "lmove", "blmove", "rpoplpush", "brpoplpush",
+        "zpopmin",
+        "bzpopmin", "xreadgroup",
+    ]
+
+    /// Prints what it finds.
+    init(_ source: LiveRedis, into target: MoveTarget, _ tool: Tool) throws {
+        self.tool = tool
+        self.source = source
+        self.target = target
+        status = try target.status()
+        strong = try tool.has("strong") ? StrongChoice(tool.arguments.values("strong")) : StrongChoice(status)
+        let data = try SourceCheck(source, tool)
+        data.print(tool)
+        hasObstacles = !data.obstacles.isEmpty
+        for connection in source.connections { try checkServer(connection) }
+        if source.connections.count > 1, data.calls["spublish"] != nil {
+            report(obstacle: "the source uses SPUBLISH, whose messages do not reach a2's subscribers before the switch")
+        }
+        if status.phase == nil, !source.databases.isWhole { try checkLibraries() }
+        try checkUsers()
+        checkMemory(neededBytes: Int64(data.estimatedBytes))
+        try judge(try readWorkload(), calls: data.calls)
+    }
+
+    private mutating func report(obstacle: String) {
+        hasObstacles = true
+        tool.print("obstacle: \(obstacle)")
+    }
+
+    private mutating func checkServer(_ connection: Connection) throws {
+        let info = try connection.info("default")
+        if info["role"] == "slave" {
+            throw ToolFailure.refused(
+                "\(connection.endpoint) is a replica, which cannot run forwarded writes: name its primary, "
+                    + "\(info["master_host"] ?? ""):\(info["master_port"] ?? "")")
+        }
+        guard info["a2_version"] == nil else {
+            throw ToolFailure.refused(
+                "\(connection.endpoint) is an a2 node: add nodes to its cluster, or use a2 snapshot")
+        }
+        if status.phase == nil, try SourceServer(connection).isClosed() {
+            report(obstacle: "an earlier switch has closed \(connection.endpoint), so its data is out of date")
+        }
+    }
+
+    private func checkUsers() throws {
+        for name in try target.connection.call("ACL", "USERS").elements?.compactMap(\.text) ?? [] {
+            let patterns = try [target.connection, source.connections[0]].compactMap {
+                try $0.call("ACL", "GETUSER", name)["keys"]?.text?.split(separator: " ").sorted()
+            }
+            guard patterns.count == 2, patterns[0] != patterns[1] else { continue }
+            tool.print(
+                "note: the user \(name) has other keys at the source, and these apply to its scripts until the switch")
+        }
+    }
+
+    /// All databases share the libraries.
+    private mutating func checkLibraries() throws {
+        let own = try KeyFetcher(target.connection).libraries()
+        for library in (try? KeyFetcher(source.connections[0]).libraries()) ?? []
+        where own.contains(where: { $0.field == library.field && $0.text != library.text }) {
+            report(
+                obstacle: "the function library \(library.name) would replace another one of that name in the cluster")
+        }
+    }
+
+    private mutating func checkMemory(neededBytes: Int64) {
+        for member in target.survey.members {
+            guard let info = member.info else {
+                tool.print("note: \(member.name) does not answer this tool: check its maxmemory yourself")
+                continue
+            }
+            func bytes(_ name: String) -> Int64 { min(max(info.integer(name) ?? 0, 0), 1 << 52) }
+            let isFollower = member.id == target.survey.first.id
+            let all = Int64(Slots.partitionCount)
+            // On spread data, the other members get only their share of the keys.
+            let planned = isFollower ? all : min(max(info.integer("a2_partitions_planned") ?? all, 1), all)
+            let keptBytes = source.databases.isWhole || status.phase != nil ? 0 : bytes("used_memory")
+            guard bytes("maxmemory") > 0, (bytes("maxmemory") - keptBytes) * all / planned < neededBytes else {
+                continue
+            }
+            report(
+                obstacle:
+                    "\(isFollower ? "the node" : member.name)'s maxmemory is \(String(humanBytes: Int(bytes("maxmemory"))))"
+            )
+        }
+    }
+
+    /// The nodes have noted all that they have forwarded, so later runs need no sample.
+    private func readWorkload() throws -> Workload {
+        let seconds =
+            try tool.arguments.integer("watch", in: 0...86_400) ?? (status.phase == nil ? Self.watchSecondsDefault : 0)
+        var sample = MonitorSample(source.databases)
+        if seconds > 0 {
+            let isRead = try sample.read(source.connections.map(\.endpoint), seconds: seconds)
+            tool.print(
+                isRead
+                    ? "\(sample.commandCount) commands were seen in \(seconds) s"
+                    : "note: the source refuses MONITOR, so only the commands that the cluster forwards are checked")
+        }
+        var workload = sample.workload
+        for status in try target.statuses() { status.reply["workload"]?.bytes?.withView { workload.add(encoded: $0) } }
+        return workload
+    }
+
+    private mutating func judge(_ workload: Workload, calls: [String: Int]) throws {
+        for use in workload.uses
+        where use.kind == .mixedTransaction || use.kind == .acrossDatabases && !source.databases.isWhole {
+            report(obstacle: WorkloadVerdict.Finding(use: use, isSplit: false).text)
+        }
+        let existing = try StrongChoice(status.list("existing")).keyspaces
+        let verdict = WorkloadVerdict(
+            workload, keyspaces: (existing + strong.keyspaces).outermost, isSpread: target.survey.first.isSpread)
+        let proposed = verdict.proposals.filter { !existing.contains($0) }
+        let blocking = verdict.findings.filter(isObstacle)
+        for finding in blocking.prefix(Self.findingsShownMax) { report(obstacle: finding.text) }
+        for finding in verdict.findings.filter({ !isObstacle($0) }).prefix(Self.findingsShownMax) {
+            tool.print("note: \(finding.text)")
+        }
+        if strong.proposals == .accept {
+            strong.keyspaces = proposed
+        } else if !verdict.findings.isEmpty {
+            tool.print("strong keys solve this: add " + proposed.map(\.strongOption).joined(separator: " "))
+            if strong.proposals == .ask {
+                tool.print("--strong auto accepts such proposals, and --strong none declines them")
+            }
+        }
+        if !strong.keyspaces.isEmpty {
+            tool.print(
+                "the switch will create keyspaces for " + strong.keyspaces.map(\.strongOption).joined(separator: " "))
+        }
+        let seen = Set(workload.uses.map { $0.example.lowercased() })
+        let unseen = Self.claimingCommands.filter { calls[$0] != nil && !seen.contains($0) }
+        guard !unseen.isEmpty, status.phase == nil, target.survey.members.count > 1 else { return }
+        tool.print(
+            "note: the source has run \(unseen.joined(separator: ", ").uppercased()) earlier, on keys that may need --strong too"
+        )
+    }
+
+    /// One node alone has no conflicts.
+    private func isObstacle(_ finding: WorkloadVerdict.Finding) -> Bool {
+        if strong.proposals == .accept { return false }
+        return finding.isSplit
+            || strong.proposals == .ask && (target.survey.members.count > 1 || finding.use.kind == .acrossSlots)
+    }
+}

@@ -1,0 +1,129 @@
+/// The cluster that takes in a source, as `a2 migrate` sees it through the node that runs the move.
+import A2Base
+import A2Migration
+import A2NodeState
+import A2OS
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2ToolSupport
+
+/// The reply of A2.MIGRATION STATUS.
+struct MoveStatus {
+    let reply: ReplyValue
+
+    /// Nil unless a move is under way.
+    var phase: MoveState.Phase? { MoveState.Phase(rawValue: self["phase"]) }
+    var subject: String { "\(self["source"]) \(self["databases"])" }
+    /// A switch in either direction, or a cancellation, has not ended.
+    var isChanging: Bool { phase != nil && (phase != .forwarding || number("busy") == 1) }
+
+    subscript(name: String) -> String { reply[name]?.text ?? "" }
+
+    func number(_ name: String) -> Int64 { reply[name]?.integer ?? 0 }
+    func list(_ name: String) -> [String] { reply[name]?.elements?.compactMap(\.text) ?? [] }
+}
+
+struct MoveTarget {
+    let connection: Connection
+    let survey: MemberSurvey
+    private let tool: Tool
+
+    private static let patienceMilliseconds: Int64 = 30_000
+
+    init(_ tool: Tool) throws {
+        guard let into = tool.value("into") else {
+            throw UsageError("\(tool.arguments.invoked.name) needs --into URI, a node of the a2 cluster")
+        }
+        self.tool = tool
+        connection = try NodeAccess.connect(into, tool.arguments)
+        guard try connection.info()["a2_version"] != nil else {
+            throw UsageError("\(connection.endpoint) is not an a2 node")
+        }
+        // The tool reads the copy, while other clients' commands are forwarded.
+        _ = try connection.ask("A2.READ", "LOCAL")
+        survey = try MemberSurvey(connection.endpoint)
+    }
+
+    private var others: [SurveyedMember] { survey.members.filter { $0.id != survey.first.id } }
+
+    var hasSubscribers: Bool {
+        survey.members.contains { member in
+            ["pubsub_channels", "pubsub_patterns"].contains { member.info?.integer($0) ?? 0 > 0 }
+        }
+    }
+
+    func status() throws -> MoveStatus { MoveStatus(reply: try connection.ask("A2.MIGRATION", "STATUS")) }
+
+    /// Of this node, and of the members that are linked to it.
+    func statuses() throws -> [MoveStatus] {
+        let linked = survey.first.peers.filter(\.isConnected).map(\.id)
+        return try [status()]
+            + others.filter { linked.contains($0.id) }.compactMap { member in
+                try connection.call(
+                    "A2.RELAY", "\(member.id)", "2", "A2.MIGRATION", "STATUS", timeoutMilliseconds: 30_000
+                )
+                .elements?.first.map(MoveStatus.init)
+            }
+    }
+
+    func forwardingClientCount() throws -> Int64 { try statuses().reduce(0) { $0 &+ $1.number("clients") } }
+
+    func run(_ words: [String]) throws {
+        guard let error = try connection.call(words.map { Array($0.utf8) }, timeoutMilliseconds: 30_000).errorText
+        else { return }
+        throw ToolFailure.refused("\(connection.endpoint): \(error.replacing("FORCE", with: "--force"))")
+    }
+
+    /// CONFIG SET on every member. A password must not travel in the replicated data, which reaches all backups.
+    func configureAll(_ pairs: [String]) throws {
+        if pairs.isEmpty { return }
+        let command = (["CONFIG", "SET"] + pairs).map { Array($0.utf8) }
+        _ = try connection.ask(command)
+        for member in others {
+            let endpoint = member.info == nil ? nil : member.endpoint
+            if let endpoint, (try? NodeAccess.connect(endpoint, tool: "migrate").ask(command)) != nil { continue }
+            let names = stride(from: 0, to: pairs.count, by: 2).map { pairs[$0] }.joined(separator: ", ")
+            tool.warn("\(member.name) does not answer this tool: give it the same \(names) as \(survey.first.name)")
+        }
+    }
+
+    /// Polls until `isDone`. Fails if the node keeps naming the same obstacle, unless it is copying.
+    @discardableResult
+    func wait(_ label: String, until isDone: (MoveStatus) -> Bool) throws -> MoveStatus {
+        let progress = Progress(tool, label)
+        defer { progress.end() }
+        var obstacle = ""
+        var sinceMilliseconds = SystemClock.monotonicMilliseconds
+        while case let status = try status(), !isDone(status) {
+            let now = SystemClock.monotonicMilliseconds
+            if exchange(&obstacle, with: status["obstacle"]) != obstacle || status.phase == .preparing
+                || status.phase == .returning
+            {
+                sinceMilliseconds = now
+            }
+            guard now - sinceMilliseconds < Self.patienceMilliseconds else {
+                throw ToolFailure.refused(
+                    "the cluster keeps waiting, because \(obstacle). Fix that, and run this command again")
+            }
+            progress.show("\(status["phase"]): \(obstacle)")
+            MigrationHost.sleep(milliseconds: 20)
+        }
+        // The fields of one reply are not read at the same moment.
+        return try status()
+    }
+
+    /// The node itself can count neither the keys of other nodes nor the latest strong ones.
+    func requireEmpty(_ databases: DatabaseMap) throws {
+        let client = try NodeAccess.connect(connection.endpoint, tool: "migrate")
+        try client.requestWholeKeyspace()
+        for database in databases.targets(below: Limits.databasesMax) {
+            guard try !client.call("SELECT", "\(database)").isError, let count = try client.ask("DBSIZE").integer,
+                count > 0
+            else { continue }
+            throw ToolFailure.refused(
+                "database \(database) of the cluster has \(count) keys, which the source's keys would replace. "
+                    + "Add --force to allow that, or move into an empty database with --db N:M")
+        }
+    }
+}

@@ -1,0 +1,270 @@
+"""What clients get while a2 migrate forwards, switches and goes back. `crashes` and `figures` are for the nightly."""
+import os, random, statistics, subprocess, threading, time
+
+from moving import Move, Redis, start_under_sentinel
+from nodes import Client, free_port, run, seeds, until
+
+PATIENT = "--strong-timeout 35000"
+
+
+def expect(found, wanted):
+    assert found == wanted, (found, wanted)
+
+
+def transaction(client, *lines):
+    for line in "MULTI", *lines:
+        client(line)
+    return client("EXEC")
+
+
+def scan(client, line, cursor=0):
+    found = set()
+    while cursor != b"0":
+        cursor, names = client(line, cursor)
+        found.update(names)
+    return found
+
+
+def without_clients(*servers):
+    """The way back refuses a source that has a direct connection."""
+    for server in servers:
+        server.client.client_kill_filter(_type="normal")
+        server.client.connection_pool.disconnect()
+
+
+def sessions():
+    """Every kind of connection state continues on the other side, in both directions."""
+    source = Redis()
+    source.client.mset({f"k{number}": number for number in range(300)})
+    move = Move(source.address, 2, PATIENT)
+    move("--strong 0:s:")
+    node = move.nodes[1]
+    client, watcher, listener, old = Client(node.port), Client(node.port), Client(node.port), Client(source.port)
+    expect([each("INCR s:n") for each in (old, client, old)], [1, 2, 3])
+    client("WATCH s:n"), old("INCR s:n")
+    expect(transaction(client, "INCR s:n"), None)
+    client("WATCH s:n"), old("INCR s:n"), client("UNWATCH")
+    expect(transaction(client, "INCR s:n", "GET s:n"), [6, b"6"])
+    expect(transaction(client, "SELECT 2", "SET other 1"), [b"OK", b"OK"])
+    expect([client("GET other"), client("SELECT 0"), client("GET other")], [b"1", b"OK", None])
+    assert "node's own state" in transaction(client, "INCR s:n", "CONFIG SET maxmemory 1")
+    assert "No matching script" in client("EVALSHA", old("SCRIPT LOAD", "return 1"), 0)
+    script = client("SCRIPT LOAD", "redis.call('PUBLISH', 'news', ARGV[1]) return redis.call('INCR', KEYS[1])")
+    listener("SUBSCRIBE news")
+    old("CLIENT SETNAME web")
+    assert f"{old('CLIENT INFO').split()[1][5:].decode()}  database 0  web" in move()
+    assert "not cancelled" in move("--cancel", status=1)
+    for count, flag in enumerate(["--yes", "--back", "--yes"]):
+        waits = {"BLPOP s:jobs 0": "RPUSH s:jobs one", "BLPOP jobs 0": "RPUSH jobs one", "XREAD BLOCK 0 STREAMS log $": "XADD log * f one"}
+        workers = [Client(node.port) for _ in waits]
+        for worker, line in zip(workers, waits):
+            worker.send(line)
+        until(lambda: b"blocked_clients:3" in client("INFO clients"))
+        watcher("WATCH k1")
+        cursor, first = client("SCAN 0 COUNT 50")
+        if flag == "--back":
+            assert "no direct client" in move(flag, status=1)
+            without_clients(source)
+        move(flag + " --strong none --strong 0:s:")
+        expect(source.is_closed, flag == "--yes")
+        expect(client("EVALSHA", script, 1, "s:n", flag), 7 + count)
+        expect(listener.read()[2], flag.encode())
+        expect(transaction(watcher, "INCR k1"), None)
+        assert scan(client, "SCAN", cursor).union(first) >= {b"k%d" % number for number in range(300)}
+        for worker, line in zip(workers, waits.values()):
+            client(line)
+            expect(str(worker.read()).count("one"), 1)
+    expect(client("A2.KEYSPACE OF s:n"), b"db0-s:")
+    assert "switched already" in move("--yes")
+    source.kill(), source.start()
+    assert source.is_closed
+
+
+def users():
+    """Over TLS. A restricted user gains no right by the node's login."""
+    port = free_port()
+    files = os.path.abspath("certificates")
+    rules = "on >pass ~shop:* +@all -@admin"
+    source = Redis(f"tls-port {port}", f"tls-cert-file {files}/localhost.crt", f"tls-key-file {files}/localhost.key",
+                   "tls-auth-clients no", f"user shop {rules}", password="secret")
+    move = Move(f"rediss://:secret@127.0.0.1:{port}", 2, f"{PATIENT} --tls-replication-ca-cert-file {files}/ca.crt",
+                f"--watch 0 --cacert {files}/ca.crt")
+    node = move.nodes[1]
+    for name in "shop", "unknown":
+        node.call(f"ACL SETUSER {name} {rules}")
+    move()
+    node.kill(), node.start(), move.await_nodes()
+    shop, unknown = node.user("shop"), node.user("unknown")
+    script = "return redis.call('INCR', ARGV[1])"
+    expect([unknown("INCR shop:n"), shop("EVAL", script, 0, "shop:n")], [1, 2])
+    assert "same user and password" in unknown("EVAL", script, 0, "private")
+    assert all(isinstance(reply, str) for reply in (shop("INCR private"), shop("EVAL", script, 0, "private")))
+    expect([shop("AUTH default any"), shop("INCR private")], [b"OK", 1])
+    move("--yes")
+    expect(unknown("EVAL", script, 0, "shop:n"), 3)
+    until(lambda: not os.path.exists(f"{node.directory}/source-login"))
+
+
+def second_source():
+    """Both sides have another application, which notices nothing."""
+    source = Redis("notify-keyspace-events EA")
+    move = Move(source.address, 1, PATIENT + " --strong 1:s: --notify-keyspace-events EA", "--watch 0 --db 3:1")
+    first, moved, stays = move.nodes[0].call, Client(move.nodes[0].port, db=1), Client(source.port)
+    until(lambda: moved("GET s:n") is None)
+    old = Client(source.port, db=3)
+    first("SET n 100"), stays("SET n 200"), old("MSET n 0 s:n 0")
+    move()
+    expect([each("INCR n") for each in (first, stays, old, moved)], [101, 201, 1, 2])
+    for words in ["FLUSHALL"], ["MOVE n 1"], ["EVAL", "redis.call('SELECT', 1) redis.call('DEL', 'n')", 0]:
+        assert "While a database moves" in first(*words) and "While a database moves" in moved(*words)
+    listener = Client(move.nodes[0].port)
+    listener("PSUBSCRIBE __keyevent@1__:[de]*"), moved("SET cart 1 PX 50")
+    expect([listener.read()[2] for _ in range(2)], [b"__keyevent@1__:expire", b"__keyevent@1__:expired"])
+    first("SET brief 1 PX 1")
+    until(lambda: b"expired_keys:1" in first("INFO stats"))
+    assert "uses database 3" in move("--yes", status=1)
+    old("QUIT")
+    assert "stays open" in move("--yes")
+    expect([moved("INCR n"), moved("INCR s:n"), moved("A2.KEYSPACE OF s:n")], [3, 1, b"db1-s:"])
+    move("--back")
+    expect([each("INCR n") for each in (first, stays, moved)], [102, 202, 4])
+    expect(Client(source.port, db=3)("MGET n s:n"), [b"4", b"1"])
+    move("--cancel --force")
+
+
+def lost_keys():
+    """Neither a source that forgets its keys nor one that evicts them takes the cluster's copy with it."""
+    source = Redis("maxmemory 5mb", "maxmemory-policy allkeys-lru")
+    source.client.set("saved", 1), source.client.save()
+    source.client.mset({number: 1 for number in range(50)})
+    move = Move(source.address, 1, PATIENT)
+    client = move.nodes[0].call
+    move()
+    source.kill(), source.start()
+    move.nodes[0].logs("has only 1 keys")
+    move("--cancel --force")
+    for number in range(50):
+        expect(client("APPEND", number, "x" * 200_000), 200_001)
+    without_clients(source)
+    assert "has evicted keys" in move("--back --force", status=1)
+    expect(client("DBSIZE"), 51)
+
+
+def redis_cluster():
+    shards = [Redis("cluster-enabled yes", f"cluster-port {free_port()}") for _ in range(2)]
+    for number, (shard, slots) in enumerate(zip(shards, ["0 8000", "8001 16383"])):
+        for line in "ADDSLOTSRANGE " + slots, f"SET-CONFIG-EPOCH {number + 1}":
+            Client(shard.port)("CLUSTER " + line)
+    Client(shards[0].port)("CLUSTER MEET 127.0.0.1", shards[1].port, shards[1].client.config_get("cluster-port")["cluster-port"])
+    until(lambda: all(b"cluster_state:ok" in Client(shard.port)("CLUSTER INFO") for shard in shards))
+    move = Move(shards[0].address, 1, PATIENT)
+    client, listener = move.nodes[0].call, Client(move.nodes[0].port)
+    listener("SUBSCRIBE news")
+    keys = {b"k%d" % number for number in range(100)}
+    for count, flag in enumerate(["", "--yes", "--back"], 1):
+        if flag == "--back":
+            without_clients(*shards)
+        move(flag)
+        client.wire.send_packed_command(client.wire.pack_commands([("INCR", key) for key in keys]))
+        expect([client.read() for _ in keys], [count] * 100)
+        expect([client("DBSIZE"), set(client("KEYS *")), scan(client, "SCAN")], [100, keys, keys])
+        expect(transaction(client, "INCR {a}x", "DEL {a}x"), [1, 1])
+        client("PUBLISH news", count)
+        expect(int(listener.read()[2]), count)
+
+
+def sentinel():
+    """Forwarding follows a failover, and none opens the source after the switch."""
+    first, second, monitor = start_under_sentinel()
+    move = Move(f"redis+sentinel://{monitor.address}/main", 1, PATIENT)
+    client = move.nodes[0].call
+    move()
+    expect(client("INCR n"), 1)
+    until(lambda: second.client.get("n") == b"1")
+    until(lambda: Client(monitor.port)("SENTINEL FAILOVER main") == b"OK", pause_seconds=0.2)
+    until(lambda: Client(second.port)("ROLE")[0] == b"master")
+    first.kill()
+    until(lambda: client("GET n") == b"1")
+    first.start()
+    until(lambda: Client(first.port)("REPLICAOF 127.0.0.1", second.port) != "closed")
+    until(lambda: b"connected" in list(Client(first.port)("ROLE")))
+    until(lambda: monitor.client.sentinel_master("main")["port"] == second.port)
+    expect(client("INCR n"), 2)
+    move("--yes")
+    expect([client("INCR n"), first.is_closed, second.is_closed], [3, True, True])
+
+
+def crashes():
+    """Kills the tool, the following node and the source in each phase, while a strong counter is incremented."""
+    source = Redis("appendonly yes", "appendfsync always")
+    move = Move(source.address, 3, "--fsync always --region r{number} --enable-debug-command yes", is_plain=True)
+    move("--strong 0:s:")
+    confirmed, uncertain, is_over = [], [], threading.Event()
+
+    def count(client):
+        while not is_over.wait(0.01):
+            reply = client("INCR s:n")
+            if isinstance(reply, int):
+                confirmed.append(reply)
+            elif not reply.startswith("TRYAGAIN"):
+                uncertain.append(reply)
+    writers = [threading.Thread(target=count, args=[Client(node.port)], daemon=True) for node in move.nodes[1:]]
+    for writer in writers:
+        writer.start()
+    random.seed(seed := seeds(1)[0])
+    for name, victim in ("tool", None), ("node", move.nodes[0]), ("source", source):
+        for phase in b"preparing freezing closed switched returning draining drained returned".split():
+            flag, opposite = ("--back", "--yes") if phase.startswith((b"r", b"d")) else ("--yes", "--back")
+            delay_links(move)
+            source.client.connection_pool.disconnect()
+            move(opposite)
+            tool = move.begin(flag)
+            until(lambda: move.status[b"phase"] == phase or tool.poll() is not None, pause_seconds=0)
+            time.sleep(random.choice([0, random.random() / 20]))
+            tool.kill(), tool.communicate()
+            if victim:
+                victim.kill(), victim.start(), move.await_nodes()
+            until(lambda: (status := move.status)[b"phase"] in (None, b"forwarding") and not status[b"busy"])
+            expect(source.is_closed, move.status[b"phase"] is None)
+            print(f"seed {seed}: the {name} dies in {phase.decode()}, and {'a2' if source.is_closed else 'Redis'} has the data", flush=True)
+    is_over.set()
+    for writer in writers:
+        writer.join()
+    total = int(move.nodes[0].call("GET s:n"))
+    print(f"{len(confirmed)} increments confirmed, {len(uncertain)} uncertain, and the counter is {total}")
+    assert len(set(confirmed)) == len(confirmed) <= total <= len(confirmed) + len(uncertain)
+
+
+def delay_links(move):
+    for node in move.nodes:
+        for other in set(move.nodes) - {node}:
+            expect(node.call("A2.LINK", other.number, "DELAY", 20), b"OK")
+
+
+def figures():
+    """Prints the cost of forwarding, and the longest wait in a switch of a million keys with 40 ms between the nodes."""
+    source = Redis("enable-debug-command yes")
+    for line in "900000 key 100", "100000 s 100":
+        source.client.execute_command("DEBUG POPULATE " + line)
+    source.client.connection_pool.disconnect()
+    move = Move(source.address, 3, "--region r{number} --enable-debug-command yes", "--watch 0 --no-verify", is_plain=True)
+    delay_links(move)
+    move()
+    move.nodes[0].call("WAIT 2 20000")
+
+    def rate(server):
+        output = subprocess.check_output(f"redis-benchmark -p {server.port} -c 1 -n 10000 --csv GET key:1".split(), text=True)
+        return float(output.splitlines()[-1].split(",")[1].strip('"'))
+    print(f"a forwarded GET takes {statistics.median(rate(source) / rate(move.nodes[1]) for _ in range(7)):.2f} times a direct one")
+    for flags in "--yes", "--back", "--yes --strong 0:s:", "--back":
+        tool, waits, begin = move.begin(flags), [], time.monotonic()
+        while tool.poll() is None:
+            start = time.monotonic()
+            assert isinstance(reply := move.nodes[2].call("INCR n"), int), reply
+            waits.append(time.monotonic() - start)
+            time.sleep(0.002)
+        assert tool.returncode == 0, tool.stdout.read()
+        print(f"{flags}: {time.monotonic() - begin:.0f} s, in which a client waits at most {max(waits) * 1000:.0f} ms", flush=True)
+
+
+run(globals())
