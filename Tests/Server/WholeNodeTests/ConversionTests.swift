@@ -173,6 +173,30 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A read during the freeze sees the last write") func frozenReads() {
+        simulate(regions, mutation: StrongFaults.readsWhileFrozen, symptom: "GET") { cluster in
+            var isDone = false
+            let join = cluster.concurrently {
+                cluster.expect(adopt + " FORCE", at: 1, gives: "OK")
+                isDone = true
+            }
+            let client = cluster.client(3)
+            while !isDone {
+                let count = client.call("INCR v:count")
+                cluster.pass(milliseconds: 5)
+                cluster.expect(client.call("GET v:count").leaves == count.leaves, "GET is stale")
+            }
+            join()
+        }
+    }
+
+    @Test("No member deletes the copies of a release") func releasedCopies() {
+        simulate(regions, mutation: StrongFaults.cleansUpDuringRelease, symptom: "GET") { cluster in
+            for line in ["A2.KEYSPACE CREATE v PREFIX v:", "SET v:k kept", release] { cluster.ask(cluster[1], line) }
+            cluster.expect("GET v:k", at: 2, gives: "kept")
+        }
+    }
+
     /// A link from the writer to the copier is slow, and neither is the owner, whose messages would take the same way.
     @Test("The last writes reach their destination before the conversion ends", arguments: [adopt, release])
     func barrier(line: String) {
