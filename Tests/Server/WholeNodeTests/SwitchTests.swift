@@ -1,0 +1,193 @@
+/// The switch from Redis and back, under clients and crashes.
+import A2Migration
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+/// A move that node 1 runs, while a client of each node increments a CRDT key and a strong key of its own.
+private final class MoveStory {
+    let redis: SimulatedRedis
+    var allowsErrors = false
+    private let cluster: SimulatedCluster
+    private let operatorClient: SimulatedClient
+    private var isCounting = true
+    private var clients: [() -> Void] = []
+
+    init(_ cluster: SimulatedCluster, hasKeyspace: Bool) {
+        self.cluster = cluster
+        operatorClient = cluster.client(1)
+        redis = SimulatedRedis(cluster.network)
+        cluster.ask(cluster[1], "A2.MIGRATION START \(redis.machine.host) 6379" + (hasKeyspace ? " STRONG 0:s:" : ""))
+        settle()
+        for node in cluster.nodes {
+            for key in ["c:\(node.id)", "s:\(node.id)"] {
+                clients.append(cluster.concurrently { self.count(key, at: node.id) })
+            }
+        }
+        cluster.pass(milliseconds: 200)
+    }
+
+    private func count(_ key: String, at node: Int) {
+        let client = cluster.client(node)
+        var possible: ClosedRange<Int64> = 1...1
+        var hasFailed = false
+        while isCounting || hasFailed {
+            let reply = client.call("INCR " + key)
+            hasFailed = reply.isError
+            if let value = reply.integer {
+                cluster.expect(possible.contains(value), "\(key) is \(value), not \(possible)")
+                possible = value + 1...value + 1
+            } else {
+                cluster.expect(allowsErrors, "INCR \(key) fails with \(reply.leaves)")
+                if reply.errorText?.hasPrefix("UNCERTAIN") == true {
+                    possible = possible.lowerBound...possible.upperBound + 1
+                }
+            }
+            cluster.pass(milliseconds: 10 + cluster.random(below: 30))
+        }
+    }
+
+    private var status: ReplyValue { operatorClient.call("A2.MIGRATION STATUS") }
+    var isSwitched: Bool { status["phase"]?.text == nil }
+
+    /// Starts the switch in the direction that is due.
+    func begin() {
+        cluster.ask(cluster[1], isSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379" : "A2.MIGRATION SWITCH")
+    }
+
+    /// Also returns if the phase was too short to be seen.
+    func awaitPhase(_ phase: String) {
+        while case let status = status, let current = status["phase"]?.text, current != phase,
+            current != "forwarding" || status["busy"]?.integer == 1
+        {
+            cluster.pass(milliseconds: 2)
+        }
+    }
+
+    /// Waits until no switch is under way, and checks that the source is open only while the cluster forwards.
+    func settle() {
+        cluster.wait {
+            let status = status
+            guard !status.isError else { return "node 1 is down" }
+            guard let phase = status["phase"]?.text else { return nil }
+            let isFollowing = cluster.info(cluster[1])["a2_source_shard0"]?.contains("state=following") == true
+            let isReady = phase == "forwarding" && status["busy"]?.integer == 0 && status["obstacle"]?.text == ""
+            return isReady && isFollowing ? nil : "the move is at \(status.leaves)"
+        }
+        cluster.pass(milliseconds: 300)
+        cluster.expect(
+            redis.isClosed == isSwitched, "the source is \(redis.isClosed ? "closed" : "open") at \(status.leaves)")
+    }
+
+    /// After a crash, a link or an adoption may need a moment before a switch can succeed.
+    func turn(toSwitched wanted: Bool) {
+        cluster.wait(milliseconds: allowsErrors ? 60_000 : 0) {
+            if isSwitched == wanted { return nil }
+            begin()
+            settle()
+            return isSwitched == wanted ? nil : "the switch has failed: \(status.leaves)"
+        }
+    }
+
+    func end() {
+        isCounting = false
+        for join in clients { join() }
+        redis.kill()
+    }
+}
+
+private let regions = Layout(regions: [1, 1, 1])
+
+@Suite(.longRunning, .needsDebugBuild) struct SwitchTests {
+    enum Victim: CaseIterable { case coordinator, member, source }
+
+    @Test("Clients see no error on the way there, back, and there again", arguments: [regions, Layout(copies: 2)])
+    func thereAndBack(layout: Layout) {
+        simulate(layout) { cluster in
+            let story = MoveStory(cluster, hasKeyspace: true)
+            for isSwitched in [true, false, true] {
+                story.turn(toSwitched: isSwitched)
+                cluster.expect("A2.KEYSPACE OF s:", at: 2, gives: isSwitched ? "db0-s:" : "")
+            }
+            story.end()
+        }
+    }
+
+    /// It takes minutes, so it runs only with A2_RUNS.
+    @Test(
+        "A crash in any phase loses no write, and leaves one side writable", .enabled(if: Search.runs != nil),
+        arguments: Victim.allCases)
+    func crashes(victim: Victim) {
+        simulate(regions) { cluster in
+            let story = MoveStory(cluster, hasKeyspace: true)
+            story.allowsErrors = true
+            let forward = ["preparing", "freezing", "closed", "switched"]
+            for phase in forward + ["returning", "draining", "drained", "returned"] {
+                story.turn(toSwitched: !forward.contains(phase))
+                story.begin()
+                story.awaitPhase(phase)
+                cluster.pass(milliseconds: cluster.pick([0, 0, cluster.random(below: phase == "closed" ? 200 : 40)]))
+                cluster.note("the \(victim) crashes in the phase \(phase)")
+                if victim == .source {
+                    story.redis.kill()
+                    cluster.pass(milliseconds: 300)
+                    story.redis.start()
+                } else {
+                    cluster.crash([cluster[victim == .member ? 3 : 1]], losesPower: true)
+                }
+                story.settle()
+            }
+            story.turn(toSwitched: true)
+            story.end()
+        }
+    }
+
+    @Test("The source is closed only after a distant node's last command") func distantNode() {
+        simulate(Layout(), mutation: MoveFaults.votesBeforeDrain, symptom: "NOREPLICAS") { cluster in
+            let story = MoveStory(cluster, hasKeyspace: false)
+            cluster.network.path(from: 3, to: story.redis.machine.number).delayMicroseconds = 300_000
+            cluster.pass(milliseconds: 50)
+            story.turn(toSwitched: true)
+            story.end()
+        }
+    }
+
+    @Test("The cluster serves only after the source's last write") func slowStream() {
+        simulate(Layout(), mutation: MoveFaults.skipsCatchUp, symptom: ", not ") { cluster in
+            let story = MoveStory(cluster, hasKeyspace: false)
+            story.redis.streamDelayMilliseconds = 100
+            story.turn(toSwitched: true)
+            story.end()
+        }
+    }
+
+    @Test("The source serves again only after the last write of every region") func lastWrites() {
+        simulate(regions, mutation: MoveFaults.skipsLastWrites, symptom: ", not ") { cluster in
+            let story = MoveStory(cluster, hasKeyspace: false)
+            for isSwitched in [true, false] { story.turn(toSwitched: isSwitched) }
+            story.end()
+        }
+    }
+
+    @Test("A member that loses power after the switch does not return to the source") func forgottenVote() {
+        simulate(Layout(fsync: "everysec"), mutation: MoveFaults.votesBeforeSync, symptom: "forwarding") { cluster in
+            let story = MoveStory(cluster, hasKeyspace: false)
+            story.end()
+            story.redis.start()
+            cluster.pass(milliseconds: 2000 + cluster.random(below: 1000))
+            story.settle()
+            story.begin()
+            story.awaitPhase("")
+            cluster.expect(story.isSwitched, "the switch has failed")
+            cluster.cutting(cluster.paths(cluster[3])) {
+                cluster[3].process?.losePower()
+                cluster.start(cluster[3])
+                let phase = cluster.ask(cluster[3], "A2.MIGRATION STATUS")["phase"]?.text
+                cluster.expect(phase != "forwarding" && phase != "preparing", "node 3 is forwarding again")
+            }
+            story.redis.kill()
+        }
+    }
+}
