@@ -7,7 +7,7 @@
 /// The index is written last, and again after each shipment. Only what it lists counts.
 import A2Base
 
-/// What a node had, and what its cluster consisted of.
+/// A node's data and the members of its cluster.
 public struct BackupScope: Equatable, Sendable {
     public var partitions = PartitionSet()
     public var heldKeyspaces: [String] = []

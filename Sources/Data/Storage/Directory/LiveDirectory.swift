@@ -52,7 +52,7 @@ public struct LiveDirectory {
         return parts.count == 2 && suffixes[parts[0]].flatMap { FileNames.number(of: parts[1], suffix: $0) } != nil
     }
 
-    /// What has been added since the previous call. Fails with `missing` if some of that has been deleted.
+    /// The data added since the previous call. Fails with `missing` if some of it has been deleted.
     public mutating func listChanges() throws(StorageError) -> [File] {
         do throws(StorageError) {
             var files = cursors.isEmpty ? try listStart() : []

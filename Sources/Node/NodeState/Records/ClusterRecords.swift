@@ -1,4 +1,4 @@
-/// What operators have decided for the whole cluster, stored as one hash in a system database. It is logged, replicated
+/// The operators' decisions for the whole cluster, stored as one hash in a system database. It is logged, replicated
 /// and repaired like any key, so it reaches a node that was away. Of concurrent writes to a field, the later wins.
 ///
 ///     config:OPTION      the Unix time of the change, a space, and the value

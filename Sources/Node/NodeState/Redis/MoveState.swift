@@ -2,7 +2,7 @@
 import A2Base
 import A2Consensus
 
-/// What a node does with the commands for the moved databases.
+/// A node's treatment of the commands for the moved databases.
 public enum MoveStance: Sendable {
     case forwards, holds, serves
 }
@@ -163,7 +163,7 @@ public struct MoveProgress: Sendable {
     public var copiedKeyspaces: Set<KeyspaceID> = []
     /// The coordinator clears it when it is done.
     public var request: Request?
-    /// What the coordinator is waiting for; otherwise empty.
+    /// The reason why the coordinator is waiting; otherwise empty.
     public var obstacle = "the move is starting"
 }
 

@@ -40,7 +40,7 @@ public struct NodeKeyList: Equatable, Sendable {
     public mutating func formUnion(_ other: NodeKeyList) { entries.merge(other.entries) { $1 } }
 }
 
-/// What the other end of a link has proved.
+/// The credentials that the other end of a link has proved.
 public struct LinkCredentials: Equatable, Sendable {
     /// The key of the peer secret that it knows.
     public var secretKey: [UInt8]?
