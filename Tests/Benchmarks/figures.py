@@ -334,6 +334,11 @@ def deployed_table():
 # MARK: Memory. A shape takes the numbers of some keys, and yields their commands.
 
 
+def label(key):
+    """Eight bytes, with one of eight hash tags. All 256 partitions together would grow in steps as large as a shape."""
+    return f"{{{key % 8}}}{key // 8:05}"
+
+
 def whole(commands):
     return lambda keys: (command for key in keys for command in commands(key))
 
@@ -352,33 +357,33 @@ def expiring(*command):
     return [command, ("EXPIRE", command[1], 9999)]
 
 
-COUNTERS = whole(lambda key: expiring("INCR", f"rate:{key:08}"))
-HASHES = whole(lambda key: expiring("HSET", f"session:{key:08}", *flat(fields(key))))
-WORDS = whole(lambda key: [("SADD", f"tags:{key:08}", *(f"tag-{key + index}" for index in range(5)))])
-LISTS = whole(lambda key: [("RPUSH", f"feed:{key:08}", *(f"item-{key + index:011}" for index in range(50)))])
+COUNTERS = whole(lambda key: expiring("INCR", f"rate:{label(key)}"))
+HASHES = whole(lambda key: expiring("HSET", f"session:{label(key)}", *flat(fields(key))))
+WORDS = whole(lambda key: [("SADD", f"tags:{label(key)}", *(f"tag-{key + index}" for index in range(5)))])
+LISTS = whole(lambda key: [("RPUSH", f"feed:{label(key)}", *(f"item-{key + index:011}" for index in range(50)))])
 
 # The name, the number of keys, the elements of a key if the figure is per element, and the commands.
 SHAPES = [
-    ("string of 100 bytes, TTL", 200_000, 1, whole(lambda key: [("SET", f"cache:{key:08}", "x" * 100, "EX", 9999)])),
+    ("string of 100 bytes, TTL", 200_000, 1, whole(lambda key: [("SET", f"cache:{label(key)}", "x" * 100, "EX", 9999)])),
     ("counter, TTL", 600_000, 1, COUNTERS),
     ("hash of 8 fields, TTL", 80_000, 1, HASHES),
     ("set of 5 words", 160_000, 1, WORDS),
     ("set of 100 integers", 24_000, 1,
-     whole(lambda key: [("SADD", f"friends:{key:08}", *random.Random(key).sample(range(10_000_000), 100))])),
+     whole(lambda key: [("SADD", f"friends:{label(key)}", *random.Random(key).sample(range(10_000_000), 100))])),
     ("sorted set of 20", 40_000, 1,
-     whole(lambda key: [("ZADD", f"top:{key:08}", *flat((key + index, f"user:{index:06}") for index in range(20)))])),
+     whole(lambda key: [("ZADD", f"top:{label(key)}", *flat((key + index, f"user:{index:06}") for index in range(20)))])),
     ("list of 50", 20_000, 1, LISTS),
     ("grown: hash of 8 fields", 40_000, 1,
-     grown(8, lambda key, index: ("HSET", f"session:{key:08}", f"field{index}", f"value-{key + index:08}"))),
+     grown(8, lambda key, index: ("HSET", f"session:{label(key)}", f"field{index}", f"value-{key + index:08}"))),
     ("grown: hash of 8 counters", 40_000, 1,
-     grown(8, lambda key, index: ("HINCRBY", f"stats:{key:08}", f"field{index}", 1000 + index))),
-    ("grown: set of 5 words", 80_000, 1, grown(5, lambda key, index: ("SADD", f"tags:{key:08}", f"tag-{key + index}"))),
+     grown(8, lambda key, index: ("HINCRBY", f"stats:{label(key)}", f"field{index}", 1000 + index))),
+    ("grown: set of 5 words", 80_000, 1, grown(5, lambda key, index: ("SADD", f"tags:{label(key)}", f"tag-{key + index}"))),
     ("grown: set of 100 integers", 6000, 1,
-     grown(100, lambda key, index: ("SADD", f"friends:{key:08}", hash((key, index)) % 10_000_000))),
+     grown(100, lambda key, index: ("SADD", f"friends:{label(key)}", hash((key, index)) % 10_000_000))),
     ("grown: sorted set of 20", 20_000, 1,
-     grown(20, lambda key, index: ("ZADD", f"top:{key:08}", key + index, f"user:{index:06}"))),
+     grown(20, lambda key, index: ("ZADD", f"top:{label(key)}", key + index, f"user:{index:06}"))),
     ("grown: list of 50", 10_000, 1,
-     grown(50, lambda key, index: ("RPUSH", f"feed:{key:08}", f"item-{key + index:011}"))),
+     grown(50, lambda key, index: ("RPUSH", f"feed:{label(key)}", f"item-{key + index:011}"))),
     ("element of a list of 500,000", 1, 500_000,
      grown(500_000, lambda key, index: ("RPUSH", f"queue{key}", f"job-{index:012}"))),
     ("entry of a stream of 300,000", 1, 300_000,
@@ -438,7 +443,8 @@ def measure_shape(index):
 def memory_table():
     print_text("""The growth of the process for each key or element, after MEMORY PURGE. a2 has a linked peer. A *grown*
         collection got each element by its own command. While the peer is away, a2 keeps what it needs to merge that
-        peer's writes.""")
+        peer's writes. The keys share eight partitions, which are then as full as in a node with 32 times the keys. Each
+        of the 256 partitions also has a partly filled span, which the table leaves out.""")
     # PR_SET_THP_DISABLE, which the servers inherit. Huge pages would move the figures in steps of 2 MB.
     ctypes.CDLL(None).prctl(41, 1, 0, 0, 0)
     print_head("resident bytes", "a2", "Valkey", "Redis", "a2 / Valkey")
