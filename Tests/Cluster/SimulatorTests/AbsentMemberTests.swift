@@ -51,7 +51,7 @@ import A2NodeState
         }
 
         func partition(_ node: Int) -> UnsafeMutablePointer<Partition> {
-            regions.simulation.nodes[node].partition(A2Simulator.Workload.partitions[0])
+            regions.simulation.nodes[node].partition(Workload.partitions[0])
         }
 
         /// Strings and elements in memory, visible or not, at each node that is present.

@@ -139,7 +139,7 @@ import Testing
         regions.simulation.nodes[node].partition(Slots.partition("{a}")).pointee.digest(before: time, key: (1, 2)).sum
     }
 
-    // MARK: commands that the model of `A2Simulator.Workload` does not know
+    // MARK: commands that the model of `Workload` does not know
 
     /// K stands for a key, F for a name, N for a number, T for milliseconds.
     private static let families = [

@@ -30,7 +30,7 @@
         private var deletes: [(key: Int, stamp: Stamp, seen: VersionVector)] = []
         private var holders: [UInt8] = [1, 2]
 
-        static let partition = A2Simulator.Workload.partitions[0]
+        static let partition = Workload.partitions[0]
         private static let beatMilliseconds: Int64 = 200
 
         init(without rule: ReplicatorFaults) {
@@ -61,7 +61,7 @@
         private func follow(_ index: Int) {
             var plan = [[UInt8]](repeating: [2], count: Slots.partitionCount)
             plan[Self.partition] = holders
-            plan[A2Simulator.Workload.partitions[1]] = [2, 3]
+            plan[Workload.partitions[1]] = [2, 3]
             if cluster.slots[1].isGone { plan = plan.map { $0.contains(2) ? [3] : $0 } }
             cluster.spreading.keptPlans[index] = plan
             cluster.force(plan, on: index)
@@ -265,7 +265,7 @@
             let taker = try #require(story.cluster.slots[2].node)
             let giver = try #require(story.cluster.slots[0].node)
             _ = taker.core.run([Array("SET".utf8), Array("{b}large".utf8), [UInt8](repeating: 97, count: 9000)])
-            taker.core.node.memory.report(taker.core.partition(A2Simulator.Workload.partitions[1]))
+            taker.core.node.memory.report(taker.core.partition(Workload.partitions[1]))
             try taker.core.node.change([("maxmemory", "\(taker.core.node.memory.dataBytes * 10 / 9)")])
             story.run("1+0 1234:23 t10")
             #expect(taker.core.node.cluster.holdings.view.waits.map(\.reason) == [.memory])

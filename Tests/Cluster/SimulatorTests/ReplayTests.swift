@@ -21,7 +21,7 @@ import Testing
 
         let node: SimNode
         var log: SimLog
-        var workload: A2Simulator.Workload
+        var workload: Workload
         var now: Int64 = 1_750_000_000_000
         var replies: [ReplyValue] = []
 
@@ -30,7 +30,7 @@ import Testing
                 replica: Replica(node: 3), counted: [Replica(node: 3)], seed: seed,
                 keepsLog: true)
             log = SimLog()
-            workload = A2Simulator.Workload(random: SeededRandom(seed: seed))
+            workload = Workload(random: SeededRandom(seed: seed))
         }
 
         func step() {
@@ -42,7 +42,7 @@ import Testing
             case 1: _ = node.run([Array("SET".utf8), Array("{a}big".utf8), Self.largeValue])
             case 2: if workload.chance(20) { _ = node.run([Array("FLUSHDB".utf8)]) }
             case 3:
-                _ = node.executor.maintain(A2Simulator.Workload.partitions[workload.random.below(2)], bucketsMax: 16)
+                _ = node.executor.maintain(Workload.partitions[workload.random.below(2)], bucketsMax: 16)
             default: replies.append(node.run(workload.command(), plainly: workload.chance(70)))
             }
             log.drain(node)
@@ -51,23 +51,23 @@ import Testing
         private func transact() {
             _ = node.run([Array("MULTI".utf8)])
             for _ in 0..<workload.random.below(6) { _ = node.run(workload.command()) }
-            for key in A2Simulator.Workload.pair { _ = node.run([Array("INCR".utf8), key]) }
+            for key in Workload.pair { _ = node.run([Array("INCR".utf8), key]) }
             replies.append(node.run([Array("EXEC".utf8)]))
         }
     }
 
     private func views(_ node: SimNode, at now: Int64) -> [KeyView] {
-        (A2Simulator.Workload.keys + Workload.pair + [Array("{a}big".utf8)]).map { node.view($0, at: now) }
+        (Workload.keys + Workload.pair + [Array("{a}big".utf8)]).map { node.view($0, at: now) }
     }
 
     private func digest(_ node: SimNode) -> [UInt128] {
-        A2Simulator.Workload.partitions.map { node.partition($0).pointee.digest(before: .max, key: (1, 2)).sum }
+        Workload.partitions.map { node.partition($0).pointee.digest(before: .max, key: (1, 2)).sum }
     }
 
     private func expectSame(_ again: SimNode, _ lone: Lone, _ what: String) {
         #expect(views(again, at: lone.now) == views(lone.node, at: lone.now), "\(what)")
         #expect(digest(again) == digest(lone.node), "\(what)")
-        for partition in A2Simulator.Workload.partitions {
+        for partition in Workload.partitions {
             #expect(
                 again.partition(partition).pointee.versions == lone.node.partition(partition).pointee.versions,
                 "\(what)")
@@ -122,7 +122,7 @@ import Testing
             for partition in 0..<Slots.partitionCount {
                 var export = StateExport(.everything)
                 var bytes = ByteBuffer()
-                let isUsed = A2Simulator.Workload.partitions.contains(partition)
+                let isUsed = Workload.partitions.contains(partition)
                 lone.node.partition(partition).pointee.causal.beginWalk()
                 export.writeHead(lone.node.partition(partition), into: &bytes)
                 repeat {
@@ -162,7 +162,7 @@ import Testing
         for seed in Self.seeds {
             let walked = Lone(seed: seed)
             let idle = Lone(seed: seed)
-            for partition in A2Simulator.Workload.partitions {
+            for partition in Workload.partitions {
                 walked.node.partition(partition).pointee.causal.beginWalk()
             }
             for lone in [walked, idle] {
@@ -241,7 +241,7 @@ import Testing
 
     /// Maintenance may write frames, so the log is drained after it.
     private func settle(_ lone: Lone) {
-        for partition in A2Simulator.Workload.partitions {
+        for partition in Workload.partitions {
             for _ in 0..<20 { _ = lone.node.executor.maintain(partition, bucketsMax: 16) }
         }
         lone.log.drain(lone.node)

@@ -176,7 +176,7 @@ public final class SourceStatus: Sendable {
     private let changes = Atomic<UInt64>(0)
     private let moving = Atomic<Bool>(false)
     /// The traffic that this node has forwarded.
-    public let workload = Guarded(Workload())
+    public let workload = Guarded(WorkloadSummary())
     public let forwardingClients = Atomic<Int>(0)
     /// It outlives the order, which a switch removes.
     public let outcome = Guarded(MoveOutcome())
@@ -212,7 +212,7 @@ public final class SourceStatus: Sendable {
         current.withLock { report in
             if report.order == order, report.move == move { return false }
             if report.order != order { report = SourceReport() }
-            if move == nil { workload.withLock { $0 = Workload() } }
+            if move == nil { workload.withLock { $0 = WorkloadSummary() } }
             report.order = order
             report.move = move
             changes.add(1, ordering: .releasing)

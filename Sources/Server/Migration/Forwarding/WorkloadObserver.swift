@@ -13,8 +13,8 @@ public struct WorkloadObserver {
     public init() {}
 
     /// The commands run atomically: one alone, a transaction, or a script followed by its calls.
-    public mutating func uses(of commands: [[[UInt8]]], isTransaction: Bool, database: Int) -> [Workload.Use] {
-        var uses: [Workload.Use] = []
+    public mutating func uses(of commands: [[[UInt8]]], isTransaction: Bool, database: Int) -> [WorkloadSummary.Use] {
+        var uses: [WorkloadSummary.Use] = []
         var allKeys = isTransaction ? exchange(&watchedKeys, with: []) : []
         var readKeys: Set<[UInt8]> = []
         var isScript = false
@@ -38,7 +38,8 @@ public struct WorkloadObserver {
                     kind = kind ?? .conditionalUpdate
                 }
                 if let kind {
-                    uses.append(Workload.Use(kind, database: database, example: words[0].text.uppercased(), keys: keys))
+                    uses.append(
+                        WorkloadSummary.Use(kind, database: database, example: words[0].text.uppercased(), keys: keys))
                 }
                 isScript = isScript || command.pointee.flags.contains(.runsScript)
                 if case .split = command.pointee.spread { isSplitBySlot = !isTransaction && !isScript }
@@ -46,19 +47,21 @@ public struct WorkloadObserver {
         }
         if let name = managingCommand?.uppercased(), !allKeys.isEmpty {
             uses.append(
-                Workload.Use(.mixedTransaction, database: database, example: "MULTI with \(name)", keys: allKeys))
+                WorkloadSummary.Use(.mixedTransaction, database: database, example: "MULTI with \(name)", keys: allKeys)
+            )
         }
         guard let first = allKeys.first, allKeys.contains(where: { $0 != first }) else { return uses }
         let slot = first.withView(Slots.slot)
         let crossesSlots = !isSplitBySlot && allKeys.contains { $0.withView(Slots.slot) != slot }
         let example = isTransaction ? "MULTI" : commands[0][0].text.uppercased()
         return uses + [
-            Workload.Use(crossesSlots ? .acrossSlots : .together, database: database, example: example, keys: allKeys)
+            WorkloadSummary.Use(
+                crossesSlots ? .acrossSlots : .together, database: database, example: example, keys: allKeys)
         ]
     }
 
     private mutating func kind(of command: Command.Reference, _ arguments: Arguments, keys: [[UInt8]], isAlone: Bool)
-        -> Workload.Kind?
+        -> WorkloadSummary.Kind?
     {
         func isNamed(_ names: StaticString...) -> Bool { names.contains { arguments.isWord(0, $0) } }
         func hasOption(from start: Int, _ names: StaticString...) -> Bool {

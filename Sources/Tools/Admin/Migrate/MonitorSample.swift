@@ -16,7 +16,7 @@ struct MonitorSample {
         var isInTransaction = false
     }
 
-    private(set) var workload = Workload()
+    private(set) var workload = WorkloadSummary()
     private(set) var commandCount = 0
     private let databases: DatabaseMap
     private var clients: [String: Client] = [:]

@@ -145,7 +145,7 @@ struct MoveCheck {
     }
 
     /// The nodes have noted all that they have forwarded, so later runs need no sample.
-    private func readWorkload() throws -> Workload {
+    private func readWorkload() throws -> WorkloadSummary {
         let seconds =
             try tool.arguments.integer("watch", in: 0...86_400) ?? (status.phase == nil ? Self.watchSecondsDefault : 0)
         var sample = MonitorSample(source.databases)
@@ -161,7 +161,7 @@ struct MoveCheck {
         return workload
     }
 
-    private mutating func judge(_ workload: Workload, calls: [String: Int]) throws {
+    private mutating func judge(_ workload: WorkloadSummary, calls: [String: Int]) throws {
         for use in workload.uses
         where use.kind == .mixedTransaction || use.kind == .acrossDatabases && !source.databases.isWhole {
             report(obstacle: WorkloadVerdict.Finding(use: use, isSplit: false).text)

@@ -5,12 +5,12 @@ import A2RESPClient
 
 struct WorkloadVerdict {
     struct Finding {
-        let use: Workload.Use
+        let use: WorkloadSummary.Use
         /// A keyspace that has only some of its keys would make it fail.
         let isSplit: Bool
 
         var text: String {
-            let names = use.prefixes.prefix(4).map { Quoting.word(Workload.family(of: $0) + "*".utf8) }.joined(
+            let names = use.prefixes.prefix(4).map { Quoting.word(WorkloadSummary.family(of: $0) + "*".utf8) }.joined(
                 separator: ", ")
             let problem =
                 switch use.kind {
@@ -30,10 +30,10 @@ struct WorkloadVerdict {
     /// With these instead of the given keyspaces, there would be no finding.
     private(set) var proposals: [KeyspaceDefinition]
 
-    init(_ workload: Workload, keyspaces: [KeyspaceDefinition], isSpread: Bool) {
+    init(_ workload: WorkloadSummary, keyspaces: [KeyspaceDefinition], isSpread: Bool) {
         proposals = keyspaces
         let uses = workload.uses.filter(\.kind.isAboutKeys)
-        func needsCure(_ use: Workload.Use, under keyspaces: [KeyspaceDefinition]) -> Bool {
+        func needsCure(_ use: WorkloadSummary.Use, under keyspaces: [KeyspaceDefinition]) -> Bool {
             let needsStrongKeys = use.kind != .together && (use.kind != .acrossSlots || isSpread)
             return !keyspaces.contains(where: use.isWithin) && (needsStrongKeys || use.isSplit(by: keyspaces))
         }
@@ -42,7 +42,7 @@ struct WorkloadVerdict {
         }
         // A new keyspace may split a further group.
         while let use = uses.first(where: { needsCure($0, under: proposals) }) {
-            let common = Workload.commonPrefix(use.prefixes.map(Workload.family))
+            let common = WorkloadSummary.commonPrefix(use.prefixes.map(WorkloadSummary.family))
             // The option is pasted into a shell, and a client has chosen these bytes.
             let quotable = common.prefix { 33..<127 ~= $0 && $0 != UInt8(ascii: "'") }
             // A library without a namespace may use any of its keys together, as Celery does only when a worker is lost.
@@ -52,7 +52,7 @@ struct WorkloadVerdict {
     }
 }
 
-extension Workload.Use {
+extension WorkloadSummary.Use {
     private var extents: [KeyspaceDefinition] {
         prefixes.map { KeyspaceDefinition(name: "", database: database, prefix: $0) }
     }

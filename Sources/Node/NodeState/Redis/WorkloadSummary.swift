@@ -1,7 +1,7 @@
 /// The uses of keys that behave differently on a2 than on one Redis server, summarized by key prefix.
 import A2Base
 
-public struct Workload: Sendable {
+public struct WorkloadSummary: Sendable {
     public enum Kind: UInt8, Sendable {
         case lock, queue, conditionalUpdate
         /// One command, transaction or script uses several keys.
@@ -28,7 +28,7 @@ public struct Workload: Sendable {
             self.kind = kind
             self.database = database
             self.example = example
-            prefixes = keys.map { Array($0.prefix(Workload.prefixBytesMax)) }
+            prefixes = keys.map { Array($0.prefix(WorkloadSummary.prefixBytesMax)) }
         }
     }
 
