@@ -32,7 +32,9 @@ final class PeerLink {
 
     var handshake: Handshake
     /// Set when the handshake has succeeded.
-    var peer: PeerIdentity?
+    var peer: PeerIdentity? { didSet { peerReplica = peer?.replica } }
+    /// Every frame is checked against it, and reading `peer` copies the whole identity.
+    private(set) var peerReplica: Replica?
     /// The highest version of the peer protocol that both ends speak, once the handshake has succeeded.
     var protocolVersion: UInt8 = 0
     /// The member through which the connection is tunnelled.

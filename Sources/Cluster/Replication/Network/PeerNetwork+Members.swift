@@ -108,7 +108,7 @@ extension PeerNetwork {
         guard let entry = members.current(replica), entry.status.isGone else { return false }
         let next = members.present.first { $0.node == entry.node && entry.status == .left }
         log(.notice, "\(entry.label) \(next.map { "continues as replica \($0.replica)" } ?? entry.status.phrase)")
-        for link in links where link.isEstablished && link.peer?.replica == replica {
+        for link in links where link.isEstablished && link.peerReplica == replica {
             link.send(.refuse(Refusal(.expelled, "\(entry.label) \(entry.status.phrase)")))
             close(link)
         }

@@ -13,7 +13,7 @@ extension PeerNetwork {
     /// Filters out the rows of a member's table that remove this node. That member's removals of other nodes are
     /// ignored too, because those may be the ones that would contradict it.
     func withoutRemovalNotices(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) -> [MemberEntry] {
-        guard membership.isStaying, let author = link.peer?.replica else { return entries }
+        guard membership.isStaying, let author = link.peerReplica else { return entries }
         if let own = entries.first(where: removesThisNode) { membership.addNotice(own, by: author, now) }
         guard membership.hasNotice(of: author) else { return entries }
         return entries.filter { entry in

@@ -53,7 +53,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         case .heartbeatApplied(let heartbeat, let link) where isBehind && !network.holdings.isSpread:
             if heartbeat.fenceTick > 0, let peer = link.peer { streamedBy.insert(peer.replica) }
         case .versionsAnswered(let answer, let link):
-            guard let peer = link.peer?.replica, questions[peer]?.round == answer.round else { return }
+            guard let peer = link.peerReplica, questions[peer]?.round == answer.round else { return }
             questions[peer]?.leads = answer.copies.map(\.contents)
         default: break
         }

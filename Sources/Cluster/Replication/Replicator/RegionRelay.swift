@@ -45,7 +45,7 @@ struct RegionRelay {
         guard isCandidate(relay, now) else { return }
         var shared: RelayedFrames?
         for link in network.links where link.isUpstream && isTarget(link, of: relay, at: place, now) {
-            guard link.isEstablished, let target = link.peer?.replica else { continue }
+            guard link.isEstablished, let target = link.peerReplica else { continue }
             let message =
                 shared ?? RelayedFrames(origin: network.replica, position: relay.sending.cursor, frames: frames.array)
             shared = message
@@ -88,7 +88,7 @@ struct RegionRelay {
 
     /// Call for each message of frames.
     func forward(_ frames: ByteView, position: UInt64, from link: PeerLink) {
-        guard !link.relayInbox.targets.isEmpty, let origin = link.peer?.replica else { return }
+        guard !link.relayInbox.targets.isEmpty, let origin = link.peerReplica else { return }
         let message = RelayedFrames(origin: origin, position: position, frames: frames.array)
         for (target, number) in exchange(&link.relayInbox.targets, with: []) {
             guard let next = network.peer(target)?.upstream.flatMap(network.link), next.isEstablished,

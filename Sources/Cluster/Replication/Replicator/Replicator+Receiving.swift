@@ -10,7 +10,7 @@ extension Replicator {
     /// Call after the handshake. The peer's stream follows.
     func startReceiving(_ link: PeerLink, resume: UInt64?) {
         // The new stream resends them in complete order; some may have been dropped here for lack of room.
-        if let origin = link.peer?.replica, held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
+        if let origin = link.peerReplica, held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
         link.receiving.isResumed = resume != nil
         link.receiving.receivedPosition = resume ?? 0
         link.receiving.appliedPosition = resume ?? 0
@@ -48,7 +48,7 @@ extension Replicator {
 
     /// Returns the number of bytes consumed; nil if the link must close.
     private func acceptBatch(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
-        guard let parallel, let origin = link.peer?.replica, faults.isEmpty,
+        guard let parallel, let origin = link.peerReplica, faults.isEmpty,
             let outcome = parallel.merge(bytes, beside: executor, rules: { laneRules(origin: origin, now) })
         else { return acceptWholeFrames(bytes, link, now) }
         let count = UInt64(outcome.appliedCount)
@@ -148,7 +148,7 @@ extension Replicator {
     ) -> Bool {
         network.counters.framesReceived &+= 1
         link.receiving.framesReceived &+= 1
-        guard header.origin == link.peer?.replica else {
+        guard header.origin == link.peerReplica else {
             network.fail(link, "a frame of another replica, \(header.origin)")
             return false
         }

@@ -221,7 +221,7 @@ extension Replicator {
         guard hasConfirmedAll(link), coversOwnPartitions(confirmedThen) else { return }
         for stamp in known.stamps where stamp.replica != replica {
             // The peer's own fence may be ahead of the frames it has sent; its heartbeats arrive in order with them.
-            if link.receiving.isResumed, stamp.replica == link.peer?.replica { continue }
+            if link.receiving.isResumed, stamp.replica == link.peerReplica { continue }
             fences.advance(to: stamp)
         }
         adoptsCuts = true

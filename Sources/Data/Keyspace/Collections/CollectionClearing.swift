@@ -10,10 +10,14 @@ extension Partition {
     mutating func mergeClear(
         of key: DatabaseKey, _ delta: Delta, _ frame: FrameContext, _ context: inout ExecutionContext
     ) {
-        resurrectedKeys.hasRemoval = true
         causal.receiver.rememberUnseen(delta, of: key, in: frame)
-        guard let collection = key.withPlace({ findCollection(of: $0) }) else { return }
-        CollectionClear(collection: collection, frame: frame.knowing(delta.seenAhead)).apply(&self, &context)
+        key.withPlace { clearCollection(at: $0, frame.knowing(delta.seenAhead), &context) }
+    }
+
+    mutating func clearCollection(at place: CellPlace, _ frame: FrameContext, _ context: inout ExecutionContext) {
+        resurrectedKeys.hasRemoval = true
+        guard let collection = findCollection(of: place) else { return }
+        CollectionClear(collection: collection, frame: frame).apply(&self, &context)
     }
 }
 

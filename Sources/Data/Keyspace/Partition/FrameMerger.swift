@@ -109,7 +109,8 @@ struct FrameMerger {
 
     @inline(__always)
     private func take(_ record: PlainRecord) -> Bool {
-        if record.place.part == .whole || record.place.groupName != nil { return false }
+        if record.place.part == .whole { return takeClear(of: record.place) }
+        if record.place.groupName != nil { return false }
         if record.place.type.rules.hasStreamCells, record.setsBase {
             context.pointee.streamReceipts?.note(record.place)
         }
@@ -126,6 +127,14 @@ struct FrameMerger {
             return takeOutOfOrder(record)
         }
         return applyToCell(record)
+    }
+
+    /// A queue that runs empty is cleared by its last pop and by the next push, so most of its frames have a clear.
+    @inline(never)
+    private func takeClear(of place: CellPlace) -> Bool {
+        guard frame.isCovered(by: partition.pointee.causal.receiver.versions) else { return false }
+        partition.pointee.clearCollection(at: place, frame, &context.pointee)
+        return true
     }
 
     /// This record, or an earlier remove, has arrived before a third node's write. That is common when link latencies
