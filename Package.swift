@@ -12,6 +12,7 @@ let modules: [Module] = [
     .c("Support/C/CLZF", .pure, links: ["lzf"]),
     .c("Support/C/CXXHash", .pure, links: ["xxhash"]),
     .c("Support/C/CLinux", .system),
+    .c("Support/C/CUring", .system, links: ["uring"]),
     .c("Support/C/COpenSSL", .system, links: ["ssl", "crypto"]),
     .c("Support/C/CHTTP2", .system, links: ["nghttp2"]),
     .c("Support/C/CYAML", .system, links: ["yaml"]),
@@ -21,6 +22,7 @@ let modules: [Module] = [
     .swift("Support/Base", .pure, .hot, uses: ["CIntrinsics", "CCrypto"]),
     .swift("Support/Options", .pure, .cold, uses: ["Base"]),
     .swift("Support/OS", .system, .hot, uses: ["Base", "CLinux"]),
+    .swift("Support/Uring", .system, .hot, uses: ["Base", "CUring"]),
     .swift("Support/Gzip", .pure, .cold, uses: ["CZlib"]),
     .swift("Support/Zstd", .pure, .warm, uses: ["Base", "CZstd"]),
     .swift("Support/TLS", .system, .hot, uses: ["OS", "COpenSSL"]),
@@ -52,7 +54,9 @@ let modules: [Module] = [
     .swift("Cluster/Strong", .pure, .hot, uses: ["Remote"], isOptimizedInTests: false),
 
     .swift("Server/Migration", .system, .warm, uses: ["Strong", "RESPClient"]),
-    .swift("Server/Server", .system, .hot, uses: ["Replication", "Strong", "Backup", "Migration", "GRPC", "CYAML"]),
+    .swift(
+        "Server/Server", .system, .hot,
+        uses: ["Replication", "Strong", "Backup", "Migration", "GRPC", "Uring", "CYAML"]),
 
     .swift("Tools/Client", .system, .warm, uses: ["RESPClient"]),
     .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
@@ -71,7 +75,7 @@ let modules: [Module] = [
     .testLibrary("Simulator", uses: ["Replication", "Strong", "Storage", "CFibers"]),
     .tests("Support/BaseTests", uses: ["Base", "CIntrinsics"]),
     .tests("Support/OptionsTests", uses: ["Options", "TestSupport"]),
-    .tests("Support/OSTests", uses: ["OS", "TestSupport"]),
+    .tests("Support/OSTests", uses: ["OS", "Uring", "TestSupport"]),
     .tests("Protocols/RESPTests", uses: ["RESP", "TestSupport"]),
     .tests("Protocols/RDBTests", uses: ["RDB", "TestSupport"]),
     .tests("Protocols/GRPCTests", uses: ["GRPC", "TestSupport"]),

@@ -80,6 +80,8 @@ struct Connection: ~Copyable {
     /// In one of the loop's lists for this turn.
     var isReady = false
     var isScheduled = false
+    /// A slot that was closed and reused in one turn is scheduled twice, and its output must not be sent twice.
+    var isInSendBatch = false
     /// The backlog's end when the latest reply was made. A reply that awaits a sync is sent once the log is durable up
     /// to there.
     var replyPosition: UInt64 = 0
@@ -140,6 +142,7 @@ struct Connection: ~Copyable {
     }
 
     var hasSocket: Bool { descriptor != Self.noSocket }
+    @inline(__always) var hasPlainSocket: Bool { hasSocket && tls == nil && handshake == nil }
 
     @inline(__always)
     func receive(into bytes: UnsafeMutableRawPointer, count: Int) -> Int {

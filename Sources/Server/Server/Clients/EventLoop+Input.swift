@@ -5,21 +5,47 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2RESP
+import A2Uring
 
 extension EventLoop {
     /// The most input read from one connection per turn, so that a flooding client does not starve the others.
     private static var turnBytesMax: Int { 256 * 1024 }
 
-    /// Reads until the socket is drained or the connection's share of the turn is used up.
+    /// Returns false if the event needs more than a read into the query buffer.
     @inline(__always)
-    func receive(_ connection: UnsafeMutablePointer<Connection>) {
-        if connection.pointee.handshake != nil { return }
-        // Leave a waiting client's input in the socket, as backpressure.
-        let waits =
-            connection.pointee.isAwaitingSync || connection.pointee.query.count >= connection.pointee.queryBytesMax
+    func addReceive(for event: PollEvent, to transfers: TransferBatch) -> Bool {
+        guard event.token < DirectLinkTable.firstToken, event.isReadable, !event.isClosed, !transfers.isFull,
+            let slot = connections.slot(of: event.token), let connection = connections[slot],
+            connection.pointee.hasPlainSocket, connection.pointee.blockBytesMissing == 0,
+            !connection.output.pointee.hasOutput, !leavesInput(of: connection)
+        else { return false }
+        let wanted = reserveQuery(connection)
+        transfers.receive(
+            from: connection.pointee.descriptor, into: connection.pointee.query.writable, count: wanted, tag: slot)
+        return true
+    }
+
+    func finishReceives(_ transfers: TransferBatch) {
+        transfers.run { slot, result in
+            if let connection = connections[slot] { receive(connection, firstResult: result) }
+        }
+    }
+
+    /// A waiting client's input stays in the socket, as backpressure.
+    @inline(__always)
+    private func leavesInput(of connection: UnsafeMutablePointer<Connection>) -> Bool {
+        connection.pointee.isAwaitingSync || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isSuspended && connection.pointee.query.count > Self.turnBytesMax
                 && !connection.pointee.isBackpressured
-        if waits {
+    }
+
+    /// Reads until the socket is drained or the connection's share of the turn is used up. With `firstResult`, a batch
+    /// has made the first read.
+    @inline(__always)
+    func receive(_ connection: UnsafeMutablePointer<Connection>, firstResult: Int? = nil) {
+        if connection.pointee.handshake != nil { return }
+        var firstResult = firstResult
+        if firstResult == nil, leavesInput(of: connection) {
             connection.pointee.mayHaveInput = true
             return
         }
@@ -28,7 +54,8 @@ extension EventLoop {
         while true {
             let (got, wanted) =
                 connection.pointee.blockBytesMissing > 0
-                ? connection.pointee.receiveArgument(on: node) : receiveIntoQuery(connection)
+                ? connection.pointee.receiveArgument(on: node)
+                : receiveIntoQuery(connection, result: firstResult.take())
             if got <= 0 {
                 if got != -11 { end(connection, got) }
                 break
@@ -54,10 +81,17 @@ extension EventLoop {
     }
 
     @inline(__always)
-    private func receiveIntoQuery(_ connection: UnsafeMutablePointer<Connection>) -> (got: Int, wanted: Int) {
+    private func reserveQuery(_ connection: UnsafeMutablePointer<Connection>) -> Int {
         connection.pointee.query.reserve(Connection.receiveBytesMin)
-        let wanted = min(connection.pointee.query.writableCount, Self.turnBytesMax)
-        let got = connection.pointee.receive(into: connection.pointee.query.writable, count: wanted)
+        return min(connection.pointee.query.writableCount, Self.turnBytesMax)
+    }
+
+    @inline(__always)
+    private func receiveIntoQuery(_ connection: UnsafeMutablePointer<Connection>, result: Int?) -> (
+        got: Int, wanted: Int
+    ) {
+        let wanted = reserveQuery(connection)
+        let got = result ?? connection.pointee.receive(into: connection.pointee.query.writable, count: wanted)
         if got > 0 { connection.pointee.query.commit(got) }
         return (got, wanted)
     }

@@ -6,6 +6,7 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2RESP
+import A2Uring
 import Synchronization
 
 extension EventLoop {
@@ -15,12 +16,45 @@ extension EventLoop {
 
     @inline(__always)
     func flushScheduled() {
+        if scheduler.scheduled.count > 1, let transfers { beginSending(in: transfers) }
         scheduler.takeScheduled { slot in
             guard let connection = connections[slot] else { return }
             if awaitsDisk(connection) { return scheduler.awaitSync(connection) }
             connection.pointee.isScheduled = false
             flush(connection)
         }
+    }
+
+    /// Sends the short replies. `flush` then finds the output empty, or deals with the rest and with errors.
+    private func beginSending(in transfers: TransferBatch) {
+        for slot in scheduler.scheduled {
+            guard let connection = connections[slot], connection.pointee.hasPlainSocket,
+                !connection.pointee.isInSendBatch,
+                case let output = connection.output, output.pointee.hasOutput, output.pointee.isContiguous,
+                output.pointee.outputBytes <= Self.bufferBytesKept, !connection.reply.pointee.hasOverflowed,
+                !awaitsDisk(connection)
+            else { continue }
+            connection.pointee.isInSendBatch = true
+            transfers.send(output.pointee.buffer.view, to: connection.pointee.descriptor, tag: slot)
+            if transfers.isFull { finishSends(transfers) }
+        }
+        finishSends(transfers)
+    }
+
+    private func finishSends(_ transfers: TransferBatch) {
+        transfers.run { slot, result in
+            guard let connection = connections[slot] else { return }
+            connection.pointee.isInSendBatch = false
+            if result > 0 { noteSent(bytes: result, to: connection) }
+        }
+    }
+
+    @inline(__always)
+    private func noteSent(bytes: Int, to connection: UnsafeMutablePointer<Connection>) {
+        LoopCounters.bump(counters.outputBytes, bytes)
+        LoopCounters.bump(counters.writes, 1)
+        connection.pointee.lastActiveMilliseconds = steadyMilliseconds
+        connection.output.pointee.consume(bytes) { ReplyWriter.release($0) }
     }
 
     // MARK: Replies that wait for the disk
@@ -93,11 +127,8 @@ extension EventLoop {
                 if sent == -11 { return holdBack(connection) }
                 return scheduler.closeLater(connection)
             }
-            LoopCounters.bump(counters.outputBytes, sent)
+            noteSent(bytes: sent, to: connection)
             total += sent
-            connection.pointee.lastActiveMilliseconds = steadyMilliseconds
-            LoopCounters.bump(counters.writes, 1)
-            output.pointee.consume(sent) { ReplyWriter.release($0) }
             // Make a fast reader of a large reply yield to others. Remember it, as the socket will not report again.
             if total >= Self.turnBytesMax, output.pointee.hasOutput {
                 scheduler.continueSending(connection)

@@ -17,6 +17,7 @@ import A2PeerWire
 import A2RESP
 import A2Remote
 import A2Strong
+import A2Uring
 import Synchronization
 
 final class EventLoop {
@@ -30,6 +31,8 @@ final class EventLoop {
     let scheduler: Scheduler
     var connections = ConnectionTable()
     let batch = Batch()
+    /// A client's reply waits for the others of its batch, so a batch is small.
+    let transfers = TransferBatch(capacity: 64)
     let counters: LoopCounters
     var limits: ConnectionLimits
     var parserLimits: ParserLimits
@@ -137,7 +140,11 @@ final class EventLoop {
             LoopCounters.bump(counters.turns, 1)
             // Clear this after incrementing the turn count, because the watchdog reads them in the opposite order.
             if counters.isAtDisk.load(ordering: .relaxed) { counters.isAtDisk.store(false, ordering: .releasing) }
-            for position in 0..<count { take(poller[position]) }
+            if count > 1, let transfers {
+                takeEvents(count: count, in: transfers)
+            } else {
+                for position in 0..<count { take(poller[position]) }
+            }
             if usesOtherNodes { receiveFromLinks() }
             if scheduler.hasLeftovers { continueLeftovers() }
             while let connection = scheduler.takeOverdue() { review(connection, isOverdue: true) }
@@ -217,6 +224,15 @@ final class EventLoop {
         context.pointee.nowMilliseconds = now
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
         scheduler.nowMilliseconds = SystemClock.monotonicMilliseconds
+    }
+
+    private func takeEvents(count: Int, in transfers: TransferBatch) {
+        for position in 0..<count where !addReceive(for: poller[position], to: transfers) {
+            // The event may close a connection of the batch, or move its buffer.
+            finishReceives(transfers)
+            take(poller[position])
+        }
+        finishReceives(transfers)
     }
 
     @inline(__always)

@@ -11,8 +11,8 @@ struct DescriptorBudget {
 
     init(loopCount: Int) {
         reserved = 32 + 2 * loopCount
-        // Each loop may have a link to and from every other node, and each strong keyspace keeps four files open.
-        spare = 1024 + 64 + 2 * 255 * loopCount + 4 * KeyspaceDefinition.countMax
+        // Each loop may have a link to and from every other node, and a ring. Each strong keyspace has four files.
+        spare = 1024 + 64 + (2 * 255 + 1) * loopCount + 4 * KeyspaceDefinition.countMax
     }
 
     /// Raises the limit as far as `clients` need and the system allows; returns how many of them fit and the limit.
