@@ -75,6 +75,22 @@ def revocation():
         assert secret.encode() not in kept
 
 
+def missed_rotations():
+    """A node that was away for two rotations accepts the same secrets as the others."""
+    eu, us = cluster("eu", "us")
+    leaked = login(eu)
+    us.kill()
+    for overlap in "0", "1h":
+        former = login(eu)
+        for secret in SECRETS:
+            eu(f"a2 cluster rotate {secret} --overlap {overlap}")
+    serve(us)
+    until(lambda: accepts(us, login(eu)) and text(us, "peer-secret") == text(eu, "peer-secret"))
+    assert not any(accepts(us, login(eu) | {part: leaked[part]}) for part in leaked)
+    assert accepts(us, former)
+    until(lambda: all(text(us, name) == text(eu, name) for name in ("ca.crt", "peer-secret.rotation")))
+
+
 def rotations_under_load():
     # The invitation of ap does not have the key of us.
     (eu,), us, ap = cluster("eu"), machine("us"), machine("ap")

@@ -79,6 +79,8 @@ public struct Rotation: Sendable {
     /// When the former secret stops being accepted.
     public let overlapEndUnixMilliseconds: Int64
     private var envelopes: [JSONValue.Member] = []
+    /// The digest and the envelopes of the record that this one replaces, for a node that has missed it.
+    private var predecessor = JSONValue.null
 
     /// The one obstacle that the operator may overrule.
     public static let foreignCertificate = "a2 cluster has not issued its certificate; --force replaces it"
@@ -91,11 +93,25 @@ public struct Rotation: Sendable {
         else { return nil }
         overlapEndUnixMilliseconds = end
         envelopes = json["envelopes"]?.members ?? []
+        predecessor = json["predecessor"] ?? .null
     }
 
     public var text: String {
-        let json: JSONValue = ["overlap-end-ms": .integer(overlapEndUnixMilliseconds), "envelopes": .object(envelopes)]
+        let json: JSONValue = [
+            "overlap-end-ms": .integer(overlapEndUnixMilliseconds), "envelopes": .object(envelopes),
+            "predecessor": predecessor,
+        ]
         return json.text
+    }
+
+    public mutating func setPredecessor(_ record: String) {
+        guard let former = Rotation(text: record) else { return }
+        predecessor = ["digest": .text(ClusterRecords.digest(of: record)), "envelopes": .object(former.envelopes)]
+    }
+
+    public func predecessor(for key: KeyPair) -> (digest: String, secret: String)? {
+        guard let digest = predecessor["digest"]?.string else { return nil }
+        return Self.open(predecessor["envelopes"] ?? .null, with: key).map { (digest, $0) }
     }
 
     public mutating func add(_ secret: String, for key: PublicKey, entropy: [UInt8]) {
@@ -103,8 +119,10 @@ public struct Rotation: Sendable {
         envelopes.append(JSONValue.Member(key.text, .text(sealed.withView { Base64.encoded($0) })))
     }
 
-    public func secret(for key: KeyPair) -> String? {
-        JSONValue.object(envelopes)[key.publicKey.text]?.string.flatMap(Base64.decoded)
+    public func secret(for key: KeyPair) -> String? { Self.open(.object(envelopes), with: key) }
+
+    private static func open(_ envelopes: JSONValue, with key: KeyPair) -> String? {
+        envelopes[key.publicKey.text]?.string.flatMap(Base64.decoded)
             .flatMap { key.open($0, context: Self.context) }?.text
     }
 }

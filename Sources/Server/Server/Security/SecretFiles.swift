@@ -24,6 +24,8 @@ struct RotationState {
 
     var isOverlapping: Bool { SystemClock.wallMilliseconds < overlapEndUnixMilliseconds ?? 0 }
 
+    var mustEndOverlap: Bool { overlapEndUnixMilliseconds != nil && !isOverlapping }
+
     var acceptedFormerSecret: String? { isOverlapping ? formerSecret : nil }
 
     func save() throws {

@@ -48,6 +48,13 @@ struct SecretRotator {
         if digest != state.digest,
             let rotation = records.rotation(of: secret), let new = rotation.secret(for: key)
         {
+            // After an absence, this node may have a secret that was withdrawn. The overlap must not extend that one.
+            if let former = rotation.predecessor(for: key), former.digest != state.digest || state.mustEndOverlap {
+                state.overlapEndUnixMilliseconds = 0
+                try replace(secret, at: path, with: former.secret, &state)
+                state.digest = former.digest
+                try endOverlap(of: secret, &state)
+            }
             state.overlapEndUnixMilliseconds = rotation.overlapEndUnixMilliseconds
             try replace(secret, at: path, with: new, &state)
             state.digest = digest
@@ -55,11 +62,8 @@ struct SecretRotator {
             hasChanged = true
             logger.notice("secret rotated", ["secret": .text(secret.rawValue), "file": .text(path)])
         }
-        if state.overlapEndUnixMilliseconds != nil, !state.isOverlapping {
-            if secret == .certificates { try CertificateFiles(node.settings).endOverlap() }
-            state.overlapEndUnixMilliseconds = nil
-            state.formerSecret = nil
-            try state.save()
+        if state.mustEndOverlap {
+            try endOverlap(of: secret, &state)
             hasChanged = true
             logger.notice("the former secret is no longer valid", ["secret": .text(secret.rawValue)])
         }
@@ -69,6 +73,13 @@ struct SecretRotator {
             throw ValueError("the rotation was made before this node's key was known: rotate again")
         }
         return hasChanged
+    }
+
+    private func endOverlap(of secret: Rotation.Secret, _ state: inout RotationState) throws {
+        if secret == .certificates { try CertificateFiles(node.settings).endOverlap() }
+        state.overlapEndUnixMilliseconds = nil
+        state.formerSecret = nil
+        try state.save()
     }
 
     private func replace(_ secret: Rotation.Secret, at path: String, with new: String, _ state: inout RotationState)

@@ -31,6 +31,7 @@ enum RotateVerb {
         try check(secret, session, tool)
         // No node's clock is before 0.
         var rotation = Rotation(overlapEndUnixMilliseconds: overlap > .zero ? now + Int64(overlap.milliseconds) : 0)
+        if overlap > .zero, let record = records.fields[secret.field] { rotation.setPredecessor(record) }
         let text = try fill(&rotation, with: secret, for: keys)
         if let path = tool.value("output") {
             try Files.create(path, Array(text.utf8), permissions: secret == .certificates ? 0o644 : 0o600)
