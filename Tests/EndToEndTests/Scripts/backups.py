@@ -1,5 +1,5 @@
 """`a2 backup`, with a directory and with SeaweedFS as the store: backups.py BINARY NAME."""
-import glob, urllib.request
+import glob, gzip, urllib.request
 from fleet import *
 
 FLAGS = "--backup-log-seconds 1 --log-segment-bytes 1mb"
@@ -43,11 +43,20 @@ def check_filled(node):
     assert shop("LRANGE list 0 -1") == [b"a", b"b"]
 
 
+def check_key_is_hidden(node, key):
+    """The public key authenticates the backups, and these texts are sent to other people."""
+    assert node.call("CONFIG SET backup-public-key", key) == b"OK"
+    tool(f"report --node :{node.port} -o report.tar.gz")
+    for shown in str(node.call("A2.AUDIT")), str(gzip.open("report.tar.gz").read()):
+        assert "backup-public-key" in shown and key[:32] not in shown
+
+
 def directory():
     node, target = Node(FLAGS + " --fsync always"), Node(FLAGS, 2)
     tool("backup key right"), tool("backup key wrong")
     start = moment()
     store = schedule(node, "--key-file right")
+    check_key_is_hidden(node, tool("backup key right").strip())
     fill(node)
     before = moment()
     node.call("FLUSHALL"), node.call("SET later recognizable")

@@ -161,7 +161,7 @@ extension CommandSpec {
             return index > 2 && !keywords.contains(rule) && rule.first.map("+-~%&(".contains) != true
         case "a2.invite": return index > 1
         case "function|load", "function|restore": return index > 1 && arguments[index].count > "replace".count
-        case "a2.records|set": return index > 2 && arguments[index - 1].string.hasPrefix("rotation:")
+        case "a2.records|set": return hides(index, of: arguments)
         // A rejected address may be a URI with a password.
         default: return hides(index, of: arguments) || arguments[index].firstIndex(of: UInt8(ascii: "@")) != nil
         }

@@ -90,6 +90,10 @@ extension CommandSpec {
             return (1...2).contains { index > $0 && arguments.isWord(index - $0, "auth") }
         case "SET" where parent?.description == "CONFIG":
             return index > 2 && RedisDirective.isSecret(arguments[index - 1].string)
+        case "SET" where parent?.description == "A2.RECORDS":
+            guard index > 2 else { return false }
+            let field = arguments[index - 1].string
+            return field.hasPrefix("rotation:") || RedisDirective.isSecret(String(field.dropFirst("config:".count)))
         case "SETUSER", "GETUSER", "DELUSER": return index > 1
         case "MIGRATE":
             return index > 6

@@ -15,7 +15,7 @@ enum ServerReports {
             stride(from: 0, to: flat.count - 1, by: 2).compactMap { index in
                 let name = text(flat[index])
                 let shown = text(flat[index + 1])
-                guard let row = OptionTable.row(named: name), row.name == name, !row.isSecret else { return nil }
+                guard let row = OptionTable.row(named: name), row.name == name, !row.isRedacted else { return nil }
                 if case .integer(let number)? = try? row.parse(shown) { return JSONValue.Member(name, .number(number)) }
                 return JSONValue.Member(name, row.kind == .flag ? .boolean(shown == "yes") : .text(shown))
             })

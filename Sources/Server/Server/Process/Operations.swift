@@ -158,7 +158,7 @@ final class Operations {
                 ["options": .text(waiting.map(\.name).joined(separator: ", "))])
         }
         if changed.contains(where: { [.requirepass, .passwordFile, .protectedMode].contains($0) }) { warnIfExposed() }
-        let names = changed.map { $0.row.isSecret ? $0.name : "\($0.name)=\(running[$0].text)" }
+        let names = changed.map { $0.row.isRedacted ? $0.name : "\($0.name)=\(running[$0].text)" }
         logger.notice(
             "configuration reloaded",
             [

@@ -63,7 +63,7 @@ extension Settings {
     public static var generatedConfiguration: String { generatedConfiguration(.toml) }
 
     private func shown(_ row: OptionRow) -> OptionValue {
-        row.isSecret && self[row.option] != row.defaultValue ? .text("(redacted)") : self[row.option]
+        row.isRedacted && self[row.option] != row.defaultValue ? .text("(redacted)") : self[row.option]
     }
 
     /// The output of `--check-config`: one TOML line per option, followed by its source.

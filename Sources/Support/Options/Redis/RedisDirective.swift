@@ -28,7 +28,7 @@ public enum RedisDirective: Sendable, Equatable {
 
     /// Whether the value of a directive may hold a password, under any of its names and even if a2 does not use it.
     public static func isSecret(_ name: String) -> Bool {
-        if case .option(let option) = RedisDirective(named: name) { return option.row.isSecret }
+        if case .option(let option) = RedisDirective(named: name) { return option.row.isRedacted }
         return ["tls-client-key-file-pass", "user"].contains(name.lowercased())
     }
 

@@ -33,6 +33,9 @@ extension OptionTable {
 }
 
 extension OptionRow {
+    /// Whether logs and reports omit the value. All nodes share the public key of the backups, but it can forge one.
+    public var isRedacted: Bool { isSecret || option == .backupPublicKey }
+
     /// Whether the value describes one machine, so that it is expected to differ between nodes.
     public var isOfOneNode: Bool {
         let own: [Option] = [
