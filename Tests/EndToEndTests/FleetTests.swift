@@ -10,5 +10,8 @@ extension EndToEnd {
 
         @Test("A backup restores a moment, and a damaged one writes nothing")
         func backup() throws { try runSteps("directory", of: "backups.py") }
+
+        @Test("A restore fails if its target evicts keys")
+        func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }
 }

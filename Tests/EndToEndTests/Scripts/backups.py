@@ -81,6 +81,17 @@ def directory():
     assert "has keys already" in tool(restore + "right", 1)
 
 
+def small_target():
+    node = Node(FLAGS)
+    for number in range(300):
+        assert node.call(f"SET large:{number}", os.urandom(100_000)) == b"OK"
+    target = Node(FLAGS + " --maxmemory 20mb --maxmemory-policy allkeys-lru", 2)
+    restore = f"backup restore {schedule(node)} --into :{target.port}"
+    assert "maxmemory" in tool(restore, 1)
+    target.call("CONFIG SET maxmemory 1gb")
+    assert "300 keys" in tool(restore + " --force") and target.call("DBSIZE") == 300
+
+
 def outage():
     node = Node(FLAGS + " --snapshot-keep 1 --snapshot-keep-hours 0")
     store = schedule(node)

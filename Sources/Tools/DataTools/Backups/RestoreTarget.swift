@@ -39,6 +39,7 @@ struct RestoreTarget {
     func fill(from snapshot: BinarySnapshot, keyspaces: [OpenKeyspace]) throws {
         let target = try connect()
         let connection = target.connection
+        let evictions = try EvictionWatch(connection)
         do {
             let present = try target.present.keyspaces()
             for keyspace in keyspaces where !present.contains(where: { $0.definition.covers(keyspace.definition) }) {
@@ -57,6 +58,10 @@ struct RestoreTarget {
                 _ = try connection.ask(words + user.rules.text.words)
             }
             _ = try target.confirmations()
+            // After the users, because a cache may be of use without some keys.
+            if let name = try evictions.evictingMembers().first {
+                throw ToolFailure.refused("\(name) evicts keys, because its maxmemory is too low")
+            }
         } catch {
             throw ToolFailure.refused(
                 "the restore is incomplete: \(error). Fix the cause, and run it again with --force")

@@ -162,14 +162,6 @@ public struct ImportRules {
 }
 
 public enum ImportVerb {
-    /// A node evicts in the background, so it may not have begun when the last key is written.
-    private static func isAboutToEvict(_ connection: Connection) -> Bool {
-        guard let info = try? connection.info("memory"), info["maxmemory_policy"] != "noeviction",
-            let limit = info.integer("maxmemory"), limit > 0
-        else { return false }
-        return info.integer("used_memory") ?? 0 > limit
-    }
-
     public static func run(_ tool: Tool) throws -> Int32 {
         let from = try tool.operand(0, "FILE")
         let rules = ImportRules(tool)
@@ -194,7 +186,7 @@ public enum ImportVerb {
             let made = try NodeWriter(connection, keepsExisting: tool.has("keep-existing"))
             let before = evictions()
             report = try write(source, into: made, rules)
-            if isAboutToEvict(connection) || evictions() > before {
+            if (try? connection.info("memory"))?.isAboutToEvict == true || evictions() > before {
                 tool.warn(
                     "\(connection.endpoint) has evicted keys, or is about to: raise its maxmemory, and import again")
                 status = ExitStatus.negative
