@@ -55,6 +55,11 @@ def revocation():
     ap(us("a2 cluster add ap -q"))
     assert connect(ap, login(eu)).get("written") == b"later"
 
+    planted = eu("a2 backup key planted 2>/dev/null")
+    for field, is_reported in ("key", True), ("revoked", False):
+        connect(us, login(eu)).execute_command("A2.RECORDS", "SET", f"{field}:{planted}", "ap")
+        assert ("ap has several valid keys" in us("a2 cluster rotate peer-secret --overlap 0")) == is_reported
+
     old = login(us)
     ap.kill()
     for secret in SECRETS:

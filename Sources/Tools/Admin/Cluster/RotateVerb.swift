@@ -56,6 +56,12 @@ enum RotateVerb {
         for name in members where keys.validKeys(of: name).isEmpty {
             throw refusal("\(name) has no key of its own: start it with --peer-key-file")
         }
+        // A machine that was removed can list another key for as long as it has the password.
+        for name in members where keys.validKeys(of: name).count > 1 {
+            tool.warn(
+                "\(name) has several valid keys, and each gets the new secret. :audit shows who has added one: "
+                    + "revoke it with A2.RECORDS SET revoked:KEY \(name), and rotate again")
+        }
         let others = Set(keys.entries.values).subtracting(members).sorted()
         for name in others where !keys.validKeys(of: name).isEmpty {
             tool.warn(
