@@ -54,9 +54,9 @@ public final class RequestExecutor {
         executor.keyspaces.scope = scope
         executor.longScripts = .inKeyspace(scope.keyspace.id, .script)
         state.setClock(of: context)
-        if context.pointee.audience[.changeFeeds] == scope.feeds.isEmpty {
-            context.pointee.audience[.changeFeeds].toggle()
-        }
+        // The variable keeps the compiler from crashing under ThreadSanitizer.
+        let audience = context.pointee.audience
+        if audience[.changeFeeds] == scope.feeds.isEmpty { audience[.changeFeeds].toggle() }
         self.state = state
     }
 

@@ -5,8 +5,7 @@ connections of other loops. With a disk, the log thread and snapshots contend to
 import concurrent.futures, contextlib, glob, os, shlex, subprocess, sys
 from nodes import BINARY, Client, Cluster, Node, a2, info, run, until
 
-CALLS = os.path.abspath(os.path.join(__file__, "../calls.py"))
-FORWARDING = os.path.abspath(os.path.join(__file__, "../forwarding.py"))
+SCRIPTS = os.path.dirname(os.path.abspath(__file__))
 # Far longer than any client needs, so that a node which hangs fails the run.
 CLIENT_SECONDS_MAX = 300
 
@@ -44,6 +43,10 @@ DISK_SESSION = ["BGSAVE", "CONFIG SET appendfsync no", "INCR counter:1", "CONFIG
                 "WAITAOF 1 0 1000"] * 20
 
 pool = concurrent.futures.ThreadPoolExecutor(32)
+
+
+def run_scenario(script, name):
+    subprocess.run([sys.executable, "-B", os.path.join(SCRIPTS, script), BINARY, name], check=True)
 
 
 def start(flags):
@@ -105,7 +108,7 @@ def in_clusters():
     """Peers, voting and runners under faults, then gRPC calls that wait for a quorum."""
     done = a2("bench linearizable --local 3x1 --duration 40s", seconds=None)
     assert done.returncode == 0, done
-    subprocess.run([sys.executable, "-B", CALLS, BINARY, "three_voters"], check=True)
+    run_scenario("calls.py", "three_voters")
 
 
 def merging():
@@ -125,7 +128,7 @@ def merging():
 def spread():
     """Links that pass from the peer thread to the loops, and the clients that these host."""
     for name in ("commands", "stopped_home"):
-        subprocess.run([sys.executable, "-B", FORWARDING, BINARY, name], check=True)
+        run_scenario("forwarding.py", name)
 
 
 def races():
@@ -136,6 +139,8 @@ def races():
         merging()
         in_clusters()
         spread()
+        run_scenario("fleet.py", "missed_rotations")
+        run_scenario("backups.py", "directory")
     finally:
         reports = [open(path).read() for path in glob.glob("race.*")]
         print(*reports, sep="\n")
