@@ -73,6 +73,11 @@ public final class HotKeys: Sendable {
         var uses = 0
         var startMilliseconds: Int64?
 
+        /// A copy with its own arrays. With shared ones, the next sample would allocate while it holds a partition.
+        var unshared: Tally {
+            Tally(slots: slots.map { $0 }, names: names.map { $0 }, uses: uses, startMilliseconds: startMilliseconds)
+        }
+
         mutating func add(_ name: ByteView, _ sample: Slot) {
             uses += sample.uses
             let first = Int(sample.hash >> 32) % (slotCount / choices) * choices
@@ -147,7 +152,7 @@ public final class HotKeys: Sendable {
 
     /// Returns the keys by descending use, the total uses of all keys, and the length of the interval.
     public func hottest(nowMilliseconds now: Int64) -> (keys: [Key], uses: Int, milliseconds: Int64) {
-        let (current, former) = tallies.withLock { $0 }
+        let (current, former) = tallies.withLock { ($0.current.unshared, $0.former.unshared) }
         var keys: [UInt64: Key] = [:]
         for tally in [current, former] {
             for (index, slot) in tally.slots.enumerated() where slot.uses > 0 {
