@@ -5,7 +5,7 @@ import Glibc
 import Testing
 
 @Suite struct SocketTests {
-    /// Waits until the poller reports `token`, at most ten seconds.
+    /// Waits until the poller reports `token`, at most ten seconds. A signal ends a single wait early, with no events.
     private func wait(_ poller: borrowing Poller, for token: UInt64) -> PollEvent? {
         let deadline = SystemClock.monotonicMilliseconds + 10_000
         while SystemClock.monotonicMilliseconds < deadline {
@@ -101,7 +101,7 @@ import Testing
             try? poller.add(acknowledged.descriptor, token: 1, for: .read)
             for _ in 0..<rounds {
                 wakeUp.signal()
-                if poller.wait(timeoutMilliseconds: 10_000) == 0 { return }
+                if wait(poller, for: 1) == nil { return }
                 acknowledged.clear()
             }
         }
@@ -109,7 +109,7 @@ import Testing
         try poller.add(wakeUp.descriptor, token: 1, for: .read)
         var missed = 0
         for _ in 0..<rounds {
-            if poller.wait(timeoutMilliseconds: 10_000) == 0 {
+            if wait(poller, for: 1) == nil {
                 missed += 1
                 break
             }
