@@ -27,6 +27,8 @@ import Testing
         while taken < 500, refusal.isEmpty {
             let reply = try client.call("SET", "large:\(taken)", value)
             if reply == .ok { taken += 1 } else { refusal = reply.string ?? "\(reply)" }
+            // A client that outruns the log's thread uses up the space that is reserved for deletions.
+            if reply == .ok { _ = try client.call("WAITAOF", "1", "0", "5000") }
         }
         #expect(refusal.hasPrefix("MISCONF "), "after \(taken): \(refusal)\n\(server.process.output)")
         #expect(taken > 0)
