@@ -45,8 +45,8 @@ let modules: [Module] = [
     .swift(
         "Node/NodeState", .pure, .hot,
         uses: ["Keyspace", "Backlog", "Membership", "Consensus", "RESP", "RDB", "Health", "Options", "CIntrinsics"]),
-    .swift(
-        "Node/Commands", .pure, .hot, uses: ["NodeState", "CIntrinsics", "CLua", "CXXHash"], isOptimizedInTests: false),
+    .swift("Node/JSON", .pure, .hot, uses: ["NodeState", "CIntrinsics"], isOptimizedInTests: false),
+    .swift("Node/Commands", .pure, .hot, uses: ["JSON", "CIntrinsics", "CLua", "CXXHash"], isOptimizedInTests: false),
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 
     .swift("Cluster/Replication", .pure, .hot, uses: ["Execution", "Zstd"]),

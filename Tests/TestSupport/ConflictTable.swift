@@ -42,7 +42,7 @@ public struct Conflict: Sendable, CustomStringConvertible {
     }
 
     public static let all: [Conflict] =
-        values + counters + patches + removals + deadlines + wholeKeys + transactions + collections
+        values + counters + patches + removals + deadlines + wholeKeys + transactions + collections + documents
 
     // A time that no test sees, in milliseconds and in seconds; and one later still.
     static let soon = "4000000000000"

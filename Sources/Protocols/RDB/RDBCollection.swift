@@ -22,6 +22,8 @@ public struct RDBCollectionForm: Sendable {
         case listpacks
         /// With its type byte.
         case stream(UInt8)
+        /// See `RDBDocument`. The only part is the JSON text.
+        case document
     }
 
     public let type: ValueType
@@ -110,7 +112,7 @@ public struct RDBCollectionForm: Sendable {
             self = form
         } else if let own = ValueType.allCases.first(where: { $0 != .string && $0.rules.dumpTag == dumpTag }) {
             type = own
-            layout = .strings
+            layout = own == .json ? .document : .strings
         } else {
             return nil
         }
@@ -123,6 +125,13 @@ public struct RDBCollectionForm: Sendable {
         string: (inout ByteBuffer) throws(Failure) -> Void,
         bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     ) throws(Failure) -> Bool {
+        if case .document = layout {
+            guard try length() == RDBDocument.moduleID, try length() == RDBDocument.stringMarker else { return false }
+            var text = ByteBuffer(capacity: 256)
+            try string(&text)
+            parts.append(text.view)
+            return try length() == RDBDocument.endMarker
+        }
         guard case .stream(let typeByte) = layout else {
             return try readElements(&parts, length: length, string: string, bytes: bytes)
         }
@@ -270,6 +279,7 @@ public struct RDBCollectionForm: Sendable {
             return RDBStreamWriter(cells: cells.view).append(version: version, to: &output)
         }
         output.append(type.rules.dumpTag)
+        if type == .json { return parts { RDBDocument.append($0, to: &output) } }
         RDBString.append(length: type.hasPairs ? count / 2 : count, to: &output)
         var isScore = false
         parts { part in

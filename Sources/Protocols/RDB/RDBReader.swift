@@ -141,6 +141,7 @@ public final class RDBReader {
     private func readValue(_ type: UInt8) throws(RDBFailure) -> RDBItem {
         parts.removeAll()
         string.removeAll()
+        if type == ValueType.json.rules.dumpTag { return try readModuleValue() }
         if let form = RDBCollectionForm(dumpTag: type, isValkey: isValkey), form.type != .quota || version == 0 {
             return try readCollection(form)
         }
@@ -148,10 +149,6 @@ public final class RDBReader {
         case 0:
             try readString(into: &string)
             return .string
-        case 7:
-            _ = try length()
-            try skipModuleValues()
-            return .unsupported("module value")
         case 22:
             // The count is untrusted, but each round reads at least a byte, so the input bounds it.
             for _ in 0..<(try length()) {
@@ -177,6 +174,20 @@ public final class RDBReader {
         }
         guard isWhole else { throw damaged("the \(form.type.name) \(name.quoted) has an invalid packed encoding") }
         return parts.count > 0 ? .collection(form.type, partsPerElement: form.partsPerElement) : .empty(form.type)
+    }
+
+    private func readModuleValue() throws(RDBFailure) -> RDBItem {
+        let id = try length()
+        guard id == RDBDocument.moduleID else {
+            try skipModuleValues()
+            return .unsupported(
+                RDBDocument.isDocument(moduleID: id) ? "JSON document in a binary form" : "module value")
+        }
+        guard try length() == RDBDocument.stringMarker else { throw damaged("the document \(name.quoted) has no text") }
+        try readString(into: &string)
+        parts.append(string.view)
+        try skipModuleValues()
+        return .collection(.json, partsPerElement: 1)
     }
 
     /// Skips a module's values up to their end marker.

@@ -35,6 +35,34 @@ extension ByteBuffer {
         append(decimal: fraction)
     }
 
+    /// A finite value as Redis' JSON commands print it: always with a point or an exponent, unlike an integer.
+    public mutating func append(jsonDouble value: Double) {
+        if value.sign == .minus { append(UInt8(ascii: "-")) }
+        if value == 0 { return append("0.0") }
+        let shortest = ShortestDigits(value.magnitude)
+        let wholeDigits = shortest.count + shortest.power
+        switch wholeDigits {
+        case 1...16 where shortest.power >= 0:
+            append(shortest, from: 0, to: shortest.count)
+            appendZeros(shortest.power)
+            append(".0")
+        case 1...16:
+            append(shortest, from: 0, to: wholeDigits)
+            append(UInt8(ascii: "."))
+            append(shortest, from: wholeDigits, to: shortest.count)
+        case -4...0:
+            append("0.")
+            appendZeros(-wholeDigits)
+            append(shortest, from: 0, to: shortest.count)
+        default:
+            append(shortest, from: 0, to: 1)
+            if shortest.count > 1 { append(UInt8(ascii: ".")) }
+            append(shortest, from: 1, to: shortest.count)
+            append(UInt8(ascii: "e"))
+            append(decimal: wholeDigits - 1)
+        }
+    }
+
     private mutating func append(_ shortest: ShortestDigits) {
         let count = shortest.count
         let power = shortest.power

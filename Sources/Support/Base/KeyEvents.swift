@@ -17,6 +17,7 @@ public struct KeyEvents: OptionSet, Sendable, CustomStringConvertible {
     public static let expired = KeyEvents(rawValue: 1 << 6)
     public static let evicted = KeyEvents(rawValue: 1 << 7)
     public static let stream = KeyEvents(rawValue: 1 << 8)
+    public static let module = KeyEvents(rawValue: 1 << 9)
     public static let new = KeyEvents(rawValue: 1 << 10)
     public static let onKeyChannel = KeyEvents(rawValue: 1 << 11)
     public static let onEventChannel = KeyEvents(rawValue: 1 << 12)

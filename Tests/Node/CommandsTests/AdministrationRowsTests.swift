@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test(
-        "There are no modules, and none can be loaded",
+        "No module can be loaded",
         arguments: ["MODULE LOAD x", "MODULE LOADEX x", "MODULE UNLOAD x"])
     func modules(_ line: String) {
         let harness = NodeHarness()

@@ -52,7 +52,7 @@ struct CallMaker {
 
 /// One key of each type.
 enum SampleKeys {
-    static let types = ["string", "hyperloglog", "list", "set", "hash", "sorted-set", "geo", "stream", "quota"]
+    static let types = ["string", "hyperloglog", "list", "set", "hash", "sorted-set", "geo", "stream", "quota", "json"]
 
     /// Creates `prefix` + type, with `content` in every value, member and name.
     static func commands(prefix: String, content: String) -> [[String]] {
@@ -67,6 +67,7 @@ enum SampleKeys {
             ["XGROUP", "CREATE", stream, "a", "0"],
             ["XREADGROUP", "GROUP", "a", content, "COUNT", "1", "STREAMS", stream, ">"],
             ["QUOTASET", prefix + "quota", "100", "60"],
+            ["JSON.SET", prefix + "json", "$", #"{"a":[1,"\#(content)",[true]],"b":{"a":0.5}}"#],
         ]
     }
 

@@ -6,6 +6,7 @@ import A2Keyspace
 import A2PeerWire
 
 @testable import A2Commands
+@testable import A2JSON
 @testable import A2NodeState
 
 struct ExtremePeer {
@@ -72,7 +73,7 @@ struct ExtremePeer {
     private mutating func place() -> DatabaseKey {
         let types: [String: ValueType] = [
             "list": .list, "set": .set, "hash": .hash, "sorted-set": .sortedSet, "geo": .sortedSet, "stream": .stream,
-            "quota": .quota,
+            "quota": .quota, "json": .json,
         ]
         let name = random.pick(SampleKeys.types + ["stream", "stream", "quota"])
         var key = DatabaseKey(database: 0, key: Array(name.utf8))
@@ -96,6 +97,7 @@ struct ExtremePeer {
 
     private mutating func element(of type: ValueType) -> [UInt8] {
         if type == .quota { return QuotaRule.cellName.array }
+        if type == .json { return documentCell() }
         guard type == .stream, random.below(10) > 0 else { return random.extremeText() }
         let id = random.pick([StreamID(1, 1), StreamID(random.extremeWord(), random.extremeWord())])
         return random.pick([
@@ -104,6 +106,16 @@ struct ExtremePeer {
             StreamName.consumer.prefix([97], then: [97]), StreamName.pending.prefix([97], then: id.bytes),
             StreamName.reclaimed.prefix([97], then: id.bytes),
         ])
+    }
+
+    /// The root, or an edit of the value that `value` writes there.
+    private mutating func documentCell() -> [UInt8] {
+        if random.below(6) == 0 { return ValueType.rootCellName.array }
+        let id = ValueCell.valueID(cellName: ValueType.rootCellName, salt: 0)
+        let rests = [random.extremeText(), [0, 0, 0, UInt8(random.below(5))], DocumentNode.position(ofPacked: 1)]
+        let node = NodeName(valueID: id, offset: random.pick([0, 0, 4, 4, 6, 8, random.below(24)]))
+        let name = random.pick(rests).withView { node.withName(kind: UInt8(random.below(9)), rest: $0, \.array) }
+        return random.below(10) == 0 ? Array(name.prefix(random.below(24))) : name
     }
 
     private mutating func value(_ key: DatabaseKey) -> [UInt8] {
@@ -115,6 +127,11 @@ struct ExtremePeer {
             var booking = QuotaBooking(rule)
             booking.runs = (0..<3).map { _ in .init(last: random.extremeInteger(), count: random.extremeInteger()) }
             return booking.encoded
+        }
+        if key.type == .json, random.below(4) > 0 {
+            var packed = (try? ParsedValue(text: ByteView(#"{"a":[1,"s",[true]],"b":{"a":0.5}}"#)))?.packed ?? [0]
+            if random.below(3) == 0 { packed[random.below(packed.count)] = UInt8(random.below(256)) }
+            return ValueCell.content(salt: 0, packed: packed).array
         }
         guard key.type == .stream else { return random.extremeText() }
         // Every cell of a stream is a sequence of varints.

@@ -31,6 +31,10 @@ import Testing
         switch (node.kind, node.name) {
         case (.key, _): text = SampleKeys.type(for: row, &random)
         case (_, "serialized-value"): return random.extremePayload()
+        case (_, "path"): text = random.pick(["$", "$..*", "$..*", "$.a", ".a[0]", "$.b.a", "$.c", "$..[-1]"])
+        case (_, "value") where row.pointee.group.description == "json":
+            text = random.pick([random.extremeDecimal(), "[1,{}]", #""a""#, #"{"a":[null]}"#])
+        case (_, "number") where row.pointee.group.description == "json": text = random.extremeDecimal()
         case (_, "group"), (_, "consumer"): text = random.pick(["a", "a", "a", "b"])
         case (_, "encoding"): text = random.pick(["i1", "u1", "i8", "i63", "u63", "i64"])
         case (_, let name) where isOfStream && (name.hasSuffix("id") || ["start", "end", "threshold"].contains(name)):

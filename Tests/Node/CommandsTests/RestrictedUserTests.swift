@@ -54,6 +54,7 @@ import Testing
             case (.pattern, _): ["*", "other:*", "other:*->a", "#"]
             case (_, "partition"): ["\(slot / Slots.perPartition)", "\(StoredUsers.partition)"]
             case (_, "slot"): ["\(slot)"]
+            case (_, "path"): ["$", "$..*"]
             case (_, "cursor"): ["0"]
             case (_, "username"): ["owner"]
             case (.integer, _), (.double, _), (.unixTime, _): ["0", "1", "-1", "100", "\(StoredUsers.database)"]

@@ -20,6 +20,7 @@ import Testing
         ZADD K N M N M;ZINCRBY K N M;ZPOPMIN K;ZADD K GT N M;ZUNIONSTORE K 2 K K;ZREM K M
         XADD K * M M;XADD K MAXLEN 3 * M M;XGROUP CREATE K g 0 MKSTREAM;XREADGROUP GROUP g M COUNT 1 STREAMS K >
         XAUTOCLAIM K g M 0 0;XTRIM K MAXLEN 1;XGROUP DESTROY K g;XGROUP DELCONSUMER K g M
+        JSON.SET K $ {"a":[1],"n":0};JSON.ARRAPPEND K $.a N N;JSON.NUMINCRBY K $..* N;JSON.ARRPOP K $.a 0
         """.split { $0 == ";" || $0 == "\n" }
 
     private struct Workload {

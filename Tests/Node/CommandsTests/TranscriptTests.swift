@@ -67,7 +67,7 @@ enum Transcript {
         let types = [
             "strings", "counters", "bitmaps", "hyperloglogs", "hashes", "sets", "lists", "sorted-sets", "geo",
             "streams",
-            "quotas",
+            "quotas", "json",
         ]
         #expect(types.filter { !Transcript.names.contains($0 + ".txt") } == [])
     }

@@ -147,7 +147,9 @@ public final class RemoteBatch {
         case .forward(.slot(let slot)): appendWithKeys(.slot(slot))
         case .forward(.shared(let slot)): appendWithKeys(.shared(slot: slot))
         case .forward(.split(let merge, let step)):
-            item.merge = ReplyMerge(merge, order: appendSplit(arguments, step: step, flags, mayWrite: mayWrite))
+            let keysEnd = arguments.count - command.pointee.sharedArgumentCount
+            let order = appendSplit(arguments, step: step, keysEnd: keysEnd, flags, mayWrite: mayWrite)
+            item.merge = ReplyMerge(merge, order: order)
         case .forward(.everyHome(let merge)):
             appendWhole(.partitions(.all))
             item.merge = ReplyMerge(merge, order: [])
@@ -345,11 +347,13 @@ public final class RemoteBatch {
     }
 
     /// One piece for each partition, because the homes may change before all have run. Returns the piece of each key.
-    private func appendSplit(_ arguments: Arguments, step: Int, _ flags: ItemFlags, mayWrite: Bool) -> [Int] {
+    private func appendSplit(_ arguments: Arguments, step: Int, keysEnd: Int, _ flags: ItemFlags, mayWrite: Bool)
+        -> [Int]
+    {
         var groups: [(target: Target, keys: [Int])] = []
         // The last place is for the keys that the node asked answers for.
         var places = [Int?](repeating: nil, count: Slots.partitionCount + 1)
-        let order = stride(from: 1, to: arguments.count, by: step).map { index in
+        let order = stride(from: 1, to: keysEnd, by: step).map { index in
             let slot = Slots.slot(of: arguments[index])
             let isShared = SlotRoute.isShared(arguments[index])
             let place = isShared ? Slots.partitionCount : slot / Slots.perPartition
@@ -361,11 +365,12 @@ public final class RemoteBatch {
         }
         for (target, keys) in groups {
             let bytes = encode(flags) { body in
-                body.append(varint: 1 + keys.count * step)
+                body.append(varint: 1 + keys.count * step + arguments.count - keysEnd)
                 body.appendCounted(arguments[0])
                 for key in keys {
                     for index in key..<key + step { body.appendCounted(arguments[index]) }
                 }
+                for index in keysEnd..<arguments.count { body.appendCounted(arguments[index]) }
             }
             pieces.append(Piece(bytes: bytes, target: target, mayWrite: mayWrite))
         }

@@ -44,6 +44,10 @@ public struct CellPlace {
     @inline(__always)
     public var isInCollection: Bool { type != .string }
 
+    /// Whether a value in this cell suffices for its key to exist.
+    @inline(__always)
+    public var makesValueExist: Bool { part == .element && type.exists(through: element) }
+
     public var isOfConsumerGroup: Bool {
         guard type == .stream, part == .element, !element.isEmpty else { return false }
         switch StreamName(rawValue: element[0]) {

@@ -13,6 +13,7 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     case sortedSet = 4
     case stream = 5
     case quota = 6
+    case json = 7
 
     /// From a table, so that reading one rule is one load.
     @inline(always)
@@ -53,6 +54,10 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
             TypeRules(
                 name: "quota", pluralName: "quotas", content: .pairs, admitsElementDeadlines: true, limitsWrites: true,
                 dumpTag: 0xA2, writeEvent: "quotaset")
+        case .json:
+            TypeRules(
+                name: "ReJSON-RL", pluralName: "documents", content: .values, order: .name, dumpTag: 7,
+                eventClass: .module, writeEvent: "json.set", incrementEvent: "json.numincrby", removeEvent: "json.del")
         }
     }
 
@@ -62,6 +67,17 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     public var hasPairs: Bool { rules.content == .pairs }
 
     public var isOrdered: Bool { rules.order != nil }
+
+    /// Whether a value exists only while its root cell does, to which the other cells are edits. Not a column of the row,
+    /// because every count of elements asks.
+    @inline(always)
+    public var hasRootCell: Bool { self == .json }
+
+    public static var rootCellName: ByteView { ByteView("$") }
+
+    /// Whether the element of this name suffices for its collection to exist.
+    @inline(always)
+    public func exists(through name: ByteView) -> Bool { !hasRootCell || name == Self.rootCellName }
 }
 
 /// Holds only plain values, so that a row costs no reference counting.
@@ -75,6 +91,8 @@ public struct TypeRules: Sendable {
         /// By the cell's value, which is a score. A write of such a cell may carry a score mark.
         case score
         case streamID
+        /// By the cell's name, so that the cells with one prefix are adjacent. A packed root cell has no position.
+        case name
     }
 
     /// The reply to TYPE.

@@ -85,6 +85,7 @@ extension UnsafeMutablePointer<Collection> {
     func release(_ partition: inout Partition) {
         partition.collections.remove(self)
         if pointee.type == .quota { partition.quotas.counts.keys -= 1 }
+        if pointee.type.hasRootCell { partition.collections.strayEdits.forget(self) }
         releaseOrder(&partition)
         let cells = destroy()
         partition.arena.free(self, Collection.bytes)

@@ -106,9 +106,13 @@ extension UnsafeMutablePointer<Collection> {
         return collection
     }
 
-    /// The number of visible elements.
+    /// The number of visible elements. Edits without their root cell are not visible.
     @inline(__always)
-    var count: Int {
+    var count: Int { pointee.type.hasRootCell && !showsRoot ? 0 : cellCount }
+
+    /// The cells that have a value and have not expired.
+    @inline(__always)
+    var cellCount: Int {
         let entries = pointee.storage.count - pointee.storage.goneCount
         return entries > 0 && marksCell?.entry.isGone == false ? entries - 1 : entries
     }

@@ -55,7 +55,8 @@ extension UnsafeMutablePointer<Collection> {
         var hasSurvivor = pointee.storage.packed.hasStamp { $0.unixMilliseconds >= horizon }
         while let at = position, !hasSurvivor {
             position = pointee.storage.visitLoose(at) { slot in
-                if !pointee.storage.isMarks(slot), slot.entry.outlives(horizon) { hasSurvivor = true }
+                guard !pointee.storage.isMarks(slot), pointee.type.exists(through: slot.entry.key) else { return }
+                if slot.entry.outlives(horizon) { hasSurvivor = true }
             }
         }
         return !hasSurvivor

@@ -1,4 +1,4 @@
-/// The ordered index of the loose cells of a list, stream or sorted set. A hash has one while any of its fields has a deadline; it holds those
+/// The ordered index of the loose cells of a list, stream, sorted set or document. A hash has one while any of its fields has a deadline; it holds those
 /// fields, the next to expire first.
 ///
 /// The order is derived from the cells and appears in no record or state. An element is removed from it before its cell
@@ -105,7 +105,8 @@ extension UnsafeMutablePointer<Collection> {
         while order.pointee.changed.popLast() != nil {}
         ownedBytes += order.pointee.tree.footprintBytes - before
         assert(
-            pointee.type.rules.hasExpiringFields || order.pointee.tree.count + pointee.storage.packed.count == count,
+            pointee.type.rules.hasExpiringFields
+                || order.pointee.tree.count + pointee.storage.packed.count == cellCount,
             "an order that misses an element")
     }
 
@@ -141,7 +142,7 @@ extension UnsafeMutablePointer<Collection> {
     func item(_ entry: Entry) -> OrderedItem {
         let rank =
             switch pointee.type.rules.order {
-            case .position: ListName.rank(entry.key)
+            case .position, .name: ListName.rank(entry.key)
             case .streamID: StreamName.rank(entry.key)
             case .score: entry.score.orderedBits
             // Expiring fields.

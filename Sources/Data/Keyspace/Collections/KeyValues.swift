@@ -61,7 +61,7 @@ struct KeyValues {
 
     /// The value that hides the others. It may have expired.
     func winner(at unixMilliseconds: Int64) -> Entry? {
-        let values = all.filter(\.hasAnythingToRemove)
+        let values = all.filter { $0.hasAnythingToRemove && !$0.lacksRoot }
         if values.count < 2 { return values.first }
         let contenders = values.map {
             Contender(

@@ -84,9 +84,7 @@ extension CollectionHandle {
         var text: [UInt8] = []
         spell(sum) { text = $0.array }
         // Increments have 17 decimals. A sum with more would replicate as a new score and overwrite a concurrent one.
-        guard !key.isStandalone, !key.context.pointee.replaysPrimary, Self.roundedScores ~= sum.magnitude,
-            let rounded = text.withView({ Amount(rounding: $0) })?.text
-        else {
+        guard mayRound(sum), let rounded = text.withView({ Amount(rounding: $0) })?.text else {
             member.draftIncrementFloat(to: text)
             return sum
         }
@@ -95,6 +93,11 @@ extension CollectionHandle {
         noteWrite(isNews: score != present)
         member.draftIncrementFloat(to: rounded)
         return score
+    }
+
+    /// Whether a sum may be rounded to the decimals of an `Amount`, so that it can replicate as an increment.
+    public func mayRound(_ sum: Double) -> Bool {
+        !key.isStandalone && !key.context.pointee.replaysPrimary && Self.roundedScores ~= sum.magnitude
     }
 
     /// Larger doubles need no more than 17 decimals. Smaller ones would keep fewer than twelve digits.

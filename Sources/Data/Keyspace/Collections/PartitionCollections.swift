@@ -16,6 +16,7 @@ struct CollectionList {
     /// Collections that the sweep found partly expired.
     var partlyExpired: [DatabaseKey] = []
     var overtaken: [OvertakenGroups] = []
+    var strayEdits = StrayEdits()
     /// A key in this partition has held two types.
     var mayBeContested = false
     /// Cells that only a type conflict keeps unsettled.
@@ -180,6 +181,7 @@ extension UnsafeMutablePointer<Collection> {
         pointee.isRefilled = false
         if isOwnFrame { pointee.isWrittenHere = true }
         pointee.elementsNamed = 0
+        if pointee.type.hasRootCell { partition.collections.strayEdits.noteFrame(in: self, isOwn: isOwnFrame) }
         if pointee.storage.count == 0 { forget(&partition) } else { update(isWritten: !stamp.isZero, &partition) }
     }
 

@@ -24,6 +24,8 @@ public enum Packing: UInt8, CaseIterable, Sendable {
     var blockBytesMax: Int { self == .tiny ? 64 : 4096 }
     /// Name and value together. With a header they fit `PackedCell.scratchBytes`.
     var cellBytesMax: Int { self == .tiny ? 40 : 960 }
+    /// The same for the root cell of a document. Above this, the memory of an open collection is a small part of it.
+    var rootBytesMax: Int { self == .tiny ? 40 : 4060 }
     /// The cells that a key's entry can hold: see `ClosedCollection`.
     var closedBytesMax: Int { self == .tiny ? 64 : 4096 }
 }
@@ -84,13 +86,27 @@ struct PackedCell {
 
     /// Lends the cell as a temporary entry, so that export and digests have one code path.
     func withEntry(_ body: (Entry) -> Void) {
-        Self.withScratch { scratch in
-            let entry = Entry(address: UnsafeMutableRawPointer(scratch))
-            entry.initialize(
-                kind: entryKind, key: name, valueLength: valueLength, deadline: nil, stamp: stamp, access: 0)
-            writeValue(to: entry)
-            body(entry)
-        }
+        guard exceedsScratch else { return Self.withScratch { body(entry(in: $0)) } }
+        withLargeScratch { body(entry(in: $0)) }
+    }
+
+    @inline(__always)
+    private func entry(in scratch: UnsafeMutablePointer<UInt8>) -> Entry {
+        let entry = Entry(address: UnsafeMutableRawPointer(scratch))
+        entry.initialize(kind: entryKind, key: name, valueLength: valueLength, deadline: nil, stamp: stamp, access: 0)
+        writeValue(to: entry)
+        return entry
+    }
+
+    /// Only the root cell of a document can.
+    @inline(__always)
+    var exceedsScratch: Bool { name.count &+ text.count > Packing.standard.cellBytesMax }
+
+    @inline(never)
+    func withLargeScratch(_ body: (UnsafeMutablePointer<UInt8>) -> Void) {
+        let scratch = UnsafeMutablePointer<UInt8>.allocate(capacity: text.count + Self.scratchBytes)
+        body(scratch)
+        scratch.deallocate()
     }
 }
 

@@ -13,6 +13,7 @@ struct PackedCells: ~Copyable {
 
     private(set) var layout: Layout
     let packing: Packing
+    private let cellBytesMax: UInt16
     var named: NamedCells
     var sequence: CellSequence
     /// The highest stamps in ascending order, once `latestStamp` was needed; otherwise empty.
@@ -21,10 +22,11 @@ struct PackedCells: ~Copyable {
 
     init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64, memory: BlockMemory) {
         self.packing = packing
+        cellBytesMax = UInt16(type.hasRootCell ? packing.rootBytesMax : packing.cellBytesMax)
         named = NamedCells(type, packing, hashSeed: hashSeed, memory: memory)
         sequence = CellSequence(isStream: type == .stream, packing, memory: memory)
         switch packing == .off ? .string : type {
-        case .hash, .set, .sortedSet: layout = .named
+        case .hash, .set, .sortedSet, .json: layout = .named
         case .list, .stream: layout = .sequence
         case .string, .quota: layout = .none
         }
@@ -85,7 +87,7 @@ struct PackedCells: ~Copyable {
     /// loose.
     @inline(__always)
     mutating func put(_ cell: PackedCell, at spot: Spot) -> Bool {
-        guard layout != .none, cell.name.count &+ cell.text.count <= packing.cellBytesMax else { return false }
+        guard layout != .none, cell.name.count &+ cell.text.count <= Int(cellBytesMax) else { return false }
         let isPut =
             switch spot {
             case .named(let spot): named.put(cell, at: spot)

@@ -56,6 +56,8 @@ public struct KeyCopy: Sendable {
             return
         }
         if position != nil { kind = .furtherSlice }
+        // Further slices need a collection that exists.
+        if position == nil, type.hasRootCell { elements = [Cell(named: ValueType.rootCellName.array, in: collection)] }
         repeat {
             var names: [[UInt8]] = []
             let start = position ?? CellPosition()

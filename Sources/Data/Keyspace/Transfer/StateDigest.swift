@@ -119,8 +119,9 @@ struct KeySum: Equatable, Sendable {
     /// Without the cell of a collection's deadline.
     private(set) var cellCount = 0
     private(set) var deadline: Int64?
+    private var exists = false
 
-    func isThere(at milliseconds: Int64) -> Bool { cellCount > 0 && deadline.map { $0 > milliseconds } ?? true }
+    func isThere(at milliseconds: Int64) -> Bool { exists && deadline.map { $0 > milliseconds } ?? true }
 
     func goesOn(with place: CellPlace) -> Bool {
         place.isInCollection && place.type == type && place.database == database && name.withView { $0 == place.key }
@@ -133,6 +134,7 @@ struct KeySum: Equatable, Sendable {
         type = place.type
         sum = 0
         cellCount = 0
+        exists = false
         deadline = nil
     }
 
@@ -140,6 +142,7 @@ struct KeySum: Equatable, Sendable {
     mutating func add(_ fingerprint: UInt128, _ place: CellPlace, deadline: Int64?) {
         sum &+= fingerprint
         if place.part == .element { cellCount += 1 }
+        if place.makesValueExist { exists = true }
         if place.part == .deadline || !place.isInCollection, let deadline, deadline > 0 { self.deadline = deadline }
     }
 }

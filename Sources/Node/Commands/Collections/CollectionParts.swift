@@ -1,14 +1,16 @@
 /// Converts between a collection and the flat sequence of parts that the RDB codecs read and write.
 import A2Base
 import A2CRDT
+import A2JSON
 import A2Keyspace
 import A2RDB
 
 extension CollectionHandle {
-    public var partCount: Int { type.hasPairs ? count * 2 : count }
+    public var partCount: Int { type == .json ? 1 : type.hasPairs ? count * 2 : count }
 
-    /// Visits the parts of all elements in RDB layout. A list's elements are visited in order.
+    /// Visits the parts of all elements in RDB layout. A list's elements are visited in order, and a document is its text.
     public func forEachPart(_ body: (ByteView) -> Void) {
+        if type == .json { return documentText.withView(body) }
         if type.rules.content == .values {
             return visit(0..<count) { element in
                 element.withBytes(body)
@@ -69,6 +71,9 @@ extension RDBCollectionForm {
 extension KeyHandle {
     /// Replaces the key's value with a collection of these parts. False if the key cannot take that type.
     public func replace(with type: ValueType, _ parts: ByteView, partsPerElement: Int, deadline: Int64?) -> Bool {
+        if type == .json {
+            return ParsedValue(parts: parts).flatMap { try? replace(withDocument: $0, deadline: deadline) } != nil
+        }
         guard let collection = replace(withEmpty: type) else { return false }
         collection.fill(with: parts, partsPerElement: partsPerElement)
         if let deadline { setDeadline(milliseconds: deadline) }

@@ -134,8 +134,7 @@ private func commandList(_ call: inout Invocation) throws(CommandError) {
     func passes(_ row: CommandSpec) -> Bool {
         switch filter {
         case .all: true
-        // There are no modules.
-        case .module: false
+        case .module: call.arguments[4] == ByteView(BuiltInModule.name) && row.group.description == BuiltInModule.group
         case .category(let category): category.map { row.aclCategories.contains($0) } ?? false
         case .pattern(let pattern): row.fullName.withBytes { GlobPattern(pattern, ignoresCase: true).matches($0) }
         }

@@ -1,6 +1,7 @@
 /// Commands that delete, rename and describe keys of any type.
 import A2Base
 import A2CRDT
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -203,12 +204,18 @@ private func notifyOfNew(_ destination: KeyHandle, from source: KeyHandle) {
     if destination.database != source.database || destination.exists { destination.notify(.new, "new") }
 }
 
+/// A document becomes one new value, because the names of its cells hold only under its own key.
+private func copyValue(of source: KeyHandle, to destination: KeyHandle) throws(CommandError) {
+    guard source.type == .json, let document = source.peekCollection() else { return source.copy(to: destination) }
+    try destination.replace(withDocument: document.documentValue, deadline: source.deadlineMilliseconds)
+}
+
 /// Writes the destination before deleting the source, so a peer that has applied half sees both keys, not neither.
 private func moveValue(of source: KeyHandle, to destination: KeyHandle) throws(CommandError) {
     guard source.type != .quota else { throw .quotaName }
     let accessWord = source.describe()?.accessWord
     notifyOfNew(destination, from: source)
-    source.copy(to: destination)
+    try copyValue(of: source, to: destination)
     if let accessWord { destination.setAccess(accessWord) }
     source.delete()
     let isRename = source.database == destination.database
@@ -239,7 +246,7 @@ private func copy(_ call: inout Invocation) throws(CommandError) {
     guard replaces || !destination.exists else { return call.reply.integer(0) }
     guard source.type != .quota else { throw .quotaName }
     notifyOfNew(destination, from: source)
-    source.copy(to: destination)
+    try copyValue(of: source, to: destination)
     destination.notify(.generic, "copy_to")
     call.reply.integer(1)
 }

@@ -1,6 +1,7 @@
 /// DUMP and RESTORE: a value as one opaque string in Redis' format.
 import A2Base
 import A2CRDT
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2RDB
@@ -83,6 +84,10 @@ extension DumpPayload {
             guard let image = QuotaImage(parts: words) else { throw badFormat }
             return .quota(image)
         }
+        if form.type == .json {
+            guard let document = ParsedValue(parts: parts.view) else { throw badFormat }
+            return .document(document)
+        }
         return .collection(form.type, partsPerElement: form.partsPerElement, parts)
     }
 
@@ -92,6 +97,7 @@ extension DumpPayload {
 enum RestoredValue: ~Copyable {
     case string(ByteBuffer)
     case quota(QuotaImage)
+    case document(ParsedValue)
     /// The parts in the order of `forEachPart`.
     case collection(ValueType, partsPerElement: Int, NameList)
 }
@@ -202,6 +208,7 @@ extension KeyHandle {
         case .quota(let image):
             try call.define(self, image.rule, left: image.left)
             if let deadline { setDeadline(milliseconds: deadline) } else { _ = persist() }
+        case .document(let document): try replace(withDocument: document, deadline: deadline)
         case .string(let bytes): set(.bytes(bytes.view), deadline: deadline.map { .at(milliseconds: $0) } ?? .none)
         case .collection(let type, let partsPerElement, let parts):
             guard replace(with: type, parts.view, partsPerElement: partsPerElement, deadline: deadline) else {

@@ -189,7 +189,7 @@ extension Invocation {
     fileprivate func sortable(_ index: Int) throws(CommandError) -> CollectionHandle? {
         let key = key(index)
         guard let type = key.peekCollection()?.type else { return try collection(of: key, .list) }
-        return try collection(of: key, type == .hash || type == .stream || type == .quota ? .list : type)
+        return try collection(of: key, type == .set || type == .sortedSet ? type : .list)
     }
 }
 

@@ -109,7 +109,7 @@ struct InfoReport {
         case .placement: placement
         case .crdt: enterprise
         case .cpu: processor
-        case .modules: []
+        case .modules: [("module", "name=\(BuiltInModule.name),ver=\(BuiltInModule.version),api=1,filters=0")]
         case .commandstats: commandStatistics
         case .errorstats: errorStatistics
         case .latencystats: latencyStatistics

@@ -1,4 +1,4 @@
-/// Server-level commands: time, role, shutdown, and stubs for modules, which a2 does not support.
+/// Server-level commands: time, role, shutdown, and MODULE. a2 loads no modules, but has one built in.
 import A2Backlog
 import A2Base
 import A2NodeState
@@ -48,7 +48,7 @@ let serverCommands: [Command] = [
         since: "7.2.0", group: "generic", conflict: "counts peers that have this connection's writes on disk",
         categories: "@connection", tips: "request_policy:all_shards response_policy:agg_min", handler: waitDurably),
     Command(
-        name: "MODULE", arity: -2, summary: "Exists for compatibility: a2 does not support Redis modules.",
+        name: "MODULE", arity: -2, summary: "Exists for compatibility: a2 cannot load Redis modules.",
         since: "4.0.0", group: "server",
         complexity: "See each subcommand.",
         subcommands: [
@@ -58,20 +58,20 @@ let serverCommands: [Command] = [
                 handler: moduleHelp),
             Command(
                 name: "LIST", arity: 2, flags: [.admin, .noScript],
-                summary: "Always replies with an empty list, because a2 does not support modules.",
+                summary: "Lists ReJSON, because libraries look here for the JSON commands, which are built in.",
                 since: "4.0.0", group: "server",
                 tips: "nondeterministic_output_order", handler: moduleList),
             moduleRow(
                 "LOAD", arity: -3, arguments: "path [arg [arg ...]]", since: "4.0.0",
-                summary: "Always fails, because a2 does not support modules."
+                summary: "Always fails, because a2 cannot load modules."
             ),
             moduleRow(
                 "LOADEX", arity: -3,
                 arguments: "path [CONFIG name value [CONFIG name value ...]] [ARGS args [args ...]]",
-                since: "7.0.0", summary: "Always fails, because a2 does not support modules."),
+                since: "7.0.0", summary: "Always fails, because a2 cannot load modules."),
             moduleRow(
                 "UNLOAD", arity: 3, arguments: "name", since: "4.0.0",
-                summary: "Always fails, because a2 does not support modules."),
+                summary: "Always fails, because a2 cannot load modules."),
         ]),
 ]
 
@@ -221,10 +221,26 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
     call.effect = .host(.shutdown(mode))
 }
 
-// MARK: Unsupported features
+// MARK: Modules
+
+/// The Redis module whose commands are built in, and the release whose replies they follow.
+enum BuiltInModule {
+    static let name: StaticString = "ReJSON"
+    static let version = 20803
+    static let group = "json"
+}
 
 @Sendable
 private func moduleList(_ call: inout Invocation) throws(CommandError) {
+    call.reply.array(1)
+    call.reply.map(4)
+    call.reply.bulk("name")
+    call.reply.bulk(BuiltInModule.name)
+    call.reply.bulk("ver")
+    call.reply.integer(BuiltInModule.version)
+    call.reply.bulk("path")
+    call.reply.bulk(.empty)
+    call.reply.bulk("args")
     call.reply.array(0)
 }
 
@@ -237,7 +253,7 @@ private func moduleRefused(_ call: inout Invocation) throws(CommandError) {
 private func moduleHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
         "LIST",
-        "    Always replies with an empty list. a2 does not support modules,",
+        "    Lists ReJSON, whose commands are built in. a2 cannot load modules,",
         "    so LOAD, LOADEX and UNLOAD always fail.",
     ])
 }

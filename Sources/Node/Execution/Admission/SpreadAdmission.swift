@@ -30,7 +30,7 @@ public struct SpreadAdmission {
         case .slot(let slot): return route(slot: slot)
         case .split(_, let step):
             var partitions = PartitionSet()
-            for index in stride(from: 1, to: arguments.count, by: step) {
+            for index in stride(from: 1, to: arguments.count - command.pointee.sharedArgumentCount, by: step) {
                 partitions.insert(Slots.partition(of: arguments[index]))
             }
             if partitions.intersects(routes.down) { return .reject(.clusterDown) }

@@ -45,7 +45,8 @@ extension Executor {
 
     /// Nil if the source is not a collection, or has changed.
     private func copy(_ source: KeyHandle, to destination: KeyHandle) -> PreparedStore? {
-        guard let (type, count) = lend(source, { source.peekCollection().map { ($0.type, $0.count) } }), type != .quota
+        guard let (type, count) = lend(source, { source.peekCollection().map { ($0.type, $0.count) } }),
+            type != .quota, !type.hasRootCell
         else { return nil }
         let prepared = PreparedStore(type, for: destination, cellsExpected: count)
         var position: UInt64? = 0

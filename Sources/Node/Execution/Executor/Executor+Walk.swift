@@ -40,6 +40,7 @@ extension Executor {
         if reserved.contains(index) { return false }
         locking.acquire(index)
         writeAmendments(index)
+        removeStrayEdits(index)
         let writes = !partitions[index].pointee.isStandalone && !node.isLoading && mayWrite(in: index)
         // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
         // A node that is still loading does not know whether its cluster follows a Redis, and must keep them.
@@ -65,6 +66,14 @@ extension Executor {
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         locking.release(index)
         return hasMore
+    }
+
+    private mutating func removeStrayEdits(_ index: Int) {
+        guard partitions[index].pointee.hasStrayEditsDue(context.pointee), !node.isLoading, mayWrite(in: index) else {
+            return
+        }
+        partitions[index].pointee.removeStrayEdits(&context.pointee, find: strayEdits(ofDocument:))
+        commitOne(index)
     }
 
     public var takesWrites: Bool { node.shutGate == nil && !node.isLoading }

@@ -312,6 +312,9 @@ public struct CommandSpec: Sendable {
         (0..<arguments.count).contains { hides($0, of: arguments) }
     }
 
+    /// How many arguments follow the keys of a command that is split by them. Every part repeats these.
+    public var sharedArgumentCount: Int { max(-lastKey - 1, 0) }
+
     /// Whether the command has subcommands.
     public var isContainer: Bool { !subcommands.isEmpty }
 

@@ -159,7 +159,7 @@ final class ScanFollower {
         let (item, reader) = try FollowFailure.reading { () throws(RDBFailure) in
             try dump.payload.withView { (payload) throws(RDBFailure) in try RDBReader.read(payload: payload, of: name) }
         }
-        try writer.check(item, name, database: database)
+        try writer.check(item, reader, database: database)
         try writer.store(
             SourceKey(database: database, name: name, item: item, value: reader.value, deadline: dump.deadline))
         withExtendedLifetime(reader) {}

@@ -101,7 +101,7 @@ final class ShardFollower {
             return got
         } body: { (item, reader) throws(FollowFailure) in
             guard let database = run.order.databases.target(of: reader.database) else { return }
-            try writer.check(item, reader.name, database: database)
+            try writer.check(item, reader, database: database)
             keyCount += 1
         }
         return (reader, keyCount)

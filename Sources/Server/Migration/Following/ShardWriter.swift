@@ -4,6 +4,7 @@ import A2Base
 import A2CRDT
 import A2Commands
 import A2Execution
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -248,9 +249,12 @@ final class ShardWriter {
     }
 
     /// Throws if this node cannot hold the key.
-    func check(_ item: RDBItem, _ name: ByteView, database: Int) throws(FollowFailure) {
+    func check(_ item: RDBItem, _ reader: RDBReader, database: Int) throws(FollowFailure) {
+        let name = reader.name
         var problem: String?
-        if case .unsupported(let type) = item { problem = "a2 cannot store the key \(name.quoted), a \(type)" }
+        if case .unsupported(let type) = item.checkingDocument(reader.value) {
+            problem = "a2 cannot store the key \(name.quoted), a \(type)"
+        }
         if case .collection(.quota, _) = item { problem = "the key \(name.quoted) is a quota" }
         if database >= node.configuration.selectableCount {
             problem = "the key \(name.quoted) is in database \(database), which a2 does not have"

@@ -39,7 +39,7 @@ struct CollectionUpdate {
         case .set, .hash, .sortedSet: sendMembers()
         case .list: return sendListEnds(since: outline)
         case .stream: return sendEntries(since: outline) && sendGroups()
-        case .string, .quota: return false
+        case .string, .quota, .json: return false
         }
         return true
     }

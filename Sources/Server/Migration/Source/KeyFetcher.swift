@@ -1,7 +1,9 @@
 /// Reads the keys of a running server with SCAN, DUMP and PEXPIRETIME (PTTL before Redis 7.0).
 import A2Base
+import A2CRDT
 import A2NodeState
 import A2OS
+import A2RDB
 import A2RESP
 import A2RESPClient
 
@@ -70,10 +72,18 @@ public final class KeyFetcher {
                 throw .malformedReply("\(connection.endpoint): unexpected reply to DUMP or to the TTL query")
             }
             // -2: the key has expired or was deleted between the two commands.
-            let payload = replies[index].isNull || left == -2 ? nil : replies[index].bytes
+            var payload = replies[index].isNull || left == -2 ? nil : replies[index].bytes
+            if payload?.withView(RDBDocument.hasUnknownEncoding) == true { payload = try document(names[index / 2]) }
             dumps.append(payload.map { Dump(payload: $0, deadline: left < 0 ? nil : base + min(left, .max - base)) })
         }
         return dumps
+    }
+
+    /// A payload made from the text of a document; nil if the key has gone.
+    private func document(_ name: [UInt8]) throws(ClientError) -> [UInt8]? {
+        let reply = try connection.reply(to: [[UInt8]](words: "JSON.GET") + [name])
+        if let error = reply.errorText { throw .refused("\(connection.endpoint): JSON.GET: \(error)") }
+        return reply.bytes?.withView { text in DumpPayload.make(.json, parts: 1) { $0(text) }.array }
     }
 
     public func libraries() throws(ClientError) -> [LibraryText] {

@@ -25,6 +25,7 @@ enum ClusterKey {
         case "hash": words = ["HGETALL"]
         case "zset": words = ["ZRANGE", "0", "\(elementsMax - 1)", "WITHSCORES"]
         case "stream": words = ["XRANGE", "-", "+", "COUNT", "\(elementsMax)"]
+        case "ReJSON-RL": words = ["JSON.GET"]
         default: return nil
         }
         return [Array(words[0].utf8), key] + words.dropFirst().map { Array($0.utf8) }
@@ -40,7 +41,7 @@ enum ClusterKey {
     /// Abbreviated and canonical: sets and hashes are sorted.
     static func valueCell(type: String, _ reply: ClusterReply) -> SideCell {
         if let error = reply.error { return SideCell(error) }
-        if type == "string", let bytes = reply.bytes {
+        if type == "string" || type == "ReJSON-RL", let bytes = reply.bytes {
             let isCut = bytes.count > shownBytesMax
             let shown = ViewText.quoted(Array(bytes.prefix(shownBytesMax)))
             return SideCell(isCut ? shown + "… (\(ViewNumber.bytes(Int64(bytes.count))))" : shown, .bytes(bytes))

@@ -174,7 +174,7 @@ private struct KeyCopy {
         }
         let elements = { (value.elements ?? []).map(text) }
         switch type {
-        case "string": return (["VALUE"], (decoded?.lines(width: width) ?? []).map { [$0] })
+        case "string", "ReJSON-RL": return (["VALUE"], (decoded?.lines(width: width) ?? []).map { [$0] })
         case "hash": return (["FIELD", "VALUE"], pairs(value).sorted { $0.lexicographicallyPrecedes($1) })
         case "set": return (["MEMBER"], elements().sorted().map { [$0] })
         case "list": return (["INDEX", "ELEMENT"], elements().enumerated().map { ["\($0)", $1] })
@@ -245,7 +245,9 @@ final class ValueSurvey: Survey {
             if copy.hasHugeElements { found[node.address] = copy } else { steps[node.address] = .value(copy) }
         case .value(var copy):
             copy.value = copy.isSample ? reply.elements?.last : reply
-            if copy.type == "string" { copy.decoded = DecodedValue(reply.bytes ?? [], bytesMax: Int(KeyCopy.bytesMax)) }
+            if copy.type == "string" || copy.type == "ReJSON-RL" {
+                copy.decoded = DecodedValue(reply.bytes ?? [], bytesMax: Int(KeyCopy.bytesMax))
+            }
             found[node.address] = copy
         }
         return steps[node.address] == nil ? nil : 0

@@ -54,7 +54,6 @@ struct KeyShowing {
         switch type {
         case "string": return try session.askOwner(request("GET", key))
         case "quota": return try session.askOwner(request("QUOTAGET", key))
-        case "ReJSON-RL": return try session.askOwner(request("JSON.GET", key))
         case "stream": return try session.askOwner(request("XREVRANGE", key) + request("+ - COUNT \(limit)"))
         case "hash" where size ?? 0 > limit, "set" where size ?? 0 > limit:
             let words = request(type == "set" ? "SSCAN" : "HSCAN", key) + request("0 COUNT \(limit)")

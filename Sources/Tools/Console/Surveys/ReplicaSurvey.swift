@@ -47,6 +47,7 @@ final class ReplicaSurvey: Survey {
         case "list": request("LRANGE", key) + request("0 -1")
         case "zset": request("ZRANGE", key) + request("0 -1 WITHSCORES")
         case "stream": request("XRANGE", key) + request("- +")
+        case "ReJSON-RL": request("JSON.GET", key)
         default: request("DUMP", key)
         }
     }

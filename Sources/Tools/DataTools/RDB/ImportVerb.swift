@@ -2,6 +2,7 @@
 import A2Base
 import A2CRDT
 import A2Commands
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -110,7 +111,7 @@ public struct ImportReport {
     ) -> ImportedKey? {
         if case .empty(let type) = item { skip("empty \(type.name)") }
         var problem = database < Limits.databasesMax ? nil : "key in a database above \(Limits.databasesMax - 1)"
-        if case .unsupported(let type) = item { problem = type }
+        if case .unsupported(let type) = item.checkingDocument(reader.value) { problem = type }
         if let problem {
             skip(problem, named: reader.name, database: database)
             return nil

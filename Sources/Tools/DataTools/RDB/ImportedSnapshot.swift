@@ -6,6 +6,7 @@ import A2Base
 import A2CRDT
 import A2Commands
 import A2Execution
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -188,6 +189,9 @@ private final class ImportedSections {
                 element.element = name.view
                 section.append(element, part, stamp)
                 number += 1
+            } else if key.type == .json {
+                element.element = ValueType.rootCellName
+                ParsedValue(parts: key.value)?.rootContent.withView { section.append(element, $0, stamp) }
             } else if key.partsPerElement == 3, partNumber == 1 {
                 value = part
             } else if partNumber == 2 {

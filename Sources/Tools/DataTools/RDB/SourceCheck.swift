@@ -73,8 +73,10 @@ public struct SourceCheck {
     /// Hosted services refuse some of these questions.
     private mutating func checkServer(_ connection: Connection) throws {
         for module in try connection.call("MODULE", "LIST").elements ?? [] {
-            // Valkey and Redis 8 always list these two. Their use shows in the commands and keys.
-            guard let name = module["name"]?.text, name != "lua", name != "vectorset" else { continue }
+            // a2 has JSON. Valkey and Redis 8 always list the other two, whose use shows in the commands and keys.
+            guard let name = module["name"]?.text, !["ReJSON", "json", "lua", "vectorset"].contains(name) else {
+                continue
+            }
             note("a2 lacks the module \(name); that matters only if its commands or keys are listed")
         }
         let users = (try connection.call("ACL", "USERS").elements ?? []).compactMap(\.text).filter { $0 != "default" }

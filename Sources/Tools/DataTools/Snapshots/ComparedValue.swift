@@ -1,6 +1,7 @@
 /// A key reduced to what a2 and Redis must agree on, whatever the encoding or the order in which each stores it.
 import A2Base
 import A2CRDT
+import A2JSON
 import A2RDB
 import A2ToolSupport
 
@@ -25,6 +26,10 @@ public struct ComparedValue: Equatable {
         case .collection(.quota, let image):
             type = .string
             parts = image.suffix(1)
+        // Redis reorders the members of an object when it removes one.
+        case .collection(.json, let texts):
+            type = .json
+            parts = texts.map(Self.canonical(document:))
         case .collection(let found, let elements):
             type = found
             parts = elements
@@ -69,6 +74,11 @@ public struct ComparedValue: Equatable {
         var words = ["\(type.name)"] + own.prefix(16).joined().map { $0.withView(\.quoted) }
         if own.count < elements.count || own.count > 16 { words.append("(\(elements.count) elements in all)") }
         return (words + (deadline.map { ["until \(TimeText.utc($0))"] } ?? [])).joined(separator: " ")
+    }
+
+    private static func canonical(document text: [UInt8]) -> [UInt8] {
+        let sorted = text.withView { try? ParsedValue(text: $0) }?.withValue(\.withSortedMembers)
+        return sorted?.withView { PackedValue($0).text } ?? text
     }
 
     /// A HyperLogLog has two encodings and a cached count.

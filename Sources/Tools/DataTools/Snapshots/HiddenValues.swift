@@ -8,19 +8,22 @@ extension VisibleKeys {
     static func hiddenValues(in state: ByteView, partition: Int, at now: Int64) throws(ToolFailure) -> Set<DatabaseKey>
     {
         var written: [DatabaseKey: Stamp] = [:]
+        var existing: Set<DatabaseKey> = []
         var losses = Losses()
         try forEachCell(in: state, partition: partition, at: .min, &losses) { cell in
             let key = DatabaseKey(cell.place)
             let value = key.collection ?? key
             if cell.place.part != .deadline { written[value] = max(written[value] ?? .zero, cell.written) }
+            if cell.place.makesValueExist { existing.insert(value) }
         }
-        let byName = Dictionary(grouping: written) { DatabaseKey(database: $0.key.database, key: $0.key.key) }
+        let values = written.filter { existing.contains($0.key) }
+        let byName = Dictionary(grouping: values) { DatabaseKey(database: $0.key.database, key: $0.key.key) }
         let contests = byName.values.filter { $0.count > 1 }
         if contests.isEmpty { return [] }
         var living: Set<DatabaseKey> = []
         try forEachCell(in: state, partition: partition, at: now, &losses) { cell in
             let key = DatabaseKey(cell.place)
-            if cell.place.part != .deadline { living.insert(key.collection ?? key) }
+            if cell.place.makesValueExist { living.insert(key.collection ?? key) }
         }
         var hidden: Set<DatabaseKey> = []
         for values in contests {

@@ -2,6 +2,7 @@
 import A2Base
 import A2CRDT
 import A2Commands
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2RDB
@@ -177,7 +178,8 @@ private struct GatheredCollection {
 
     /// Nil if empty.
     func value(_ type: ValueType) -> VisibleValue? {
-        elements.isEmpty ? nil : VisibleValue(type, cells: elements.map { (name: $0.key, value: $0.value) })
+        if type == .json { return VisibleValue(documentCells: elements) }
+        return elements.isEmpty ? nil : VisibleValue(type, cells: elements.map { (name: $0.key, value: $0.value) })
     }
 }
 

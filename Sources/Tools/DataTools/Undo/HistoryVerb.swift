@@ -8,6 +8,7 @@ import A2Backlog
 import A2Base
 import A2CRDT
 import A2Execution
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -164,7 +165,8 @@ private struct KeyVersion {
         let author = stamp.map { [$0.replica.label, "\($0)"] } ?? []
         let shown = changes.prefix(Self.changesShownMax).compactMap { cell, delta -> String? in
             if cell.type == .string { return delta.base.map { LogText.shown($0.value) + ", lost to" } }
-            // Lists and streams generate their cell names.
+            // Documents, lists and streams generate their cell names.
+            if cell.type == .json { return nil }
             if cell.type == .list { return delta.base.map { LogText.shown($0.value) } }
             if cell.type == .stream {
                 return cell.element.withView { StreamName.isOfEntry($0) ? "\(StreamID(endOf: $0))" : nil }
@@ -295,7 +297,7 @@ private final class KeyHistory {
         withHandle { handle in
             if let collection = handle.peekCollection() {
                 return KeyLook(
-                    type: collection.type, value: collection.count <= KeyLook.cellsMax ? handle.visible : nil,
+                    type: collection.type, value: collection.count <= KeyLook.cellsMax ? handle.exportedValue : nil,
                     cellCount: collection.count, deadline: handle.visibleDeadline)
             }
             let state = handle.state

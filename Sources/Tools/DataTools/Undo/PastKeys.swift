@@ -4,6 +4,7 @@
 import A2Base
 import A2CRDT
 import A2Execution
+import A2JSON
 import A2Keyspace
 import A2ToolSupport
 
@@ -45,7 +46,7 @@ extension PastSnapshot {
                             special.insert(DatabaseKey(database: database, key: name.array))
                             continue
                         }
-                        value = handle.visible
+                        value = handle.exportedValue
                     } else {
                         value = handle.bytes(of: handle.peek()).map { .string($0.array) }
                     }

@@ -14,7 +14,7 @@ extension VisibleValue {
     }
 
     var brief: String {
-        guard case .collection(let type, let parts) = self else { return LogText.shown(parts[0]) }
+        guard case .collection(let type, let parts) = self, type != .json else { return LogText.shown(parts[0]) }
         // A stream's cells are internal, so show entry IDs.
         let shown =
             type != .stream

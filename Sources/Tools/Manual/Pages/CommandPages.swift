@@ -26,6 +26,7 @@ enum CommandPages {
         case "generic": "Keys"
         case "pubsub": "Publish and subscribe"
         case "hyperloglog": "HyperLogLog"
+        case "json": "JSON documents"
         case "geo": "Geospatial indexes"
         case "connection": "Connections"
         case "a2": "Commands specific to a2"

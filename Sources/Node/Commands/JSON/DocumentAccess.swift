@@ -1,0 +1,132 @@
+/// What the JSON commands share: finding a document, and replying for the two kinds of path as Redis does.
+import A2Base
+import A2CRDT
+import A2JSON
+import A2Keyspace
+import A2NodeState
+import A2RESP
+
+extension CommandError {
+    static let notDocument = CommandError.fixed("Existing key has wrong Redis type")
+    static let noDocument = CommandError.fixed("ERR could not perform this operation on a key that doesn't exist")
+
+    /// Redis quotes some paths as they were written, and others in their standard form.
+    static func noMatch(_ path: [UInt8], _ suffix: String = "") -> CommandError {
+        path.withView { .quoting("ERR Path '", $0, "' does not exist" + suffix) }
+    }
+
+    static func wrongKind(_ expected: String, _ found: DocumentNode) -> CommandError {
+        .built("WRONGTYPE wrong type of path value - expected \(expected) but found \(found.kind.name)")
+    }
+}
+
+extension CollectionAccess {
+    fileprivate func document() throws(CommandError) -> CollectionHandle? {
+        switch self {
+        case .missing: return nil
+        case .wrongType: throw .notDocument
+        case .found(let document): return document
+        }
+    }
+}
+
+extension Invocation {
+    /// The path at an argument index, or the root if the arguments end before it.
+    func path(_ index: Int) throws(CommandError) -> DocumentPath {
+        index < arguments.count ? try DocumentPath(arguments[index]) : .legacyRoot
+    }
+
+    func requireArguments(atMost count: Int) throws(CommandError) {
+        if arguments.count > count { throw .wrongArity(commandName) }
+    }
+
+    /// An index into an array, in a range in which sums cannot overflow.
+    func arrayIndex(_ index: Int) throws(CommandError) -> Int {
+        guard let integer = arguments[index].canonicalInteger else { throw .fixed("Couldn't parse as integer") }
+        return Int(min(max(integer, -1 << 53), 1 << 53))
+    }
+
+    /// Some commands put a code before the parser's error.
+    func valueWithErrorCode(_ index: Int) throws(CommandError) -> ParsedValue {
+        do { return try ParsedValue(text: arguments[index]) } catch { throw .bytes(Array("ERR ".utf8) + error.text) }
+    }
+
+    func evaluator(_ root: DocumentNode) -> PathEvaluator { PathEvaluator(root: root, memory: RequestMemory(node)) }
+
+    func matches(of path: DocumentPath, in root: DocumentNode) throws(CommandError) -> [DocumentNode] {
+        var evaluator = evaluator(root)
+        return try evaluator.matches(of: path)
+    }
+
+    /// The root of a document for reading; nil if the key is missing.
+    func document(_ index: Int = 1) throws(CommandError) -> DocumentNode? {
+        try key(index).readCollection(.json).document().map { DocumentNode($0) }
+    }
+
+    /// Nil if the key is missing. With `isTrial` the key is left untouched, and the editor must not commit.
+    func editor(_ index: Int = 1, isTrial: Bool = false) throws(CommandError) -> DocumentEditor? {
+        let access = isTrial ? key(index).peekCollection(.json) : key(index).changeCollection(.json)
+        guard let document = try access.document() else { return nil }
+        return DocumentEditor(document, bytesMax: valueBytesMax, refusal: RequestMemory(node).refusal)
+    }
+
+    func commit(_ editor: DocumentEditor, event: StaticString, at index: Int = 1) throws(CommandError) {
+        guard editor.hasChanges else { return }
+        try requireShortName(at: index, writes: editor.cellCount)
+        editor.commit()
+        notify(.module, event, at: index)
+    }
+
+    /// Edits each match of a path once, and commits. The result of a match is nil if `edit` passes it over, or if the edit
+    /// of an ancestor has removed it.
+    func editMatches<Result>(
+        of path: DocumentPath, event: StaticString,
+        _ edit: (DocumentNode, inout DocumentEditor) throws(CommandError) -> Result?
+    ) throws(CommandError) -> [Result?] {
+        guard var editor = try editor() else { throw .noDocument }
+        let matches = try matches(of: path, in: editor.root)
+        var results: [Result?] = []
+        var places: [DocumentNode.ID: Int] = [:]
+        for match in matches {
+            if matches.count > 1, let earlier = places.updateValue(results.count, forKey: match.id) {
+                results.append(results[earlier])
+            } else {
+                results.append(editor.hasDropped(match) ? nil : try edit(match, &editor))
+            }
+        }
+        try commit(editor, event: event)
+        return results
+    }
+
+    /// Replies with all results, or for a legacy path with the last one that there is.
+    func reply<Result>(
+        _ results: [Result?], for path: DocumentPath, legacyError: @autoclosure () -> CommandError,
+        _ write: (Result) -> Void
+    ) throws(CommandError) {
+        guard path.isLegacy else {
+            reply.array(results.count)
+            for result in results { if let result { write(result) } else { reply.null() } }
+            return
+        }
+        guard let last = results.compactMap(\.self).last else { throw legacyError() }
+        write(last)
+    }
+
+    func reply(lengths: [Int?], for path: DocumentPath, legacyError: @autoclosure () -> CommandError)
+        throws(CommandError)
+    {
+        try reply(lengths, for: path, legacyError: legacyError()) { reply.integer($0) }
+    }
+
+    /// The limit for a reply that is built before it is written. A packed container cannot be much larger.
+    var documentBytesMax: Int { min(RequestMemory(node).temporaryBytesMax, 2 << 30) }
+
+    func reply(json value: PackedValue, _ style: PrintStyle = PrintStyle()) throws(CommandError) {
+        guard let text = value.text(style, bytesMax: documentBytesMax) else { throw RequestMemory(node).refusal }
+        reply.bulk(text)
+    }
+}
+
+extension ReplyWriter {
+    fileprivate mutating func bulk(_ text: borrowing ByteBuffer) { bulk(text.view) }
+}

@@ -1,0 +1,205 @@
+/// The cells of a document. The layout belongs to the `FormatLevel`.
+///
+/// A value that a client writes stays packed in one cell, and each later edit is a cell of its own. One rule resolves all
+/// conflicts: an edit belongs to the value that its author saw, and goes when that value goes.
+///
+///     name of the root  = `$`
+///     name of an edit   = id of a value (16), offset of a node in that value (4), `EditKind` (1), rest
+///     cell with a value = 1, salt (8), order (length, bytes), `PackedValue`
+///
+/// The id of a value is a hash of its cell's name and its salt, so the values of a document always form a tree. Packed bytes
+/// never change, so a node has the same name on every replica. The edits inside a node are adjacent in the order of names.
+import A2Base
+import A2CRDT
+import A2Keyspace
+
+enum EditKind: UInt8 {
+    /// All packed children of a container are gone.
+    case cleared
+    /// One packed child is gone. The rest is its index (4).
+    case gone
+    /// A member of an object, which covers a packed member of its name. The rest is that name.
+    case member
+    /// An element that was added to an array. The rest is a `ListName`; packed elements have those of an imported list.
+    case element
+    /// The new value of the element with this `ListName`. It is a cell of its own so that a concurrent pop wins.
+    case replacement
+    /// A counter that is added to a number.
+    case sum
+    /// A double has been added to an integer.
+    case fraction
+    /// Bytes that were appended to a string. The rest is a `ListName`.
+    case tail
+}
+
+struct NodeName: Hashable {
+    let valueID: UInt128
+    var offset = 0
+
+    static var prefixBytes: Int { 21 }
+    /// Beyond every node of a value.
+    static var offsetMax: Int { Int(UInt32.max) }
+
+    /// Lends the name of an edit of this node. `kind` is the raw value of an `EditKind`, or a bound for those.
+    func withName<Result>(kind: UInt8, rest: ByteView = .empty, _ body: (ByteView) -> Result) -> Result {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Self.prefixBytes + rest.count) { buffer in
+            guard let start = buffer.baseAddress else { preconditionFailure("no memory for a name") }
+            var out = start
+            out.write(littleEndian: UInt64(truncatingIfNeeded: valueID))
+            out.write(littleEndian: UInt64(truncatingIfNeeded: valueID >> 64))
+            for shift in stride(from: 24, through: 0, by: -8) { out.write(UInt8(truncatingIfNeeded: offset >> shift)) }
+            out.write(kind)
+            out.write(rest)
+            return body(ByteView(start: start, count: out - start))
+        }
+    }
+
+    func name(of kind: EditKind, _ rest: ByteView = .empty) -> [UInt8] {
+        withName(kind: kind.rawValue, rest: rest, \.array)
+    }
+
+    /// The rest of the name of a `gone` cell.
+    static func withIndex<Result>(_ index: Int, _ body: (ByteView) -> Result) -> Result {
+        withUnsafePointer(to: UInt32(truncatingIfNeeded: index).bigEndian) {
+            body(ByteView(start: UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self), count: 4))
+        }
+    }
+}
+
+/// The content of a cell that holds a value.
+struct ValueCell {
+    let salt: UInt64
+    /// For a member: a `ListName` that orders it among the members that were added to its object.
+    let order: ByteView
+    let packed: ByteView
+
+    /// Keeps the content from spelling an integer, which a block would store as one.
+    private static var marker: UInt8 { 1 }
+    static var headBytesMax: Int { 32 }
+
+    init(_ content: ByteView) {
+        var reader = ByteReader(content)
+        _ = reader.byte()
+        salt = reader.littleEndian(UInt64.self)
+        order = reader.lengthPrefixed()
+        packed = reader.view(reader.remaining)
+    }
+
+    static func content(salt: UInt64, order: [UInt8] = [], packed: [UInt8]) -> ByteBuffer {
+        var content = ByteBuffer(capacity: headBytesMax + packed.count)
+        content.append(marker)
+        content.append(littleEndian: salt)
+        content.append(varint: order.count)
+        content.append(order)
+        content.append(packed)
+        return content
+    }
+
+    /// The salt of a value that is written where nothing was. Two regions that write the same bytes there share one value,
+    /// and the edits of both stay. Any other value has the stamp of its frame as its salt.
+    static func salt(ofNew packed: [UInt8]) -> UInt64 {
+        var fingerprint = Fingerprint(key: (0, 0))
+        packed.withView { fingerprint.combine($0) }
+        return UInt64(truncatingIfNeeded: fingerprint.finish())
+    }
+
+    static func valueID(cellName: ByteView, salt: UInt64) -> UInt128 {
+        var fingerprint = Fingerprint(key: (0, 1))
+        fingerprint.combine(salt)
+        fingerprint.combine(cellName)
+        return fingerprint.finish()
+    }
+}
+
+/// A document's cells in the order of their names. The root cell may be among them, but is in no node's range.
+enum DocumentCells {
+    case stored(OrderedCells)
+    /// From a snapshot.
+    case listed([(name: ByteView, value: ByteView)])
+
+    var count: Int {
+        switch self {
+        case .stored(let cells): cells.count
+        case .listed(let cells): cells.count
+        }
+    }
+
+    private func count(before name: ByteView) -> Int {
+        switch self {
+        case .stored(let cells): cells.count(before: name)
+        case .listed(let cells): cells.indices.firstSorted { cells[$0].name >= name }
+        }
+    }
+
+    func name(at place: Int) -> ByteView {
+        switch self {
+        case .stored(let cells): cells[place].name
+        case .listed(let cells): cells[place].name
+        }
+    }
+
+    /// For a cell in the range of one kind.
+    func rest(at place: Int) -> ByteView { name(at: place).dropFirst(NodeName.prefixBytes) }
+
+    private func value(at place: Int) -> StringValue {
+        switch self {
+        case .stored(let cells): cells[place].value
+        case .listed(let cells): .bytes(cells[place].value)
+        }
+    }
+
+    func content(at place: Int) -> ByteView {
+        switch value(at: place) {
+        case .bytes(let bytes): bytes
+        case .shared(let block): block.view
+        case .integer, .missing, .wrongType: .empty
+        }
+    }
+
+    func amount(at place: Int) -> Amount {
+        if case .integer(let integer) = value(at: place) { return Amount(integer) }
+        return Amount(rounding: content(at: place)) ?? .zero
+    }
+
+    /// The edits of the nodes from `node` up to the offset `end` of the same value.
+    func places(from node: NodeName, upTo end: Int) -> Range<Int> {
+        let limit = NodeName(valueID: node.valueID, offset: end)
+        return node.withName(kind: 0, count(before:))..<limit.withName(kind: 0, count(before:))
+    }
+
+    func places(of kind: EditKind, in node: NodeName) -> Range<Int> {
+        node.withName(kind: kind.rawValue, count(before:))..<node.withName(kind: kind.rawValue + 1, count(before:))
+    }
+
+    /// The edits of a node without those of its children.
+    func ownPlaces(of node: NodeName) -> Range<Int> { places(from: node, upTo: node.offset + 1) }
+
+    func place(of kind: EditKind, _ rest: ByteView, in node: NodeName) -> Int? {
+        node.withName(kind: kind.rawValue, rest: rest) { wanted in
+            let place = count(before: wanted)
+            return place < count && name(at: place) == wanted ? place : nil
+        }
+    }
+
+    /// The id of the value in a cell; nil for an edit that holds none.
+    func valueID(at place: Int) -> UInt128? {
+        let name = name(at: place)
+        guard name.count >= NodeName.prefixBytes, let kind = EditKind(rawValue: name[NodeName.prefixBytes - 1]),
+            kind == .member || kind == .element || kind == .replacement
+        else { return nil }
+        return ValueCell.valueID(cellName: name, salt: ValueCell(content(at: place)).salt)
+    }
+}
+
+extension Range<Int> {
+    /// Binary search for the first number that satisfies a condition which then holds for all later ones; else the end.
+    func firstSorted(where holds: (Int) -> Bool) -> Int {
+        var low = lowerBound
+        var high = upperBound
+        while low < high {
+            let middle = (low + high) / 2
+            if holds(middle) { high = middle } else { low = middle + 1 }
+        }
+        return low
+    }
+}

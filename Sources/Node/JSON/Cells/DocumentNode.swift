@@ -1,0 +1,148 @@
+/// A read-only view of one value in a document, with its edits applied. Valid until the next write to the partition.
+///
+/// A node is made when a path or a reader reaches it, so a read costs what it visits, not the size of the document.
+import A2Base
+import A2CRDT
+import A2Keyspace
+
+public final class DocumentNode {
+    /// How a node is attached to its parent.
+    struct Place {
+        /// A member's name, or the `ListName` of an added element.
+        var name = ByteView.empty
+        /// The packed child that this node is, covers or replaces.
+        var packedIndex: Int?
+        /// The edit that holds the node's value.
+        var cell: Int?
+    }
+
+    let cells: DocumentCells
+    let name: NodeName
+    /// As it was written.
+    let packed: PackedValue
+    /// The edits of this node and of its packed descendants.
+    let edits: Range<Int>
+    let parent: DocumentNode?
+    let place: Place
+    /// The number of containers around it.
+    let depth: Int
+
+    /// The root of a document.
+    public convenience init(_ document: CollectionHandle) {
+        let root = document.element(ValueType.rootCellName)
+        self.init(root: root.bytes(of: root.peek()) ?? .empty, cells: .stored(OrderedCells(document)))
+    }
+
+    convenience init(root content: ByteView, cells: DocumentCells) {
+        self.init(cellName: ValueType.rootCellName, content: content, cells: cells, parent: nil, place: Place())
+    }
+
+    /// A child whose value is in the cell of its place.
+    convenience init(cell: Int, of parent: DocumentNode, name: ByteView, packedIndex: Int?) {
+        self.init(
+            cellName: parent.cells.name(at: cell), content: parent.cells.content(at: cell), cells: parent.cells,
+            parent: parent, place: Place(name: name, packedIndex: packedIndex, cell: cell))
+    }
+
+    private init(cellName: ByteView, content: ByteView, cells: DocumentCells, parent: DocumentNode?, place: Place) {
+        let value = ValueCell(content)
+        self.cells = cells
+        self.parent = parent
+        self.place = place
+        name = NodeName(valueID: ValueCell.valueID(cellName: cellName, salt: value.salt))
+        packed = PackedValue(value.packed)
+        edits = cells.count == 0 ? 0..<0 : cells.places(from: name, upTo: packed.bytes.count)
+        depth = parent.map { $0.depth + 1 } ?? 0
+    }
+
+    /// A packed child.
+    init(_ child: PackedValue, of parent: DocumentNode, name memberName: ByteView, packedIndex: Int) {
+        let offset = parent.name.offset + (child.bytes.start - parent.packed.bytes.start)
+        self.parent = parent
+        cells = parent.cells
+        place = Place(name: memberName, packedIndex: packedIndex)
+        name = NodeName(valueID: parent.name.valueID, offset: offset)
+        packed = child
+        edits = parent.hasEdits ? cells.places(from: name, upTo: offset + child.bytes.count) : 0..<0
+        depth = parent.depth + 1
+    }
+
+    var hasEdits: Bool { !edits.isEmpty }
+
+    func places(of kind: EditKind) -> Range<Int> { hasEdits ? cells.places(of: kind, in: name) : 0..<0 }
+
+    func place(of kind: EditKind, _ rest: ByteView = .empty) -> Int? {
+        hasEdits ? cells.place(of: kind, rest, in: name) : nil
+    }
+
+    /// Equal for two views of the same node.
+    public struct ID: Hashable { fileprivate let name: NodeName }
+
+    public var id: ID { ID(name: name) }
+
+    public var isRoot: Bool { parent == nil }
+
+    /// For a member of an object.
+    public var memberName: ByteView { place.name }
+
+    public var kind: PackedValue.Kind {
+        guard packed.kind.isNumber, hasEdits else { return packed.kind }
+        return if case .integer = number { .integer } else { .double }
+    }
+
+    /// Increments that together pass the range of an integer give a double.
+    public var number: DocumentNumber? {
+        guard packed.kind.isNumber, hasEdits, let base = Amount(rounding: packed.body) else { return packed.number }
+        let total = base + sum
+        if packed.kind == .integer, place(of: .fraction) == nil, let integer = total.integer {
+            return .integer(integer)
+        }
+        return .double(total.double)
+    }
+
+    /// The increments of a number.
+    var sum: Amount { place(of: .sum).map(cells.amount) ?? .zero }
+
+    /// For a string, in bytes.
+    public var length: Int { places(of: .tail).reduce(packed.body.count) { $0 + cells.content(at: $1).count } }
+
+    /// Lends the value with its edits applied. Without edits nothing is copied.
+    public func withValue<Result, Failure: Error>(_ body: (PackedValue) throws(Failure) -> Result) throws(Failure)
+        -> Result
+    {
+        guard hasEdits else { return try body(packed) }
+        var builder = PackedBuilder(capacity: packed.bytes.count + 64)
+        builder.append(self)
+        let result = try body(PackedValue(builder.view))
+        // This keeps the bytes alive until here.
+        builder.truncate(to: 0)
+        return result
+    }
+}
+
+extension PackedBuilder {
+    /// Appends the node with its edits applied.
+    public mutating func append(_ node: DocumentNode) {
+        guard node.hasEdits else { return append(node.packed) }
+        if let number = node.number { return append(number) }
+        if node.packed.kind == .string {
+            var text = ByteBuffer(capacity: node.packed.body.count + 64)
+            text.append(node.packed.body)
+            for place in node.places(of: .tail) { text.append(node.cells.content(at: place)) }
+            return append(.string, text.view)
+        }
+        guard node.packed.kind.isContainer else { return append(node.packed) }
+        let start = beginContainer()
+        var count = 0
+        node.forEachChild { child in
+            if node.packed.kind == .object { append(name: child.memberName) }
+            append(child)
+            count += 1
+        }
+        endContainer(node.packed.kind, at: start, count: count)
+    }
+}
+
+extension Amount {
+    var double: Double { text.withView { Double(text: $0) } ?? 0 }
+}

@@ -1,0 +1,142 @@
+/// JSON documents where a2 differs from Redis or has limits of its own. The transcripts have the replies that are equal.
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2Options
+import Testing
+
+@Suite struct DocumentTests {
+    private let harness: NodeHarness
+
+    init() {
+        harness = NodeHarness(databaseCount: Limits.storedDatabases)
+        #expect(harness("JSON.SET", "k", "$", #"{"a":[1,2,3],"b":{"c":1},"n":9223372036854775807}"#) == "+OK")
+    }
+
+    private static func withPeers(_ harness: NodeHarness) {
+        for partition in 0..<Slots.partitionCount { harness.executor.startCounting(partition) }
+    }
+
+    @Test(
+        "Paths follow RFC 9535 where Redis has no answer or a wrong one",
+        arguments: [
+            ("$.a[::-1]", "[3,2,1]"), ("$.a[2:0:-1]", "[3,2]"), ("$.a[::0]", "[]"), ("$.a[-9]", "[]"),
+            ("$.a[0,1:]", "[1,2,3]"), ("$[?(!@.c&&@[0])]", "[[1,2,3]]"), ("$[?@==[1,2,3]][0]", "[1]"), ("$.é", "[]"),
+        ])
+    func paths(path: String, matches: String) { #expect(harness.text("JSON.GET", "k", path) == matches) }
+
+    @Test(
+        "A refused command says why, and changes nothing",
+        arguments: [
+            ("JSON.DEL k $.a[?(@=~'x')]", "-ERR the path operator '=~' is not supported"),
+            ("JSON.DEL k $[?(length(@)>1)]", "-ERR the path function 'length' is not supported"),
+            ("JSON.DEL k $.a[", "-ERR invalid path '$.a[': expected a name in quotes"),
+            ("JSON.DEL k $.a[99999999999999999999]", "-ERR invalid path"),
+            ("JSON.NUMINCRBY k $..* 1", "-ERR numeric overflow"), ("JSON.NUMMULTBY k $..* 2", "-ERR numeric overflow"),
+            (#"JSON.SET k $ 1\x202"#, "-trailing characters at line 1 column 3"),
+            ("JSON.MSET k $.b 1 k $.a[9] 1", "-ERR array index out of range"), ("SORT k", "-WRONGTYPE"),
+        ])
+    func refusals(line: String, error: String) {
+        let before = harness("JSON.GET", "k")
+        #expect(harness.line(line).hasPrefix(error))
+        #expect(harness("JSON.GET", "k") == before)
+    }
+
+    @Test("JSON.DEBUG reports packed sizes, and has a help text")
+    func debug() {
+        #expect(harness("JSON.DEBUG", "MEMORY", "k", "$.a") == "*1 :8")
+        #expect(harness("JSON.DEBUG", "HELP").contains("MEMORY key [path]"))
+    }
+
+    @Test("Removing a member keeps the order of the others")
+    func order() {
+        #expect(harness("JSON.DEL", "k", "$.a") == ":1")
+        #expect(harness.names("JSON.OBJKEYS", "k") == ["b", "n"])
+    }
+
+    @Test("No edit nests a document deeper than its text may be")
+    func depth() {
+        func nested(_ depth: Int) -> String {
+            String(repeating: "[", count: depth) + String(repeating: "]", count: depth)
+        }
+        for command in [["JSON.SET", "k", "$.b.c"], ["JSON.MERGE", "k", "$.b.d"], ["JSON.ARRAPPEND", "k", "$.a"]] {
+            #expect(harness(command + [nested(126)]) == "-ERR recursion limit exceeded")
+            #expect(!harness(command + [nested(125)]).hasPrefix("-"))
+        }
+        #expect(harness("JSON.SET", "copy", "$", harness.text("JSON.GET", "k")) == "+OK")
+    }
+
+    @Test("The work of a path and the size of a reply are bounded")
+    func bounds() {
+        #expect(harness("CONFIG", "SET", "maxmemory", "4mb") == "+OK")
+        #expect(harness("JSON.SET", "s", "$", "[[[\"" + String(repeating: "s", count: 1 << 20) + "\"]]]") == "+OK")
+        let union = "[" + repeatElement("0", count: 40).joined(separator: ",") + "]"
+        #expect(harness("JSON.TYPE", "s", "$" + union + union).hasPrefix("-ERR the path needs too many steps"))
+        #expect(harness("JSON.GET", "s", "$" + union).hasPrefix("-OOM"))
+        #expect(harness("JSON.GET", "k", "INDENT", String(repeating: " ", count: 2 << 20)).hasPrefix("-OOM"))
+        _ = harness("JSON.SET", "many", "$", union)
+        let large = "\"" + String(repeating: "s", count: 1 << 19) + "\""
+        #expect(harness("JSON.SET", "many", "$[*]", large).hasPrefix("-OOM"))
+        #expect(harness.text("JSON.GET", "many") == union)
+    }
+
+    @Test(
+        "A whole document takes at most 1.2 times its text", arguments: [10, 14, 30, 56, 62, 70, 300], [false, true])
+    func memory(itemCount: Int, hasPeers: Bool) throws {
+        if hasPeers { Self.withPeers(harness) }
+        let items = (0..<itemCount).map {
+            #"{"id":\#(1000 + $0),"name":"item number \#($0)","price":19.99,"tags":["a","bc"]}"#
+        }
+        let text = #"{"title":"an order","items":["# + items.joined(separator: ",") + "]}"
+        #expect(harness("JSON.SET", "order:1234", "$", text) == "+OK")
+        #expect(harness.text("JSON.GET", "order:1234") == text)
+        let bytes = try #require(Int(harness("MEMORY", "USAGE", "order:1234").dropFirst()))
+        #expect(bytes * 10 <= text.utf8.count * 12, "\(bytes) bytes for a text of \(text.utf8.count)")
+    }
+
+    @Test("A node without peers takes edits into the root, so they do not add up")
+    func folding() throws {
+        _ = harness("JSON.SET", "k", "$.pad", "\"" + String(repeating: "s", count: 5000) + "\"")
+        for number in 0..<300 {
+            _ = harness("JSON.ARRAPPEND", "k", "$.a", "\(number)")
+            _ = harness("JSON.SET", "k", "$.b.m\(number)", "1")
+        }
+        #expect(try #require(Int(harness("MEMORY", "USAGE", "k").dropFirst())) < 20_000)
+    }
+
+    @Test("Sums of doubles have the digits that Redis prints, with peers too", arguments: [false, true])
+    func doubles(hasPeers: Bool) {
+        if hasPeers { Self.withPeers(harness) }
+        let sums = [
+            ("0.1", "0.2", "0.30000000000000004"), ("1", "1.0", "2.0"), ("1e300", "1e300", "2e300"),
+            ("1e-20", "1e-20", "2e-20"), ("-0.0", "-0.0", "-0.0"), ("1e17", "16", "1.0000000000000002e17"),
+            ("-9000000000000000000", "9223372036854775807", "223372036854775807"),
+        ]
+        for (number, amount, sum) in sums {
+            _ = harness("JSON.SET", "n", "$", number)
+            #expect(harness.text("JSON.NUMINCRBY", "n", ".", amount) == sum)
+            #expect(harness.text("JSON.GET", "n") == sum)
+        }
+    }
+
+    @Test("Scripts, DUMP and COPY see the edits", arguments: [false, true])
+    func wholeValues(hasPeers: Bool) {
+        if hasPeers { Self.withPeers(harness) }
+        let script = "redis.call('JSON.ARRAPPEND', KEYS[1], '$.a', 4) return redis.call('JSON.GET', KEYS[1])"
+        let text = harness.text("EVAL", script, "1", "k")
+        #expect(text.contains("[1,2,3,4]"))
+        let payload = Array(
+            harness.run(["DUMP", "k"].map { Array($0.utf8) }).drop { $0 != 10 }.dropFirst().dropLast(2))
+        _ = harness.run(["RESTORE", "restored", "0"].map { Array($0.utf8) } + [payload])
+        _ = harness("COPY", "k", "copied")
+        for key in ["restored", "copied"] { #expect(harness.text("JSON.GET", key) == text) }
+    }
+
+    @Test("The commands have the category @json, and a user needs every key of JSON.MGET")
+    func access() {
+        #expect(harness("ACL", "SETUSER", "reader", "on", "nopass", "~k", "+@json", "-@write") == "+OK")
+        #expect(harness("AUTH", "reader", "any") == "+OK")
+        #expect(harness("JSON.MGET", "k", "$.b.c") == "*1 $3 [1]")
+        for line in ["JSON.MGET k other $", "JSON.DEL k", "GET k"] { #expect(harness.line(line).hasPrefix("-NOPERM")) }
+    }
+}
