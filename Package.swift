@@ -40,6 +40,7 @@ let modules: [Module] = [
     .swift("Data/Keyspace", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Data/Backlog", .pure, .hot, uses: ["PeerWire", "CIntrinsics"]),
     .swift("Data/Storage", .system, .hot, uses: ["Backlog", "Consensus", "OS", "Zstd", "CIntrinsics"]),
+    .swift("Data/Tier", .system, .warm, uses: ["Keyspace", "OS", "CIntrinsics"]),
     .swift("Data/Backup", .system, .cold, uses: ["Storage", "CCurl"]),
 
     .swift(
@@ -56,11 +57,11 @@ let modules: [Module] = [
     .swift("Server/Migration", .system, .warm, uses: ["Strong", "RESPClient"]),
     .swift(
         "Server/Server", .system, .hot,
-        uses: ["Replication", "Strong", "Backup", "Migration", "GRPC", "Uring", "CYAML"]),
+        uses: ["Replication", "Strong", "Backup", "Tier", "Migration", "GRPC", "Uring", "CYAML"]),
 
     .swift("Tools/Client", .system, .warm, uses: ["RESPClient"]),
     .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
-    .swift("Tools/DataTools", .system, .warm, uses: ["ToolSupport", "Migration", "Strong", "Backup"]),
+    .swift("Tools/DataTools", .system, .warm, uses: ["ToolSupport", "Migration", "Strong", "Backup", "Tier"]),
     .swift("Tools/Admin", .system, .cold, uses: ["DataTools", "Gzip"]),
     .swift("Tools/LoadGenerator", .system, .hot, uses: ["RESPClient", "GRPC"]),
     .swift("Tools/Linearizability", .pure, .warm, uses: ["Base"]),
@@ -83,6 +84,7 @@ let modules: [Module] = [
     .tests("Data/CRDTTests", uses: ["CRDT", "TestSupport"], isOptimizedInTests: true),
     .tests("Data/KeyspaceTests", uses: ["Keyspace", "TestSupport"]),
     .tests("Data/StorageTests", uses: ["Simulator", "TestSupport", "CIntrinsics"]),
+    .tests("Data/TierTests", uses: ["Tier", "TestSupport"]),
     .tests("Node/CommandsTests", uses: ["Replication", "Strong", "TestSupport"]),
     .tests("Cluster/ConsensusTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/ReplicationTests", uses: ["Simulator", "TestSupport"]),

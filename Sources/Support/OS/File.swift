@@ -57,6 +57,9 @@ public enum RawFile {
         if simulated == nil { _ = posix_fadvise(file, range.lowerBound, range.count, POSIX_FADV_DONTNEED) }
     }
 
+    /// Turns on direct I/O where the file system has it. Offsets, lengths and buffers must then be aligned to pages.
+    public static func bypassCache(_ file: Int32) { if simulated == nil { _ = a2_file_bypass_cache(file) } }
+
     /// Non-blocking: EWOULDBLOCK if the lock is held.
     public static func lock(_ file: Int32, exclusively: Bool) -> Int32 {
         simulated?.lock(file, exclusively: exclusively) ?? a2_file_lock(file, exclusively ? 1 : 0)

@@ -188,7 +188,9 @@ extension PartitionBench {
         var visits = [[UInt8]: Int]()
         var added = 0
         while !cursor.isAtEnd(bench.partition) {
-            cursor.step(bench.partition) { place, _ in visits[place.element.array, default: 0] += 1 }
+            cursor.step(bench.partition, reads: { _ in true }) { place, _ in
+                visits[place.element.array, default: 0] += 1
+            }
             // A long value is loose, and a short one packed.
             let value = [UInt8](repeating: 120, count: random.below(2) * 50)
             let name = lasting[random.below(lasting.count)]

@@ -86,6 +86,11 @@ extension UnsafeMutablePointer<Collection> {
         partition.collections.remove(self)
         if pointee.type == .quota { partition.quotas.counts.keys -= 1 }
         if pointee.type.hasRootCell { partition.collections.strayEdits.forget(self) }
+        releaseCells(&partition)
+    }
+
+    /// Frees the collection and its cells, but not its entry.
+    func releaseCells(_ partition: inout Partition) {
         releaseOrder(&partition)
         let cells = destroy()
         partition.arena.free(self, Collection.bytes)
@@ -114,6 +119,7 @@ extension CollectionList {
 extension Entry {
     /// The same for the entry of a collection.
     func releaseCollection(_ pages: PageSource) {
+        if hasRecord { pages.coldStore?.operations.release(Stub(self).id) }
         if !isClosed { AbandonedTables.Item(cells: collection.destroy()).releaseOwned(pages) }
         if ownerBytes > Arena.blockBytesMax { address.deallocate() }
     }

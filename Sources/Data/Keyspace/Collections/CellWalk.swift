@@ -4,13 +4,16 @@ import A2CRDT
 
 extension Partition {
     /// Visits the cells, including collection elements, from a position to the end of its bucket. Returns the next
-    /// bucket's position, or nil after the last. The entry of a packed cell is lent for the call.
+    /// bucket's position, or nil after the last. The entry of a packed or cold cell is lent for the call, but a
+    /// plain string stays a stub. Without `readsCold`, the other cold keys are left out.
     @inline(__always)
     func visitCells(
-        _ database: Int, from position: UInt64, _ body: (CellPlace, Entry) -> Void
+        _ database: Int, from position: UInt64, readsCold: Bool = true, _ body: (CellPlace, Entry) -> Void
     ) -> UInt64? {
         tables[database].visit(position) { slot in
-            if slot.entry.kind == .collection {
+            if slot.entry.isCold, !slot.entry.isColdAndPlain {
+                if readsCold { slot.entry.forEachColdCell(database: database, in: pages.coldStore, body) }
+            } else if slot.entry.kind == .collection {
                 slot.entry.forEachCell(database: database, body)
             } else {
                 body(CellPlace(database: database, key: slot.entry.key), slot.entry)
@@ -29,7 +32,7 @@ extension Partition {
         return places
     }
 
-    /// The entry of a key or a loose cell, whether visible or not.
+    /// The entry of a key or a loose cell, whether visible or not. It may be a stub.
     func looseEntry(at place: CellPlace) -> Entry? {
         guard place.isInCollection else { return tables[place.database].find(place.key, hash(of: place.key))?.entry }
         guard let owner = owner(of: place), !owner.isClosed else { return nil }
@@ -37,10 +40,13 @@ extension Partition {
         return collection.pointee.storage.find(place.element, collection.pointee.storage.hash(of: place))?.entry
     }
 
-    /// Calls `body` with the entry of any cell, which is lent if the cell is packed.
-    mutating func withEntry(at place: CellPlace, _ body: (Entry?) -> Void) {
+    /// Calls `body` with the entry of any cell, which is lent if the cell is packed or cold. Without `needsText`, a
+    /// plain string stays a stub.
+    mutating func withEntry(at place: CellPlace, needsText: Bool = true, _ body: (Entry?) -> Void) {
         guard place.isInCollection, let collection = findCollection(of: place) else {
-            return body(looseEntry(at: place))
+            let entry = looseEntry(at: place)
+            guard let entry, entry.isCold, needsText || !entry.isColdAndPlain else { return body(entry) }
+            return entry.forEachColdCell(database: place.database, in: pages.coldStore) { body($1) }
         }
         let hash = collection.pointee.storage.hash(of: place)
         let loose = collection.pointee.storage.find(place.element, hash)?.entry
@@ -86,11 +92,16 @@ struct CellCursor: Sendable {
     /// The key length of the large collection being scanned; 0 outside one.
     var collectionNameBytes: Int { collections.last?.key.count ?? 0 }
 
-    /// Visits the cells of one bucket whose keys satisfy `wants`.
+    /// Where the scan continues once it has left its large collections.
+    var tablePosition: TablePosition { TablePosition(database: database, hash: position) }
+    var isInCollection: Bool { !collections.isEmpty }
+
+    /// Visits the cells of one bucket whose keys satisfy `wants`. A stub that `reads` rejects stands for its whole
+    /// value.
     @inline(__always)
     mutating func step(
         _ partition: UnsafeMutablePointer<Partition>, wants: (Int, ByteView) -> Bool = { _, _ in true },
-        _ body: (CellPlace, Entry) -> Void
+        reads: (_ stub: Entry) -> Bool, _ body: (CellPlace, Entry) -> Void
     ) {
         if let key = collections.last { return step(in: key, partition, body) }
         let database = database
@@ -100,7 +111,10 @@ struct CellCursor: Sendable {
             next = partition.pointee.tables[database].visit(position) { slot in
                 let entry = slot.entry
                 guard wants(database, entry.key) else { return }
-                guard entry.kind == .collection else {
+                if entry.isCold, reads(entry) {
+                    return entry.forEachColdCell(database: database, in: partition.pointee.pages.coldStore, body)
+                }
+                guard entry.kind == .collection, !entry.isCold else {
                     return body(CellPlace(database: database, key: entry.key), entry)
                 }
                 if entry.isClosed

@@ -44,6 +44,7 @@ struct Collection: ~Copyable {
     var draftedCells = Chain()
     /// In the partition's list of collections that were opened since the last frame ended.
     var isOpened = false
+    var loan = Loan.none
     /// In the queue of `StampSharing`.
     var awaitsSharing = false
     /// The last clear of a peer has scanned many packed cells and left them.

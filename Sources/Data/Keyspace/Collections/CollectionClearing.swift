@@ -16,6 +16,12 @@ extension Partition {
 
     mutating func clearCollection(at place: CellPlace, _ frame: FrameContext, _ context: inout ExecutionContext) {
         resurrectedKeys.hasRemoval = true
+        if cold.recordBytes > 0, let position = values(place.database, place.key, hash(of: place.key)).anyCollection,
+            position.entry.valueType == place.type,
+            clearCold(at: position, database: place.database, by: frame, &context)
+        {
+            return
+        }
         guard let collection = findCollection(of: place) else { return }
         CollectionClear(collection: collection, frame: frame).apply(&self, &context)
     }
@@ -50,7 +56,9 @@ struct CollectionClear {
         var index = ClearIndex()
         var names = SharedKeyNames()
         let formerCount = collection.pointee.storage.count
-        let scans = collection.hasHistories(after: partition.settleCut) || !hasSeenAll(&partition)
+        let scans =
+            collection.hasHistories(after: partition.settleCut)
+            || !frame.hasSeenAll(upTo: collection.pointee.latest, in: &partition)
         if scans {
             clearPacked(&partition)
             collection.forEachLooseCell { place, slot in
@@ -110,21 +118,19 @@ struct CollectionClear {
         collection.forEachCell { isFound = isFound || $1.isPlain(coveredBy: frame) }
         return isFound
     }
-
-    private func hasSeenAll(_ partition: inout Partition) -> Bool {
-        if collection.pointee.latest >= frame.stamp || partition.holdsAhead && partition.causal.showsMore
-            || !partition.faults.isEmpty
-        {
-            return false
-        }
-        return collection.pointee.latest <= frame.cut || partition.versions.stamps.allSatisfy { frame.covers($0) }
-    }
-
 }
 
 extension FrameContext {
     /// Whether a clear in this frame removes a plain value.
-    fileprivate func clears(_ written: Stamp) -> Bool { written < stamp && covers(written) }
+    func clears(_ written: Stamp) -> Bool { written < stamp && covers(written) }
+
+    /// Whether the frame's author had seen every write to a value whose latest is at or below this stamp.
+    func hasSeenAll(upTo latest: Stamp, in partition: inout Partition) -> Bool {
+        if latest >= stamp || partition.holdsAhead && partition.causal.showsMore || !partition.faults.isEmpty {
+            return false
+        }
+        return latest <= cut || partition.versions.stamps.allSatisfy { covers($0) }
+    }
 }
 
 extension Entry {

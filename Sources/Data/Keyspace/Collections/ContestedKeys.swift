@@ -31,6 +31,9 @@ extension Partition {
         }
         if entries < 2 { return }
         collections.mayBeContested = true
+        if let string = tables[database].find(key, hash), string.entry.kind == .cold {
+            loadString(at: string, database: database, hash: hash)
+        }
         openValues(database, key, hash).forEachCollection {
             $0.pointee.isContested = true
             touch($0)
@@ -108,7 +111,7 @@ extension KeyHandle {
 
     /// Removes a hidden cell. No client requested this, so it begins no HyperLogLog epoch.
     func deleteHiddenCell() {
-        guard let position = slot else { return }
+        guard let position = slotOrStub else { return }
         openDraft()
         draftDelete(position)
         context.pointee.draft.keys[position.entry.draftNumber].pointee.keepsEpoch = true

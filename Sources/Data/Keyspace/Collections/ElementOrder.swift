@@ -162,7 +162,7 @@ extension Entry {
         case .marked: Double(text: markedText) ?? 0
         case .shared: Double(text: block.view) ?? 0
         case .general: general.takeUnretainedValue().unhidden.cell.visible?.withView { Double(text: $0) } ?? 0
-        case .collection: 0
+        case .collection, .cold: 0
         }
     }
 }

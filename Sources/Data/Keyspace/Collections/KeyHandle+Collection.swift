@@ -10,11 +10,17 @@ extension KeyHandle {
     /// The entry of the collection that readers see under the key's name.
     @inline(__always)
     func shownCollection() -> Entry? {
-        collection != nil || partition.pointee.collections.isEmpty ? nil : findShownCollection()
+        collection != nil || partition.pointee.collections.isEmpty ? nil : findShownCollection(loads: true)
+    }
+
+    /// The same, but a cold collection stays a stub.
+    @inline(__always)
+    func shownCollectionOrStub() -> Entry? {
+        collection != nil || partition.pointee.collections.isEmpty ? nil : findShownCollection(loads: false)
     }
 
     @inline(never)
-    private func findShownCollection() -> Entry? {
+    private func findShownCollection(loads: Bool) -> Entry? {
         let values = KeyValues(table: table, key: name, hash: hash)
         guard let any = values.anyCollection?.entry else { return nil }
         if !any.isClosed, !any.hasDeadline, partition.pointee.collections.expiringHashes == 0,
@@ -22,6 +28,7 @@ extension KeyHandle {
         {
             return collection.count > 0 ? any : nil
         }
+        if !loads, any.isCold, !any.isGone, !any.isExpired(at: nowMilliseconds) { return any }
         return shownCollection(among: values, any)
     }
 
@@ -72,7 +79,7 @@ extension KeyHandle {
     }
 
     @inline(__always)
-    var isCollection: Bool { shownCollection() != nil }
+    var isCollection: Bool { shownCollectionOrStub() != nil }
 
     /// Removes the key's collections, including hidden ones. Returns whether one was visible.
     @discardableResult
@@ -142,7 +149,7 @@ extension KeyHandle {
             return collection.pointee.type == type
                 ? .found(CollectionHandle(key: self, collection: collection)) : .wrongType
         }
-        return liveEntry() == nil ? .missing : .wrongType
+        return liveEntryOrStub() == nil ? .missing : .wrongType
     }
 
     /// For a command that modifies an existing collection.

@@ -9,8 +9,8 @@ struct CollectionList {
     var touched: [UnsafeMutablePointer<Collection>] = []
     /// Opened since the last frame ended. Those that stay untouched are closed as they were.
     fileprivate var opened: [UnsafeMutablePointer<Collection>] = []
-    /// One of the two lists may have an element.
-    fileprivate var hasPending = false
+    /// One of the two lists may have an element, or a string may be borrowed.
+    fileprivate(set) var hasPending = false
     var packing = Packing.standard
     var sharing = StampSharing()
     /// Collections that the sweep found partly expired.
@@ -39,6 +39,8 @@ struct CollectionList {
         touched.append(collection)
         hasPending = true
     }
+
+    mutating func notePending() { hasPending = true }
 
     mutating func noteOpened(_ collection: UnsafeMutablePointer<Collection>) {
         collection.pointee.isOpened = true
@@ -134,8 +136,16 @@ extension Partition {
         if collections.hasPending { updateTouched(stamp, isOwnFrame) }
     }
 
+    /// The same where no frame or state has been applied since the last call, so that borrowed strings are unchanged.
+    @inline(never)
+    mutating func settleAfterReading() {
+        if !cold.borrowed.isEmpty { endBorrowingStrings(isUnchanged: true) }
+        updateTouched(.zero, false)
+    }
+
     @inline(never)
     private mutating func updateTouched(_ stamp: Stamp, _ isOwnFrame: Bool) {
+        if !cold.borrowed.isEmpty { endBorrowingStrings(isUnchanged: false) }
         while let collection = collections.opened.popLast() {
             collection.pointee.isOpened = false
             if !collection.pointee.isTouched { collection.closeUnchanged(&self) }
@@ -169,6 +179,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(__always)
     fileprivate func endFrame(_ stamp: Stamp, _ isOwnFrame: Bool, _ partition: inout Partition) {
         pointee.isTouched = false
+        if pointee.loan != .none { keepBorrowed(&partition) }
         if pointee.type == .quota || pointee.database == QuotaLedger.database {
             partition.quotas.noteChange(hash: pointee.storage.hash(of: pointee.owner.key))
         }

@@ -339,6 +339,7 @@ extension Entry {
         case .integer: Array(String(integer).utf8)
         case .shared: block.view.array
         case .bytes, .general, .counter, .marked, .collection: inlineBytes.array
+        case .cold: preconditionFailure("a value is read that has not been loaded")
         }
     }
 }

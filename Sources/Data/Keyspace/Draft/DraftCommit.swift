@@ -253,6 +253,7 @@ extension DraftedKey {
     /// Applies the net effect, as a single write, to the entry from before the frame.
     @inline(__always)
     fileprivate func write(to handle: KeyHandle, _ position: SlotPosition?) {
+        if let position, !effect.isSubset(of: [.clears, .sets]) { _ = handle.loaded(position) }
         if !writePlainly(to: handle, position) { writeInGeneral(to: handle) }
     }
 

@@ -161,6 +161,7 @@ extension PartitionDraft {
         while let at = position {
             position = flush.aside.pointee.visit(at) { slot in
                 guard slot.entry.kind == .collection, !slot.entry.isClosed || dependencies != nil else { return }
+                if slot.entry.isCold, slot.entry.stamp <= partition.pointee.settleCut { return }
                 // A collection that is opened here is freed with the table.
                 let old =
                     slot.entry.isClosed
@@ -200,7 +201,8 @@ extension PartitionDraft {
                 // The whole-table clear suffices for a marked value, unless its marks arrived ahead of their frames.
                 let hasHistory = slot.entry.isUnsettled && (slot.entry.kind != .marked || dependencies != nil)
                 let isSeenAhead = dependencies.map { !$0.covers(slot.entry.stamp) } ?? false
-                if hasHistory || isSeenAhead {
+                let mayHaveMarksAhead = dependencies != nil && slot.entry.kind == .cold && !slot.entry.isColdAndPlain
+                if hasHistory || isSeenAhead || mayHaveMarksAhead {
                     histories.append((slot.entry, aside.pointee.hash(of: slot)))
                 }
             }
@@ -238,7 +240,7 @@ extension PartitionDraft {
         // If the partition is otherwise empty, the arena drops all blocks at once; only outside memory is freed here.
         let isAlone =
             isLast && partition.pointee.keyCount == 0 && partition.pointee.collections.isEmpty
-            && partition.pointee.collections.abandoned.isEmpty
+            && partition.pointee.collections.abandoned.isEmpty && partition.pointee.cold.borrowed.isEmpty
         var position: UInt64? = isAlone && partition.pointee.owningEntries == 0 ? nil : 0
         while let at = position {
             position = table.pointee.visit(at) { slot in

@@ -75,6 +75,8 @@
 
         /// No frame may be under way.
         public init(of partition: inout Partition, _ context: inout ExecutionContext) {
+            // A rollback need not restore a stub.
+            partition.loadEverything()
             var counts: [Int] = []
             var found: [DraftWitness.Key] = []
             var entryBytes = 0

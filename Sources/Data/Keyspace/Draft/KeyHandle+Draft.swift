@@ -25,7 +25,24 @@ extension KeyHandle {
 
     /// The cell's slot, whether visible or not.
     @inline(__always)
-    var slot: SlotPosition? { table.pointee.find(name, hash) }
+    var slot: SlotPosition? {
+        guard let position = slotOrStub else { return nil }
+        return loaded(position)
+    }
+
+    /// The same for callers that only replace or remove the value.
+    @inline(__always)
+    var slotOrStub: SlotPosition? { table.pointee.find(name, hash) }
+
+    /// The slot to apply a peer's record to. A SET or DEL needs only the stamp of a cold string, unless its author may
+    /// have missed an EXPIRE.
+    @inline(__always)
+    func slot(toMerge record: PlainRecord) -> SlotPosition? {
+        guard let position = slotOrStub else { return nil }
+        guard position.entry.kind == .cold else { return position }
+        let isPlain = position.entry.isColdAndPlain || position.entry.stamp <= partition.pointee.settleCut
+        return record.isSetOrDelete && isPlain ? position : loaded(position)
+    }
 
     // MARK: the frame's entry
 
@@ -137,11 +154,11 @@ extension KeyHandle {
         let view = value.view
         let number: UInt32
         if let block = value.block {
-            number = draft(slot, block, deadline: deadline)
+            number = draft(slotOrStub, block, deadline: deadline)
         } else if view.count >= Limits.sharedValueBytesMin {
-            number = draft(slot, .copying(view), deadline: deadline)
+            number = draft(slotOrStub, .copying(view), deadline: deadline)
         } else {
-            number = draft(slot, .bytes, valueLength: view.count, deadline: deadline)
+            number = draft(slotOrStub, .bytes, valueLength: view.count, deadline: deadline)
             a2_memory_copy(draftedEntry(number).valueAddress, view.start, view.count)
         }
         context.pointee.draft.keys[number].pointee.set()

@@ -27,7 +27,10 @@ public struct EvictionCandidate {
         from partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         key.withView { name in
-            guard partition.handle(CellPlace(database: database, key: name), context).delete() else { return }
+            guard
+                partition.pointee.deleteColdCollection(name, database: database, &context.pointee)
+                    || partition.handle(CellPlace(database: database, key: name), context).delete()
+            else { return }
             context.pointee.evictedKeys &+= 1
             context.pointee.notify(.evicted, event: "evicted", database: database, key: name)
         }

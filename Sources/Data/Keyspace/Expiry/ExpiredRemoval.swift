@@ -210,6 +210,7 @@ public final class ExpiredRemoval {
 
     private func remove(_ cell: DatabaseKey, _ partition: inout Partition, _ context: inout ExecutionContext) {
         guard cell.part == .whole else { return partition.withHandle(cell, &context) { $0.deleteHiddenCell() } }
+        if cell.key.withView({ partition.deleteColdCollection($0, database: cell.database, &context) }) { return }
         guard let collection = cell.withPlace({ partition.findCollection(of: $0) }), collection.hasAnythingToRemove
         else {
             return

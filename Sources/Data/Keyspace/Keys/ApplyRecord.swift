@@ -65,6 +65,7 @@ extension KeyHandle {
         _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?,
         block: CountedBlock? = nil
     ) -> Bool {
+        assert(position?.entry.kind != .cold || record.isSetOrDelete, "a record needs a value that is not loaded")
         if record.lifetime != nil { return applyWithLifetime(record, stamp: stamp, author: author, position: position) }
         if let entry = position?.entry {
             if entry.isUnsettled {
@@ -170,7 +171,7 @@ extension KeyHandle {
         case .bytes:
             guard let number = entry.inlineBytes.canonicalInteger else { return false }
             present = number
-        case .shared, .general, .counter, .marked, .collection: return false
+        case .shared, .cold, .general, .counter, .marked, .collection: return false
         }
         let (sum, overflow) = present.addingReportingOverflow(record.amount)
         if overflow { return false }

@@ -163,6 +163,7 @@ extension Partition {
         switch entry.kind {
         case .general, .counter, .marked: return entry.unsettledState ?? KeyState()
         case .collection: return KeyState()
+        case .cold: preconditionFailure("a value is read that has not been loaded")
         case .bytes, .shared, .integer:
             let isSettled = stamp <= settleCut || isStandalone
             return KeyState(value: entry.text, stamp: stamp, deadline: entry.effectiveDeadline, isSettled: isSettled)

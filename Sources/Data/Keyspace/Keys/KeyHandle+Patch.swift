@@ -220,6 +220,7 @@ extension Entry {
         case .counter: decimalLength(counterShown)
         case .general: general.takeUnretainedValue().length(at: unixMilliseconds)
         case .collection: 0
+        case .cold: preconditionFailure("a value is read that has not been loaded")
         }
     }
 
@@ -232,7 +233,7 @@ extension Entry {
         case .integer:
             digits.append(decimal: integer)
             value = digits.view
-        case .general, .counter, .marked, .collection: return true
+        case .cold, .general, .counter, .marked, .collection: return true
         }
         return byteOffset >= value.count || (value[byteOffset] & mask != 0) != bit
     }

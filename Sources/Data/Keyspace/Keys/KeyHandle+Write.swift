@@ -50,11 +50,12 @@ extension KeyHandle {
         return !entry.isUnsettled && !isOvertaken(entry)
     }
 
-    /// The key's slot for a local write. It may hold an expired entry; a standalone node frees that here if it can.
+    /// The key's slot for a local write. It may hold a stub, or an expired entry, which a standalone node frees here if
+    /// it can.
     @inline(__always)
     private func writtenPosition() -> SlotPosition? {
-        guard let position = slot else { return nil }
-        return isStandalone && position.entry.mayBeHidden ? visible(position) ?? slot : position
+        guard let position = slotOrStub else { return nil }
+        return isStandalone && position.entry.mayBeHidden ? visible(position, loads: false) ?? slotOrStub : position
     }
 
     /// Whether the write's stamp is past the key's deadline, because the key has expired or stamps run ahead of the
@@ -132,7 +133,7 @@ extension KeyHandle {
     @discardableResult
     public func delete() -> Bool {
         let wasCollection = !partition.pointee.collections.isEmpty && deleteCollections()
-        guard let position = liveEntry() else { return wasCollection }
+        guard let position = liveEntryOrStub() else { return wasCollection }
         if drafts {
             draftDelete(position)
             return true
@@ -164,6 +165,7 @@ extension KeyHandle {
                 guard let number = entry.inlineBytes.canonicalInteger else { throw .notANumber }
                 present = number
             case .shared: throw .notANumber
+            case .cold: return try incrementCold(by: amount)
             case .general, .marked, .collection: return try generalIncrement(by: amount)
             }
         }
@@ -173,6 +175,12 @@ extension KeyHandle {
             return try generalIncrement(by: amount)
         }
         return sum
+    }
+
+    @inline(never)
+    private func incrementCold(by amount: Int64) throws(IncrementFailure) -> Int64 {
+        if let position = slotOrStub { _ = loaded(position) }
+        return try increment(by: amount)
     }
 
     /// Gives the key an entry of this shape and stamp, reusing the old one if it fits. The caller writes the value's
@@ -309,11 +317,12 @@ extension KeyHandle {
 
 extension Entry {
     @inline(__always)
-    fileprivate var isHyperLogLog: Bool {
+    var isHyperLogLog: Bool {
         switch kind {
         case .bytes: HyperLogLog.form(of: inlineBytes) != nil
         case .marked: HyperLogLog.form(of: markedText) != nil
         case .shared: HyperLogLog.form(of: block.view) != nil
+        case .cold: Stub(self).flags & Stub.flagHyperLogLog != 0
         case .integer, .counter, .general, .collection: false
         }
     }

@@ -89,12 +89,27 @@ extension KeyHandle {
     @inline(__always)
     func liveEntry() -> SlotPosition? {
         guard let position = table.pointee.find(name, hash) else { return nil }
-        if position.entry.mayBeHidden { return visible(position) }
+        if position.entry.mayBeHidden { return visible(position, loads: true) }
+        return position
+    }
+
+    /// The same for callers that do not read the value.
+    @inline(__always)
+    func liveEntryOrStub() -> SlotPosition? {
+        guard let position = table.pointee.find(name, hash) else { return nil }
+        if position.entry.mayBeHidden { return visible(position, loads: false) }
+        return position
+    }
+
+    /// The slot, after loading its value if that is cold.
+    @inline(__always)
+    func loaded(_ position: SlotPosition) -> SlotPosition {
+        if position.entry.kind == .cold { partition.pointee.loadString(at: position, database: database, hash: hash) }
         return position
     }
 
     @inline(never)
-    func visible(_ position: SlotPosition) -> SlotPosition? {
+    func visible(_ position: SlotPosition, loads: Bool) -> SlotPosition? {
         if position.entry.isDeletedByDraft { return nil }
         let isBehindCollection = position.entry.isGone && isBehindCollection
         let isVisible = isVisible(position)
@@ -103,7 +118,7 @@ extension KeyHandle {
             partition.pointee.announceExpiry(database, name, &context.pointee)
         }
         if !entry.isDrafted { table.pointee.setGone(entry, isBehindCollection || !isVisible) }
-        if isVisible { return isBehindCollection ? nil : position }
+        if isVisible { return isBehindCollection ? nil : loads ? loaded(position) : position }
         if entry.hasDeadline {
             partition.pointee.reclaimExpired(at: position, table: table, hash: hash, context: &context.pointee)
         } else if isStandalone, !entry.isDrafted {
@@ -131,7 +146,7 @@ extension KeyHandle {
         entry.access = context.pointee.access.touched(entry.access, &context.pointee.random)
     }
 
-    public var exists: Bool { liveEntry() != nil || (collection == nil ? isCollection : packedCell() != nil) }
+    public var exists: Bool { liveEntryOrStub() != nil || (collection == nil ? isCollection : packedCell() != nil) }
 
     /// As `exists`, counting as a read and an access: EXISTS, TOUCH.
     public func touch() -> Bool {
@@ -144,8 +159,8 @@ extension KeyHandle {
         return true
     }
 
-    /// The key's visible entry, of any type.
-    var shownEntry: Entry? { liveEntry()?.entry ?? shownCollection() }
+    /// The key's visible entry, of any type. It may be a stub.
+    var shownEntry: Entry? { liveEntryOrStub()?.entry ?? shownCollectionOrStub() }
 
     public var type: ValueType? { shownEntry?.valueType }
 
@@ -180,6 +195,7 @@ extension KeyHandle {
             return partition.pointee.stringValue(
                 of: entry.general.takeUnretainedValue(), at: nowMilliseconds)
         case .collection: return .wrongType
+        case .cold: preconditionFailure("a value is read that has not been loaded")
         }
     }
 
@@ -200,8 +216,8 @@ extension KeyHandle {
 
     /// The deadline in Unix milliseconds, or nil for none. The key must exist.
     public var deadlineMilliseconds: Int64? {
-        if let live = liveEntry() { return deadline(of: live) }
-        return shownCollection()?.collection.deadline
+        if let live = liveEntryOrStub() { return deadline(of: live) }
+        return shownCollectionOrStub().flatMap { $0.isClosed ? $0.effectiveDeadline : $0.collection.deadline }
     }
 
     func deadline(of live: SlotPosition?) -> Int64? {
@@ -234,7 +250,7 @@ extension KeyHandle {
                 entry: owner, stamp: cell.stamp, deadlineMilliseconds: nil, isRaw: false,
                 footprintBytes: cell.name.count + cell.valueLength, accessWord: owner.access, isPacked: true)
         }
-        guard let entry = shownEntry else { return nil }
+        guard let entry = liveEntry()?.entry ?? shownCollection() else { return nil }
         return Description(
             entry: entry, stamp: entry.isDrafted ? partition.pointee.draftStamp : entry.stamp,
             deadlineMilliseconds: deadlineMilliseconds, isRaw: entry.isRaw,

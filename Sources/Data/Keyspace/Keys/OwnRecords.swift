@@ -48,7 +48,7 @@ extension PlainRecord {
                 let value = MarkedValue(entry)
                 set = value.winner
                 marks = value.marks
-            case .shared, .general, .collection: return false
+            case .shared, .cold, .general, .collection: return false
             }
         }
         var fits = true

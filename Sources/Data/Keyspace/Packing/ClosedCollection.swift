@@ -5,7 +5,8 @@
 ///
 /// A closed collection has elements, all of them packed; it is the only value of its key; and it expires whole, at its
 /// entry's deadline, like a plain string. Walks read it as it is, and so does `ClosedHash`. Other commands and frames *open* it, which copies the block and
-/// unpacks no cell, and the partition closes it again when they end.
+/// unpacks no cell, and the partition closes it again when they end. A cold collection of any size is closed too, and
+/// has a `Stub` in place of its marks and cells.
 ///
 /// The entry of every collection counts as owned memory, and moves only between frames.
 import A2Base
@@ -23,6 +24,22 @@ struct ClosedCollection {
 
     @inline(__always) private var flags: UInt8 { owner.valueAddress.load(as: UInt8.self) }
     @inline(__always) var type: ValueType { ValueType(rawValue: flags & 7) ?? .string }
+    @inline(__always) var isHashInMemory: Bool { flags & (7 | Stub.flagCold) == ValueType.hash.rawValue }
+
+    /// For the entry of an open or a closed collection: the flags that do not describe its cells or a queue.
+    static func flagsWithoutCells(of owner: Entry) -> UInt8 {
+        let flags = owner.isClosed ? ClosedCollection(owner: owner).flags : flags(of: owner.collection)
+        return flags & ~(flagMarks | flagAwaitsSharing)
+    }
+
+    @inline(__always)
+    private static func flags(of collection: UnsafeMutablePointer<Collection>) -> UInt8 {
+        var flags = collection.pointee.type.rawValue
+        if collection.pointee.isWrittenHere { flags |= flagWrittenHere }
+        if collection.pointee.mayHaveHistories { flags |= flagHistories }
+        if collection.pointee.awaitsSharing { flags |= flagAwaitsSharing }
+        return flags
+    }
 
     @inline(always)
     var parts: (marks: (stamp: Stamp, value: ByteView)?, cells: ByteView) {
@@ -52,17 +69,42 @@ struct ClosedCollection {
     }
 
     /// The caller arranges for the collection to be closed or freed.
-    @inline(never)
+    @inline(__always)
     func open(database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
+        flags & Stub.flagCold == 0
+            ? open(under: owner, database: database, &partition) : partition.openCold(owner, database: database)
+    }
+
+    /// A collection with these flags and no cells, to which `entry` then points.
+    func openEmpty(under entry: Entry, _ database: Int, _ partition: inout Partition)
+        -> UnsafeMutablePointer<Collection>
+    {
+        let collection = allocate(under: entry, database, &partition)
+        entry.collection = collection
+        return collection
+    }
+
+    @inline(__always)
+    private func allocate(under entry: Entry, _ database: Int, _ partition: inout Partition)
+        -> UnsafeMutablePointer<Collection>
+    {
         let flags = flags
-        let type = type
-        let (marks, cells) = parts
         let collection = UnsafeMutablePointer<Collection>.allocate(
-            type, database: database, owner: owner, partition: &partition)
+            type, database: database, owner: entry, partition: &partition)
         collection.pointee.latest = owner.stamp
         collection.pointee.isWrittenHere = flags & Self.flagWrittenHere != 0
         collection.pointee.mayHaveHistories = flags & Self.flagHistories != 0
         collection.pointee.awaitsSharing = flags & Self.flagAwaitsSharing != 0
+        collection.pointee.closedWord = entry.valueAddress.loadUnaligned(as: UInt64.self)
+        return collection
+    }
+
+    /// `keyEntry` is this collection's own entry, or its stub if this is an image.
+    @inline(never)
+    func open(under keyEntry: Entry, database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
+        let type = type
+        let (marks, cells) = parts
+        let collection = allocate(under: keyEntry, database, &partition)
         collection.changePacked(&partition.ownedBytes) {
             $0.decodeClosed(cells, entryStamp: owner.stamp, hasValues: type != .set)
         }
@@ -75,8 +117,7 @@ struct ClosedCollection {
             collection.insert(entry, collection.pointee.storage.marksHash, &partition)
             collection.pointee.mayHaveMarks = true
         }
-        collection.pointee.closedWord = owner.valueAddress.loadUnaligned(as: UInt64.self)
-        owner.collection = collection
+        keyEntry.collection = collection
         return collection
     }
 
@@ -84,10 +125,7 @@ struct ClosedCollection {
     fileprivate static func encodeHead(
         of collection: UnsafeMutablePointer<Collection>, marks: Entry?, to out: inout UnsafeMutablePointer<UInt8>
     ) {
-        out[0] = collection.pointee.type.rawValue | (marks == nil ? 0 : flagMarks)
-        if collection.pointee.isWrittenHere { out[0] |= flagWrittenHere }
-        if collection.pointee.mayHaveHistories { out[0] |= flagHistories }
-        if collection.pointee.awaitsSharing { out[0] |= flagAwaitsSharing }
+        out[0] = flags(of: collection) | (marks == nil ? 0 : flagMarks)
         out += 1
         guard let marks else { return }
         encodeMarks(marks.stamp, marks.inlineBytes, entryStamp: collection.pointee.owner.stamp, to: &out)
@@ -164,7 +202,8 @@ extension Entry {
         return collection
     }
 
-    /// For the entry of a collection: visits its cells in their order, and lends an entry for each packed one.
+    /// For the entry of a collection that is not cold: visits its cells in their order, and lends an entry for each
+    /// packed one.
     func forEachCell(database: Int, _ body: (CellPlace, Entry) -> Void) {
         if isClosed {
             ClosedCollection(owner: self).forEachCell(database: database, body)
@@ -177,6 +216,7 @@ extension Entry {
 extension UnsafeMutablePointer<Collection> {
     /// Closes a collection that was opened and has not been touched. Its entry still has the cells.
     func closeUnchanged(_ partition: inout Partition) {
+        if pointee.loan != .none { return endUnchangedLoan(&partition) }
         let owner = pointee.owner
         owner.valueAddress.storeBytes(of: pointee.closedWord, as: UInt64.self)
         owner.isClosed = true

@@ -18,7 +18,7 @@ public struct ClosedHash {
             let slot = KeyValues(table: key.table, key: key.name, hash: key.hash).anyCollection,
             case let owner = slot.entry, owner.isClosed, !owner.isGone,
             !owner.hasDeadline || owner.deadlineMilliseconds > key.nowMilliseconds,
-            case let closed = ClosedCollection(owner: owner), closed.type == .hash
+            case let closed = ClosedCollection(owner: owner), closed.isHashInMemory
         else { return nil }
         self.key = key
         self.slot = slot

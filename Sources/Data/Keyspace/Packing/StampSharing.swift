@@ -56,7 +56,7 @@ struct StampSharing {
             guard let item = partition.collections.sharing.next(upTo: cut) else { return }
             let seed = partition.hashSeed
             let slot = partition.tables[item.database].find(item.keyHash) {
-                $0.valueType == .set && keyHash($0.key, seed: seed) == item.keyHash
+                $0.valueType == .set && !$0.isCold && keyHash($0.key, seed: seed) == item.keyHash
             }
             guard let set = slot?.entry.openCollection(database: item.database, &partition) else { continue }
             partition.touch(set)

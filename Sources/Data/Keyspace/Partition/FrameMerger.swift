@@ -190,7 +190,9 @@ struct FrameMerger {
 
     @inline(__always)
     private func apply(_ record: PlainRecord, to key: KeyHandle) -> Bool {
-        guard key.apply(record, stamp: frame.stamp, author: frame, position: key.slot) else { return false }
+        guard key.apply(record, stamp: frame.stamp, author: frame, position: key.slot(toMerge: record)) else {
+            return false
+        }
         key.announceChange()
         return true
     }
@@ -282,6 +284,7 @@ struct FrameMerger {
         if !frame.isCovered(by: partition.pointee.causal.receiver.versions) {
             partition.pointee.causal.receiver.pendingClears.insert(frame, ofDatabase: database)
         }
+        if partition.pointee.coldBytes > 0 { clearColdKeys(database: database) }
         var keys: [DatabaseKey] = []
         var found: [Entry] = []
         var position: UInt64? = 0
@@ -295,6 +298,20 @@ struct FrameMerger {
         for owner in found {
             let collection = owner.openCollection(database: database, &partition.pointee)
             CollectionClear(collection: collection, frame: frame).apply(&partition.pointee, &context.pointee)
+        }
+    }
+
+    private func clearColdKeys(database: Int) {
+        let table = partition.pointee.changeableTable(database)
+        var stubs: [Entry] = []
+        var position: UInt64? = 0
+        while let at = position { position = table.pointee.visit(at) { if $0.entry.isCold { stubs.append($0.entry) } } }
+        for stub in stubs {
+            guard
+                let slot = table.pointee.find(
+                    partition.pointee.hash(of: stub.key), where: { $0.address == stub.address })
+            else { continue }
+            _ = partition.pointee.clearCold(at: slot, database: database, by: frame, &context.pointee)
         }
     }
 
@@ -339,7 +356,7 @@ struct FrameMerger {
         if record.place.part == .whole { return false }
         if record.place.isInCollection, record.place.part == .element, rewritePacked(record) { return true }
         let key = partition.handle(record.place, context)
-        let position = key.slot
+        let position = key.slot(toMerge: record)
         return isInSnapshot(position?.entry.stamp)
             || key.apply(record, stamp: frame.stamp, author: SeenAll(), position: position)
     }

@@ -23,7 +23,7 @@ public struct History: Equatable, Sendable {
         for database in 0..<partition.databaseCount {
             var position: UInt64? = 0
             while let at = position {
-                position = partition.visitCells(database, from: at) { place, entry in
+                position = partition.visitCells(database, from: at, readsCold: false) { place, entry in
                     guard let state = entry.unsettledState else { return }
                     if place.part == .deadline, partition.isStandalone || state.modified <= partition.settleCut {
                         if state.lifetime.horizon(at: .min) != 0 { keptStrings += 1 }

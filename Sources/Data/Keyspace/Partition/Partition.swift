@@ -65,6 +65,7 @@ public struct Partition: ~Copyable {
     var sample = DeadlineSample()
     public var readReports = ReadReports()
     public var quotas = QuotaBook()
+    var cold = ColdKeys()
 
     public init(
         index: Int, replica: Replica, databases: Int = Limits.storedDatabases, hashSeed: UInt64,
@@ -84,6 +85,7 @@ public struct Partition: ~Copyable {
     deinit {
         // Entries that own memory are freed one by one; the arena frees the rest.
         collections.releaseAbandoned(pages)
+        for borrowed in cold.borrowed { Self.releaseOwned(borrowed.stub, pages) }
         for database in 0..<databaseCount {
             if owningEntries > 0 {
                 var position: UInt64? = 0
@@ -113,6 +115,8 @@ public struct Partition: ~Copyable {
         swap(&packer, &other.packer)
         swap(&collections, &other.collections)
         swap(&names, &other.names)
+        swap(&cold.borrowed, &other.cold.borrowed)
+        swap(&cold.recordBytes, &other.cold.recordBytes)
         swap(&ownedBytes, &other.ownedBytes)
         swap(&shownBytes, &other.shownBytes)
         swap(&owningEntries, &other.owningEntries)
@@ -243,7 +247,7 @@ public struct Partition: ~Copyable {
     @inline(__always)
     public mutating func closeEmptyDraft() {
         claims.dropDrafted()
-        settleTouched(.zero)
+        if collections.hasPending { settleAfterReading() }
     }
 
     // MARK: Entries
@@ -254,6 +258,7 @@ public struct Partition: ~Copyable {
         case .shared: entry.block.release()
         case .general: entry.general.release()
         case .collection: return entry.releaseCollection(pages)
+        case .cold: pages.coldStore?.operations.release(Stub(entry).id)
         case .bytes, .integer, .counter, .marked: break
         }
         if entry.allocatedBytes > Arena.blockBytesMax { entry.address.deallocate() }
@@ -289,7 +294,9 @@ public struct Partition: ~Copyable {
             ownedBytes -= entry.block.footprintBytes
             entry.block.release()
         case .general: take(entry.general)
+        case .cold: releaseRecord(of: Stub(entry))
         case .collection:
+            if entry.hasRecord { releaseRecord(of: Stub(entry)) }
             if entry.isClosed { collections.count -= 1 } else { entry.collection.release(&self) }
             return entry.freeOwner(&self)
         case .bytes, .integer, .counter, .marked: break

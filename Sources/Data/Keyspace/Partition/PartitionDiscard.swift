@@ -16,7 +16,12 @@ public struct PartitionDiscard {
         precondition(partition.pointee.draftStamp.isZero, "discarded in the middle of a frame")
         var cells: [DatabaseKey] = []
         var names = SharedKeyNames()
-        while database < partition.pointee.databaseCount, cells.count < cellsMax {
+        let coldBytes = partition.pointee.coldBytes
+        // A cold key counts as one cell for each kilobyte.
+        while database < partition.pointee.databaseCount,
+            cells.count + (coldBytes - partition.pointee.coldBytes) / 1024 < cellsMax
+        {
+            if partition.pointee.coldBytes > 0 { partition.pointee.forgetColdKeys(database: database, from: position) }
             let next = partition.pointee.visitCells(database, from: position) { place, _ in
                 cells.append(names.key(of: place))
             }

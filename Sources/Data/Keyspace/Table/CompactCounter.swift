@@ -349,7 +349,7 @@ extension Entry {
         case .general: general.takeUnretainedValue().state
         case .counter: CompactCounter(self).state
         case .marked: MarkedValue(self).state
-        case .bytes, .shared, .integer, .collection: nil
+        case .bytes, .shared, .integer, .collection, .cold: nil
         }
     }
 }

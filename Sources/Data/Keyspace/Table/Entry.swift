@@ -9,8 +9,8 @@
 ///    20  [deadline i64] [key length u32] key, value
 ///
 /// A value is inline bytes, an inline integer, a `CountedBlock` (large), a `CompactCounter` (unsettled increments), a
-/// `MarkedValue` (unsettled EXPIRE), a `GeneralState` (other unsettled history), or a collection that the entry owns.
-/// Guarded by the partition lock.
+/// `MarkedValue` (unsettled EXPIRE), a `GeneralState` (other unsettled history), a collection that the entry owns, or
+/// the `Stub` of a value on disk. Guarded by the partition lock.
 import A2Base
 import A2CIntrinsics
 
@@ -18,7 +18,7 @@ public struct Entry {
     public let address: UnsafeMutableRawPointer
 
     public enum Kind: UInt8 {
-        case bytes, integer, shared, collection, general, counter, marked
+        case bytes, integer, shared, collection, cold, general, counter, marked
     }
 
     static let headerBytes = 20
@@ -116,9 +116,9 @@ public struct Entry {
     @inline(__always)
     var isDeletedByDraft: Bool { isDrafted && isGone }
 
-    /// Whether a reader must check the entry's visibility.
+    /// Whether a reader must check the entry's visibility, or load its value.
     @inline(__always)
-    var mayBeHidden: Bool { flags & (Self.flagDeadline | Self.flagGone) != 0 || isUnsettled }
+    var mayBeHidden: Bool { flags & (Self.flagDeadline | Self.flagGone) != 0 || kind.rawValue >= Kind.cold.rawValue }
 
     /// The entry has unsettled history, in any form.
     @inline(__always)
@@ -154,7 +154,8 @@ public struct Entry {
     /// The value's bytes; only of kind `.bytes`.
     @inline(__always)
     public var inlineBytes: ByteView {
-        ByteView(start: valueAddress.assumingMemoryBound(to: UInt8.self), count: valueLength)
+        assert(!isCold, "the value of a stub is read")
+        return ByteView(start: valueAddress.assumingMemoryBound(to: UInt8.self), count: valueLength)
     }
 
     @inline(__always)
@@ -195,7 +196,9 @@ public struct Entry {
     public func footprintBytes(samplesMax: Int) -> Int {
         if kind == .collection {
             // A collection that was opened only to be read is closed again after the command.
-            if isClosed || collection.pointee.isOpened && !collection.pointee.isTouched {
+            if isClosed
+                || collection.pointee.isOpened && !collection.pointee.isTouched && collection.pointee.loan == .none
+            {
                 return Arena.roundedUp(ownerBytes)
             }
             return Arena.roundedUp(ownerBytes)

@@ -19,6 +19,7 @@ extension Entry {
     /// The oldest write still in the entry, or in any cell of a collection. Zero if settling has left no stamp, and
     /// `distantFuture` if only resets are left.
     var earliestStamp: Stamp {
+        if isCold { return Stub(self).earliest }
         guard isClosed else {
             return kind == .collection ? collection.earliestStamp : unsettledState?.earliestStamp ?? stamp
         }

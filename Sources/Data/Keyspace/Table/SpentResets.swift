@@ -110,7 +110,7 @@ extension Entry {
         switch kind {
         case .counter: CompactCounter(self).spentResets
         case .general: general.takeUnretainedValue().state.spentResets
-        case .bytes, .shared, .integer, .marked, .collection: []
+        case .bytes, .shared, .integer, .marked, .collection, .cold: []
         }
     }
 }

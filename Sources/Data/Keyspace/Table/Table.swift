@@ -91,6 +91,12 @@ struct SlotPosition {
     /// Lets the expiry sweep test for a deadline without loading the entry.
     var hasDeadline: Bool { bucket[slot] & 1 == 1 }
 
+    /// The entry is a stub that has not been read since the `SpillHand` passed it. This is only a hint, which `point`
+    /// clears.
+    var isPassedOver: Bool { bucket[slot] & 2 == 2 }
+
+    func passOver() { bucket[slot] |= 2 }
+
     /// Points the slot at an entry; its lowest bit shows the expiry sweep that there is a deadline.
     @inline(__always)
     func point(at entry: Entry) {

@@ -34,6 +34,8 @@ public final class JoinWalk {
     private var start = Stamp.zero
     /// For strings and small collections.
     private var differences = JoinDifferences()
+    /// The cold strings among them, which `finish` loads.
+    public private(set) var coldStrings = ColdRequest(bytesMax: 128 << 20)
     private var keyNames = SharedKeyNames()
     private var collections: [DatabaseKey: JoinedCollection] = [:]
     /// Caches the last lookup, because the cells of a collection are consecutive.
@@ -89,7 +91,7 @@ public final class JoinWalk {
             var left = cellsMax
             while left > 0, !cursor.isAtEnd(partition) {
                 left -= 1
-                cursor.step(partition) { place, entry in
+                cursor.step(partition, reads: { !$0.isColdAndPlain }) { place, entry in
                     left -= 1
                     look(atOwn: entry, place)
                 }
@@ -105,6 +107,7 @@ public final class JoinWalk {
     private func look(atOwn entry: Entry, _ place: CellPlace) {
         if document.head.leavesAlone(entry) { return keptFrom = min(keptFrom, entry.stamp) }
         if names.contains(StateExport.nameHash(place, salt: document.head.salt)) { return }
+        if entry.isCold { coldStrings.add(entry) }
         guard let collection = collection(of: place) else { return differences.absent.append(keyNames.key(of: place)) }
         collection.noteAbsent(entry, place, document.head.context)
     }
@@ -120,17 +123,20 @@ public final class JoinWalk {
             switch reader.stateEntry(databases: partition.pointee.databaseCount) {
             case nil: return StatePlace(slice: start.slice + 1, offset: 0)
             case .name: break
-            case .general: differences.entries.append(place)
+            case .general(let cell, _):
+                differences.entries.append(place)
+                noteDifference(at: cell)
             case .plain(let plain):
                 var isSame = false
                 var isReplaced = false
                 var isThere = false
-                partition.pointee.withEntry(at: plain.place) { own in
+                partition.pointee.withEntry(at: plain.place, needsText: false) { own in
                     isSame = own?.isSame(as: plain) == true
                     isReplaced = replaces(plain, own, slice)
                     isThere = own != nil
                 }
                 if isSame { break }
+                noteDifference(at: plain.place)
                 let isStaged =
                     isReplaced
                     && collection(of: plain.place)?.stage(plain, at: place, replaces: isThere, context) == true
@@ -140,6 +146,10 @@ public final class JoinWalk {
             place.bookmark = reader.bookmark
         }
         return place
+    }
+
+    private func noteDifference(at place: CellPlace) {
+        if !place.isInCollection { coldStrings.add(place.key, database: place.database, need: .whole, in: partition) }
     }
 
     /// Whether the join of the two is exactly the sender's cell.

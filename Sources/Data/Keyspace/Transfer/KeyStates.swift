@@ -31,7 +31,11 @@ public struct KeyStates {
         for (database, name) in keys where database >= 0 && database < partition.databaseCount {
             name.withView { name in
                 _ = partition.values(database, name, partition.hash(of: name)).first { entry in
-                    if entry.kind == .collection {
+                    if entry.isCold {
+                        entry.forEachColdCell(database: database, in: partition.pages.coldStore) {
+                            $1.export($0, to: &out)
+                        }
+                    } else if entry.kind == .collection {
                         entry.forEachCell(database: database) { $1.export($0, to: &out) }
                     } else {
                         entry.export(CellPlace(database: database, key: name), to: &out)

@@ -92,6 +92,7 @@ extension Entry {
         case .bytes, .general, .counter, .marked:
             return Fingerprint.ofString(inlineBytes, place, deadline: deadline, key: clusterKey)
         case .collection: return nil
+        case .cold: preconditionFailure("a value is read that has not been loaded")
         }
     }
 }

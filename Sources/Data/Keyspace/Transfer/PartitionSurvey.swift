@@ -67,11 +67,13 @@ public struct PartitionSurvey {
         var cursor = cursor
         var steps = 0
         let subject = subject
+        let readsCold =
+            subject.needsCells || partition.pointee.pages.coldStore?.fingerprintKey ?? clusterKey != clusterKey
         var exported = ByteBuffer(capacity: 16)
         while steps < stepsMax, !cursor.isAtEnd(partition) {
             steps += 1
             cursor.step(
-                partition, wants: { subject.includes($0, $1) },
+                partition, wants: { subject.includes($0, $1) }, reads: { _ in readsCold },
                 { place, entry in
                     steps += 1 + entry.footprintBytes / 256
                     add(place, entry, &exported)
@@ -86,6 +88,7 @@ public struct PartitionSurvey {
     }
 
     private mutating func add(_ place: CellPlace, _ entry: Entry, _ exported: inout ByteBuffer) {
+        if entry.isCold { return add(stub: entry, at: place) }
         if place.part == .deadline, let deadline = entry.firstEndOfMarks { noteChange(at: deadline) }
         if entry.hasDeadline { noteChange(at: entry.deadlineMilliseconds) }
         // Writes that outlive a deadline may have deadlines of their own.
@@ -110,6 +113,15 @@ public struct PartitionSurvey {
         }
         open.add(fingerprint, place, deadline: place.part == .deadline ? entry.firstEndOfMarks : nil)
         openModified = max(openModified, entry.stamp)
+    }
+
+    private mutating func add(stub entry: Entry, at place: CellPlace) {
+        if entry.hasDeadline { noteChange(at: entry.deadlineMilliseconds) }
+        if entry.isExpired(at: milliseconds) { return }
+        closeKey()
+        open.begin(place)
+        open.add(Stub(entry))
+        openModified = entry.stamp
     }
 
     private mutating func noteChange(at deadline: Int64) {
@@ -155,6 +167,8 @@ public struct PartitionSurvey {
 }
 
 extension PartitionSurvey.Subject {
+    fileprivate var needsCells: Bool { if case .ranges = self { true } else { false } }
+
     fileprivate func includes(_ database: Int, _ name: ByteView) -> Bool {
         switch self {
         case .total, .buckets: true

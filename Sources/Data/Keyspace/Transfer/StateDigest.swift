@@ -138,6 +138,13 @@ struct KeySum: Equatable, Sendable {
         deadline = nil
     }
 
+    /// Adds all cells of a value that has not expired.
+    mutating func add(_ stub: Stub) {
+        sum &+= stub.fingerprint
+        cellCount += stub.cellCount
+        exists = exists || stub.cellCount > 0
+    }
+
     /// `deadline`: that of a string, or the value of the cell of a collection's deadline.
     mutating func add(_ fingerprint: UInt128, _ place: CellPlace, deadline: Int64?) {
         sum &+= fingerprint

@@ -36,8 +36,24 @@ public struct StateExport: Sendable {
     /// The receiver already has the keys last written at or before this stamp.
     private var since = Stamp.zero
     private var cursor = CellCursor()
+    /// Nil if cold values are read while the partition is locked.
+    private var readAhead: ReadAhead?
 
-    public init(_ request: StateRequest) { self.request = request }
+    /// The cold values of the next buckets.
+    private struct ReadAhead {
+        var end = TablePosition()
+        var wanted: (request: ColdRequest, store: ColdStore)?
+        var fetch: ColdFetch?
+
+        static var recordsMax: Int { 64 }
+        static var bucketsMax: Int { 1024 }
+    }
+
+    /// With `readsAhead`, the caller follows each slice with `fetchAhead`.
+    public init(_ request: StateRequest, readsAhead: Bool = false) {
+        self.request = request
+        if readsAhead { readAhead = ReadAhead() }
+    }
 
     /// Call once, before the first slice. Each call needs the partition locked.
     public mutating func writeHead(_ partition: UnsafeMutablePointer<Partition>, into out: inout ByteBuffer) {
@@ -81,14 +97,46 @@ public struct StateExport: Sendable {
             // Each slice repeats its collection's name, so a long name needs a long slice.
             let written = out.count - start
             if left <= 0 || written >= bytesWanted, written / 2 >= cursor.collectionNameBytes { break }
+            if partition.pointee.coldBytes > 0, !cursor.isInCollection, lookAhead(from: cursor, partition) { break }
             left -= 1
-            cursor.step(partition) { write($1, at: $0, partition: partition, to: &out) }
+            cursor.step(partition, reads: { needsValue(of: $0, partition) }) {
+                write($1, at: $0, partition: partition, to: &out)
+            }
         }
         self.cursor = cursor
         out.append(Tag.endOfSlice)
         guard cursor.isAtEnd(partition) else { return false }
         out.append(Tag.endOfState)
         return true
+    }
+
+    /// Lists the cold values of the next buckets, once the last list is used up. Returns whether they have to be
+    /// fetched.
+    private mutating func lookAhead(from cursor: CellCursor, _ partition: UnsafeMutablePointer<Partition>) -> Bool {
+        guard let listedEnd = readAhead?.end, cursor.tablePosition >= listedEnd,
+            let store = partition.pointee.pages.coldStore
+        else { return false }
+        var end = cursor.tablePosition
+        var wanted = ColdRequest(bytesMax: .max)
+        for _ in 0..<ReadAhead.bucketsMax {
+            guard end.database < partition.pointee.databaseCount, wanted.ids.count < ReadAhead.recordsMax,
+                wanted.bytes < 4 << 20
+            else { break }
+            end.visitStubs(in: partition) { if needsValue(of: $0, partition) { wanted.add($0) } }
+        }
+        readAhead = ReadAhead(end: end, wanted: wanted.isEmpty ? nil : (wanted, store))
+        return !wanted.isEmpty
+    }
+
+    /// Waits for the cold values of the next slice. Call while the partition is not locked.
+    public mutating func fetchAhead() {
+        guard let (wanted, store) = readAhead?.wanted.take() else { return }
+        readAhead?.fetch = store.fetch(wanted)
+    }
+
+    /// A string that the receiver has needs only its name.
+    private func needsValue(of stub: Entry, _ partition: UnsafeMutablePointer<Partition>) -> Bool {
+        stub.kind == .collection || stub.stamp > since || partition.pointee.resurrectedKeys.mayContain(stub.stamp)
     }
 
     /// For tools that put a state together without a partition.

@@ -195,7 +195,7 @@ struct StateJoiner {
     /// The fast path for nearly all keys: a plain key that is absent or identical here.
     @inline(__always)
     private mutating func joinsOnFastPath(_ entry: PlainEntry, _ handle: KeyHandle, _ rule: StateJoin) -> Bool {
-        if let position = handle.slot {
+        if let position = handle.slotOrStub {
             return position.entry.isSame(as: entry)
         }
         return joinsAbsent(entry, rule) {
@@ -285,7 +285,9 @@ extension StateHead {
 }
 
 extension Entry {
-    func isSame(as plain: PlainEntry) -> Bool { !isUnsettled && stamp == plain.stamp }
+    func isSame(as plain: PlainEntry) -> Bool {
+        stamp == plain.stamp && (kind == .cold ? isColdAndPlain : !isUnsettled)
+    }
 }
 
 extension KeyHandle {

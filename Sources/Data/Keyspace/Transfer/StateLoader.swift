@@ -56,6 +56,9 @@ public struct StateLoader {
         for slice in document.slices { joiner?.join(slice) }
     }
 
+    /// Call between two pieces, before keys of the partition are spilled.
+    public func closeCollections() { partition.pointee.settleTouched(latestWrite) }
+
     public mutating func finish(_ context: UnsafeMutablePointer<ExecutionContext>) throws(StateFailure) {
         guard hasEnd else { throw .malformed }
         joiner?.context = context

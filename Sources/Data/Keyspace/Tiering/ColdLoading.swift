@@ -1,0 +1,208 @@
+/// Brings cold values back. A load is not a write: it changes no stamp and announces nothing.
+///
+/// A load first *borrows* the value, and keeps the stub and the record. At the end of the command or frame the value
+/// either stays, or gives way to the stub again. It stays if it may have been written, or if it was read before, since
+/// the `SpillHand` last passed it. So a scan displaces no hot key and writes nothing to the disk.
+import A2Base
+import A2CRDT
+
+/// A partition's part of the tier.
+struct ColdKeys {
+    struct BorrowedString {
+        /// In no table. It stays allocated, so that views of the key's name stay valid.
+        let stub: Entry
+        let database: Int
+        let hash: UInt64
+        let wasReadBefore: Bool
+    }
+
+    var borrowed: [BorrowedString] = []
+    var hand = SpillHand()
+    /// The bytes of the partition's records.
+    var recordBytes = 0
+
+    /// The memory that the store needs to find a record.
+    static var addressBytes: Int { 8 }
+}
+
+/// The state of a collection that was cold when it was opened.
+enum Loan: UInt8 {
+    case none
+    case firstRead
+    case repeatedRead
+}
+
+extension Partition {
+    /// The bytes of the values that are on disk.
+    public var coldBytes: Int { mutating get { cold.recordBytes } }
+
+    mutating func releaseRecord(of stub: Stub) {
+        cold.recordBytes -= stub.recordBytes
+        ownedBytes -= ColdKeys.addressBytes
+        pages.coldStore?.operations.release(stub.id)
+    }
+
+    /// Replaces the stub of a string by its value. This waits for the disk unless the record has been fetched.
+    @inline(never)
+    mutating func loadString(at position: SlotPosition, database: Int, hash: UInt64) {
+        let stub = position.entry
+        // A draft has deleted the key, and nothing reads its value.
+        if stub.isDrafted { return }
+        cold.borrowed.append(.init(stub: stub, database: database, hash: hash, wasReadBefore: !position.isPassedOver))
+        collections.notePending()
+        let store = pages.coldStore
+        Stub(stub).forEachImage(in: store) { image in
+            precondition(image.matches(stub.key) && image.stamp == stub.stamp, "a stub with the record of another key")
+            let entry = image.allocateCopy(in: &self)
+            entry.access = stub.access
+            entry.isGone = stub.isGone
+            position.point(at: entry)
+        }
+    }
+
+    /// `isUnchanged`: no frame or state has been applied since the strings were loaded.
+    mutating func endBorrowingStrings(isUnchanged: Bool) {
+        while let borrowed = cold.borrowed.popLast() {
+            let stub = borrowed.stub
+            let values = values(borrowed.database, stub.key, borrowed.hash)
+            guard let position = values.table.pointee.find(stub.key, borrowed.hash), !position.entry.isDrafted else {
+                free(stub)
+                continue
+            }
+            let entry = position.entry
+            if isUnchanged, !borrowed.wasReadBefore, entry.stamp == stub.stamp, entry.isRaw == stub.isRaw,
+                values.anyCollection == nil
+            {
+                stub.access = entry.access
+                stub.isGone = entry.isGone
+                position.point(at: stub)
+                free(entry)
+                continue
+            }
+            if entry.kind == .marked {
+                let place = WaitingCounters.Place(
+                    hash: borrowed.hash, tick: entry.stamp.tick, database: UInt8(borrowed.database), type: .string,
+                    keyHash: 0)
+                awaitSettling(of: entry, at: place)
+            }
+            free(stub)
+        }
+    }
+
+    /// Marks do not settle while they are on disk, so that the cut of a returning member causes no reads.
+    fileprivate mutating func awaitSettling(of marked: Entry, at place: WaitingCounters.Place) {
+        if marked.waits || isStandalone { return }
+        marked.waits = true
+        waitingCounters.append(place)
+    }
+
+    /// Opens a cold collection. Its entry stays the stub. This waits for the disk unless the record has been fetched.
+    @inline(never)
+    mutating func openCold(_ owner: Entry, database: Int) -> UnsafeMutablePointer<Collection> {
+        var opened: UnsafeMutablePointer<Collection>?
+        let store = pages.coldStore
+        Stub(owner).forEachImage(in: store) { image in
+            if image.isClosed {
+                precondition(image.matches(owner.key), "a stub with the record of another key")
+                opened = ClosedCollection(owner: image).open(under: owner, database: database, &self)
+            } else {
+                let collection = opened ?? ClosedCollection(owner: owner).openEmpty(under: owner, database, &self)
+                collection.add(image: image, &self)
+                opened = collection
+            }
+        }
+        guard let collection = opened else { preconditionFailure("a cold collection without cells") }
+        collection.packLooseCells(&self)
+        collection.updateOrder(&ownedBytes)
+        collection.pointee.awaitsSharing = false
+        // A flush opens collections that are in no database any more.
+        let position = tables[database].find(hash(of: owner.key)) { $0.address == owner.address }
+        collection.pointee.loan = position?.isPassedOver == false ? .repeatedRead : .firstRead
+        position?.point(at: owner)
+        return collection
+    }
+
+    /// Removes a cold key without reading it, if the clear covers all its writes. Returns whether it does.
+    mutating func clearCold(
+        at position: SlotPosition, database: Int, by frame: FrameContext, _ context: inout ExecutionContext
+    ) -> Bool {
+        let entry = position.entry
+        guard entry.isCold,
+            entry.isColdAndPlain && frame.clears(entry.stamp) || frame.hasSeenAll(upTo: entry.stamp, in: &self)
+        else { return false }
+        announce(database, entry.key, removing: entry.valueType, &context)
+        discard(position, changeableTable(database), hash(of: entry.key))
+        return true
+    }
+
+    /// Deletes a cold collection without reading it, in a frame that will not be rolled back. Returns false, and
+    /// changes nothing, if the key holds something else or its cells are needed.
+    mutating func deleteColdCollection(_ key: ByteView, database: Int, _ context: inout ExecutionContext) -> Bool {
+        let hash = hash(of: key)
+        guard let position = values(database, key, hash).anyCollection, position.entry.isCold,
+            causal.dependenciesBehind() == nil
+        else { return false }
+        _ = stampForWrite(&context)
+        let type = position.entry.valueType
+        var record = PlainRecord(CellPlace(database: database, key: key, type: type, part: .whole))
+        record.clears = true
+        record.append(to: &context.records)
+        announce(database, key, removing: type, &context)
+        discard(position, changeableTable(database), hash)
+        return true
+    }
+
+    /// Frees the cold keys from a position to the end of its bucket, without a record.
+    mutating func forgetColdKeys(database: Int, from position: UInt64) {
+        var stubs: [Entry] = []
+        _ = tables[database].visit(position) { if $0.entry.isCold { stubs.append($0.entry) } }
+        for stub in stubs {
+            let hash = hash(of: stub.key)
+            guard let slot = tables[database].find(hash, where: { $0.address == stub.address }) else { continue }
+            forget(slot, changeableTable(database), hash)
+        }
+    }
+}
+
+extension UnsafeMutablePointer<Collection> {
+    fileprivate func add(image: Entry, _ partition: inout Partition) {
+        guard image.kind != .marked else {
+            pointee.mayHaveMarks = true
+            return insert(image.allocateCopy(in: &partition), pointee.storage.marksHash, &partition)
+        }
+        let hash = pointee.storage.hash(of: image.key)
+        if pointee.storage.packed.layout != .none, let cell = PackedCell(image),
+            case let spot = pointee.storage.packed.locate(image.key, hash),
+            changePacked(&partition.ownedBytes, { $0.put(cell, at: spot) })
+        {
+            return
+        }
+        willChange(image.key, hash, &partition)
+        insert(image.allocateCopy(in: &partition), hash, &partition)
+    }
+
+    /// Call for a borrowed collection that stays in memory, before its entry changes.
+    @inline(never)
+    func keepBorrowed(_ partition: inout Partition) {
+        partition.releaseRecord(of: Stub(pointee.owner))
+        pointee.loan = .none
+        guard let marks = marksCell?.entry else { return }
+        let place = WaitingCounters.Place(
+            hash: pointee.storage.marksHash, tick: marks.stamp.tick, database: UInt8(pointee.database),
+            type: pointee.type, keyHash: partition.hash(of: pointee.owner.key))
+        partition.awaitSettling(of: marks, at: place)
+    }
+
+    /// Ends the loan of a collection that nothing has touched.
+    @inline(never)
+    func endUnchangedLoan(_ partition: inout Partition) {
+        let owner = pointee.owner
+        if pointee.loan == .repeatedRead, !owner.isGone, pointee.flaggedHorizon == 0 {
+            keepBorrowed(&partition)
+            return closeIfSmall(&partition)
+        }
+        owner.valueAddress.storeBytes(of: pointee.closedWord, as: UInt64.self)
+        owner.isClosed = true
+        releaseCells(&partition)
+    }
+}

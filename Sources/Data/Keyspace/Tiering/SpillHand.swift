@@ -1,0 +1,260 @@
+/// Moves idle values to the `ColdStore`, and leaves a `Stub` for each.
+///
+/// A hand goes round the tables of a partition. Each step samples a few eligible keys and spills the coldest of them.
+/// It also marks the slots of the stubs that it passes, so that later rounds skip them without a cache miss.
+import A2Base
+import A2CRDT
+
+struct SpillHand {
+    fileprivate var position = TablePosition()
+    /// Of the round under way.
+    fileprivate var eligibleCount = 0
+    fileprivate var eligibleBytes = 0
+    /// Set after a round that found nothing eligible, until a step finds something.
+    fileprivate var rest: (untilMilliseconds: Int64, usedBytes: Int)?
+    /// The partition's memory that the last round could not have freed.
+    fileprivate(set) var ineligibleBytes = 0
+    var reportedIneligibleBytes = 0
+}
+
+/// Chooses and spills keys in any number of partitions. It belongs to one thread.
+public struct SpillSampler {
+    /// The recent mean of `AccessClock.coldness` for the coldest key of a sample, times `smoothing`. It protects the
+    /// hot keys of a partition that has no others left.
+    private var scaledColdness = 0
+    private var candidates: [(position: SlotPosition, database: Int, coldness: Int)] = []
+
+    /// A smaller value would save too little beside its stub, and a larger one would delay the command that loads it.
+    public static var valueBytes: ClosedRange<Int> { 256...1 << 20 }
+    private static var sampleCount: Int { 16 }
+    private static var bucketsPerStep: Int { 64 }
+    private static var smoothing: Int { 16 }
+    /// Keys also become eligible without growth, when their histories settle.
+    private static var restMilliseconds: Int64 { 5000 }
+
+    public init() {}
+
+    /// Spills a few keys of a locked partition. Returns false if the partition has nothing left to spill.
+    public mutating func step(in partition: UnsafeMutablePointer<Partition>, _ context: borrowing ExecutionContext)
+        -> Bool
+    {
+        guard let store = partition.pointee.pages.coldStore, partition.pointee.draftStamp.isZero else { return false }
+        let now = context.wallMilliseconds
+        if let rest = partition.pointee.cold.hand.rest, rest.untilMilliseconds > now,
+            rest.untilMilliseconds <= now + Self.restMilliseconds,
+            partition.pointee.usedBytes <= rest.usedBytes + rest.usedBytes / 64
+        {
+            return false
+        }
+        partition.pointee.settleTouched(.zero)
+        sample(partition, rule: SpillRule(store, nowMilliseconds: now), context.access)
+        defer { candidates.removeAll(keepingCapacity: true) }
+        candidates.sort { $0.coldness > $1.coldness }
+        guard let coldest = candidates.first else { return partition.pointee.cold.hand.rest == nil }
+        partition.pointee.cold.hand.rest = nil
+        scaledColdness += coldest.coldness - scaledColdness / Self.smoothing
+        var record = ByteBuffer(capacity: 8192)
+        for candidate in candidates.prefix((candidates.count + 3) / 4)
+        where candidate.coldness * 2 >= scaledColdness / Self.smoothing {
+            partition.pointee.spill(candidate.position, database: candidate.database, to: store, &record)
+        }
+        return true
+    }
+
+    private mutating func sample(_ partition: UnsafeMutablePointer<Partition>, rule: SpillRule, _ access: AccessClock) {
+        var hand = partition.pointee.cold.hand
+        let databaseCount = min(partition.pointee.databaseCount, Limits.databasesMax)
+        var buckets = 0
+        while buckets < Self.bucketsPerStep, candidates.count < Self.sampleCount, hand.position.database < databaseCount
+        {
+            let database = hand.position.database
+            let next = partition.pointee.tables[database].visit(hand.position.hash) { slot in
+                if slot.isPassedOver { return }
+                if slot.entry.isCold { return slot.passOver() }
+                guard let bytes = rule.eligibleBytes(of: slot.entry, database: database, in: partition) else { return }
+                hand.eligibleCount += 1
+                hand.eligibleBytes += bytes
+                candidates.append((slot, database, access.coldness(slot.entry.access)))
+            }
+            hand.position = next.map { TablePosition(database: database, hash: $0) } ?? .init(database: database + 1)
+            buckets += 1
+        }
+        if hand.position.database == databaseCount {
+            let usedBytes = partition.pointee.usedBytes
+            if hand.eligibleCount == 0 { hand.rest = (rule.nowMilliseconds + Self.restMilliseconds, usedBytes) }
+            hand.ineligibleBytes = max(usedBytes - hand.eligibleBytes, 0)
+            hand.position = TablePosition()
+            hand.eligibleCount = 0
+            hand.eligibleBytes = 0
+        }
+        partition.pointee.cold.hand = hand
+    }
+}
+
+/// Decides which keys may leave memory.
+private struct SpillRule {
+    let nowMilliseconds: Int64
+    private let bytesMin: Int
+    private let recordBytesMax: Int
+
+    /// The most that an image adds to a packed cell: its header, the name of a list's element, and spelled digits.
+    private static var imageOverheadBytes: Int { 80 }
+
+    init(_ store: ColdStore, nowMilliseconds: Int64) {
+        self.nowMilliseconds = nowMilliseconds
+        bytesMin = store.spillsAll ? 0 : SpillSampler.valueBytes.lowerBound
+        recordBytesMax = store.recordBytesMax
+    }
+
+    /// The memory of the value; nil if it has to stay.
+    func eligibleBytes(of entry: Entry, database: Int, in partition: UnsafeMutablePointer<Partition>) -> Int? {
+        guard !entry.isGone, entry.effectiveDeadline ?? .max > max(nowMilliseconds, entry.stamp.unixMilliseconds),
+            let (bytes, cellCount) = size(of: entry), bytesMin...SpillSampler.valueBytes.upperBound ~= bytes,
+            bytes + entry.keyLength + cellCount * Self.imageOverheadBytes <= recordBytesMax,
+            entry.kind != .collection || entry.isClosed || isPlain(entry.collection)
+        else { return nil }
+        guard partition.pointee.collections.mayBeContested else { return bytes }
+        let values = partition.pointee.values(database, entry.key, partition.pointee.hash(of: entry.key))
+        return values.first { $0.address != entry.address } == nil ? bytes : nil
+    }
+
+    private func size(of entry: Entry) -> (bytes: Int, cellCount: Int)? {
+        switch entry.kind {
+        case .bytes, .marked: return (entry.storedValueLength, 1)
+        case .shared: return (entry.block.count, 1)
+        case .collection:
+            let rules = entry.valueType.rules
+            if rules.hasStreamCells || rules.limitsWrites || entry.valueType.hasRootCell { return nil }
+            if entry.isClosed { return (entry.storedValueLength, 1) }
+            return (entry.collection.footprintBytes(samplesMax: Table.samplesDefault), entry.collection.count + 1)
+        case .integer, .cold, .general, .counter: return nil
+        }
+    }
+
+    /// Whether the collection would be closed if it were small enough.
+    private func isPlain(_ collection: UnsafeMutablePointer<Collection>) -> Bool {
+        guard collection.count > 0, !collection.pointee.isContested, collection.pointee.flaggedHorizon == 0,
+            collection.pointee.storage.goneCount == 0, collection.pointee.storage.volatileCount == 0
+        else { return false }
+        var isPlain = true
+        var position: UInt64? = 0
+        while let at = position, isPlain {
+            position = collection.pointee.storage.visitLoose(at) { slot in
+                let isMarks = collection.pointee.storage.isMarks(slot)
+                if isMarks ? slot.entry.kind != .marked : slot.entry.isUnsettled { isPlain = false }
+            }
+        }
+        return isPlain
+    }
+}
+
+extension Partition {
+    /// The change in the memory that cannot be spilled since the last call, to be added to the node's total.
+    public mutating func takeUnreportedIneligibleBytes(isEnding: Bool = false) -> Int {
+        let bytes = isEnding ? 0 : min(cold.hand.ineligibleBytes, usedBytes)
+        return bytes - exchange(&cold.hand.reportedIneligibleBytes, with: bytes)
+    }
+
+    /// The entry must be eligible. It stays if the store has no room.
+    fileprivate mutating func spill(
+        _ position: SlotPosition, database: Int, to store: ColdStore, _ record: inout ByteBuffer
+    ) {
+        let old = position.entry
+        record.removeAll()
+        var stub = old.encodeRecord(database: database, fingerprintKey: store.fingerprintKey, into: &record)
+        guard record.count <= store.recordBytesMax, let id = store.operations.append(record.view) else { return }
+        stub.id = id
+        stub.recordBytes = record.count
+        cold.recordBytes += record.count
+        ownedBytes += ColdKeys.addressBytes
+        let entry: Entry
+        if old.kind == .collection {
+            entry = Entry.allocateOwner(
+                key: old.key, valueLength: Stub.bytes, deadline: old.effectiveDeadline, stamp: old.stamp,
+                access: old.access, &self)
+            entry.isClosed = true
+            collections.count += 1
+        } else {
+            entry = allocate(
+                kind: .cold, key: old.key, valueLength: Stub.bytes, deadline: old.effectiveDeadline, stamp: old.stamp,
+                access: old.access)
+            entry.isRaw = old.isRaw
+        }
+        stub.write(to: entry)
+        position.point(at: entry)
+        position.passOver()
+        free(old)
+    }
+
+    #if DEBUG
+        /// Does nothing unless the store `spillsAll`.
+        public mutating func rehearseSpilling() {
+            guard let store = pages.coldStore, store.spillsAll, draftStamp.isZero else { return }
+            settleTouched(.zero)
+            let rule = SpillRule(store, nowMilliseconds: .min)
+            var record = ByteBuffer()
+            for database in 0..<min(databaseCount, Limits.databasesMax) where tables[database].count > 0 {
+                var slots: [SlotPosition] = []
+                var position: UInt64? = 0
+                while let at = position {
+                    position = tables[database].visit(at) { if !$0.isPassedOver, !$0.entry.isCold { slots.append($0) } }
+                }
+                withUnsafeMutablePointer(to: &self) { partition in
+                    for slot in slots where rule.eligibleBytes(of: slot.entry, database: database, in: partition) != nil
+                    {
+                        partition.pointee.spill(slot, database: database, to: store, &record)
+                    }
+                }
+            }
+        }
+
+        /// Loads every cold value for good.
+        mutating func loadEverything() {
+            for database in 0..<databaseCount where cold.recordBytes > 0 {
+                var slots: [SlotPosition] = []
+                var position: UInt64? = 0
+                while let at = position {
+                    position = tables[database].visit(at) { if $0.entry.isCold { slots.append($0) } }
+                }
+                for slot in slots {
+                    if slot.entry.kind == .cold {
+                        loadString(at: slot, database: database, hash: hash(of: slot.entry.key))
+                    } else {
+                        slot.entry.openCollection(database: database, &self).pointee.loan = .repeatedRead
+                    }
+                }
+            }
+            settleTouched(.zero)
+        }
+    #endif
+}
+
+extension Entry {
+    /// Returns the stub, without the number and the length of the record.
+    fileprivate func encodeRecord(database: Int, fingerprintKey: (UInt64, UInt64), into record: inout ByteBuffer)
+        -> Stub
+    {
+        var stub = Stub(flags: stubFlags)
+        func summarize(_ place: CellPlace, _ cell: Entry) {
+            stub.fingerprint &+= cell.fingerprint(place, at: .min, key: fingerprintKey) ?? 0
+            stub.earliest = min(stub.earliest, cell.earliestStamp)
+            if place.part == .element { stub.cellCount += 1 }
+        }
+        let isOpen = kind == .collection && !isClosed
+        if !isOpen { appendImage(to: &record) }
+        if kind == .collection {
+            forEachCell(database: database) { place, cell in
+                summarize(place, cell)
+                if isOpen { cell.appendImage(to: &record) }
+            }
+        } else {
+            summarize(CellPlace(database: database, key: key), self)
+        }
+        return stub
+    }
+
+    private var stubFlags: UInt8 {
+        if kind == .collection { return ClosedCollection.flagsWithoutCells(of: self) }
+        return (kind == .marked ? Stub.flagMarked : 0) | (isHyperLogLog ? Stub.flagHyperLogLog : 0)
+    }
+}

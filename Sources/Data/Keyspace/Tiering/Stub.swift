@@ -1,0 +1,129 @@
+/// The entry that stays in memory for a cold value, and the record that has the value itself.
+///
+///     stub's value = flags(1) cell count(3) record(4) | earliest write(42 bits) record's words(22 bits) | fingerprint(16)
+///     record       = image …      an image is an entry with its value inline, padded to eight bytes
+///
+/// The stub of a string has the kind `cold`, and that of a collection is a `ClosedCollection` with the cold flag.
+/// Either keeps the key's stamp, deadline and access word. A cold value is the only value of its key, and expires
+/// whole.
+///
+/// The record of a string or a closed collection is the image of its entry. That of an open collection has an image for
+/// each cell. Records never outlive the process, so this is no format.
+import A2Base
+import A2CIntrinsics
+import A2CRDT
+
+struct Stub {
+    /// The low bits are those of a closed collection, or `flagMarked` and `flagHyperLogLog`.
+    var flags: UInt8
+    var cellCount = 0
+    var id = ColdID(rawValue: 0)
+    var recordBytes = 0
+    /// A lower bound on `Entry.earliestStamp`, exact to the millisecond.
+    var earliest = Stamp.distantFuture
+    /// The sum of the cells' fingerprints before the deadline.
+    var fingerprint: UInt128 = 0
+
+    static var bytes: Int { 32 }
+    @inline(always) static var flagCold: UInt8 { 128 }
+    static var flagMarked: UInt8 { 1 }
+    static var flagHyperLogLog: UInt8 { 2 }
+    private static var wordCountMask: UInt64 { 1 << 22 - 1 }
+
+    init(flags: UInt8) { self.flags = flags | Self.flagCold }
+
+    /// While a collection is open, the pointer to it replaces the stub's first word.
+    init(_ entry: Entry) {
+        let start = entry.valueAddress
+        let isOpen = entry.kind == .collection && !entry.isClosed
+        let head = isOpen ? entry.collection.pointee.closedWord : start.loadUnaligned(as: UInt64.self)
+        let second = start.loadUnaligned(fromByteOffset: 8, as: UInt64.self)
+        flags = UInt8(truncatingIfNeeded: head)
+        precondition(flags & Self.flagCold != 0 && entry.storedValueLength == Self.bytes, "an entry that is no stub")
+        cellCount = Int(head >> 8 & 0xFF_FFFF)
+        id = ColdID(rawValue: UInt32(truncatingIfNeeded: head >> 32))
+        recordBytes = Int(second & Self.wordCountMask) * 8
+        earliest = Stamp(rawValue: second & ~Self.wordCountMask)
+        fingerprint = start.loadUnaligned(fromByteOffset: 16, as: UInt128.self)
+    }
+
+    func write(to entry: Entry) {
+        let start = entry.valueAddress
+        start.storeBytes(of: UInt64(flags) | UInt64(cellCount) << 8 | UInt64(id.rawValue) << 32, as: UInt64.self)
+        start.storeBytes(
+            of: earliest.rawValue & ~Self.wordCountMask | UInt64(recordBytes / 8), toByteOffset: 8, as: UInt64.self)
+        start.storeBytes(of: fingerprint, toByteOffset: 16, as: UInt128.self)
+    }
+
+    /// Lends the images of the record.
+    func forEachImage(in store: ColdStore?, _ body: (Entry) -> Void) {
+        guard let words = store?.operations.read(id), words.count * 8 == recordBytes else {
+            preconditionFailure("a stub whose record has another length")
+        }
+        words.withUnsafeBytes { record in
+            var offset = 0
+            while offset < record.count, let start = record.baseAddress {
+                let image = Entry(address: UnsafeMutableRawPointer(mutating: start + offset))
+                body(image)
+                offset += (image.allocatedBytes + 7) & ~7
+            }
+        }
+    }
+}
+
+extension Entry {
+    /// Whether this is a stub. A collection that has been opened is not.
+    @inline(__always)
+    var isCold: Bool { kind == .cold || isClosed && valueAddress.load(as: UInt8.self) & Stub.flagCold != 0 }
+
+    /// For the entry of a collection: whether it is cold, or borrowed.
+    var hasRecord: Bool { isClosed ? isCold : collection.pointee.loan != .none }
+
+    /// The stub of a string with a single write. Its stamp and deadline say all that a merge needs to replace it.
+    var isColdAndPlain: Bool { kind == .cold && valueAddress.load(as: UInt8.self) & Stub.flagMarked == 0 }
+
+    /// The entry must be plain, marked or a closed collection.
+    func appendImage(to record: inout ByteBuffer) {
+        let value = kind == .shared ? block.view : inlineBytes
+        let bytes = (Entry.bytesNeeded(key: keyLength, value: value.count, deadline: hasDeadline) + 7) & ~7
+        record.reserve(bytes)
+        let image = Entry(address: UnsafeMutableRawPointer(record.writable))
+        image.address.storeBytes(of: 0, toByteOffset: bytes - 8, as: UInt64.self)
+        image.initialize(
+            kind: kind == .shared ? .bytes : kind, key: key, valueLength: value.count, deadline: effectiveDeadline,
+            stamp: stamp, access: 0)
+        image.isRaw = isRaw
+        image.isClosed = isClosed
+        a2_memory_copy(image.valueAddress, value.start, value.count)
+        record.commit(bytes)
+    }
+
+    /// For the image of a string or a cell: a copy that is in no table yet.
+    func allocateCopy(in partition: inout Partition) -> Entry {
+        let isLarge = kind == .bytes && storedValueLength >= Limits.sharedValueBytesMin
+        let entry = partition.allocate(
+            kind: isLarge ? .shared : kind, key: key, valueLength: isLarge ? 8 : storedValueLength,
+            deadline: effectiveDeadline, stamp: stamp, access: 0)
+        entry.isRaw = isRaw
+        if isLarge {
+            entry.block = .copying(inlineBytes)
+            partition.ownedBytes += entry.block.footprintBytes
+        } else {
+            a2_memory_copy(entry.valueAddress, valueAddress, storedValueLength)
+        }
+        return entry
+    }
+
+    /// Lends the cells of a stub's value, and installs nothing.
+    @inline(never)
+    func forEachColdCell(database: Int, in store: ColdStore?, _ body: (CellPlace, Entry) -> Void) {
+        var place = CellPlace(database: database, key: key, type: valueType, part: .element)
+        Stub(self).forEachImage(in: store) { image in
+            if image.isClosed { return image.forEachCell(database: database, body) }
+            guard kind == .collection else { return body(CellPlace(database: database, key: key), image) }
+            place.part = image.kind == .marked ? .deadline : .element
+            place.element = image.key
+            body(place, image)
+        }
+    }
+}

@@ -1,0 +1,99 @@
+/// The records that callers have asked for ahead of their use, and the queue of those that a reader has yet to get.
+import A2Keyspace
+import A2OS
+import Synchronization
+
+/// Calls its completion when the last record of one request has been read.
+final class ReadGroup: Sendable {
+    /// Begins at one, for the thread that adds the records.
+    private let remaining = Atomic<Int>(1)
+    private let completion: @Sendable () -> Void
+
+    init(_ completion: @escaping @Sendable () -> Void) { self.completion = completion }
+
+    func enter() { remaining.add(1, ordering: .relaxed) }
+
+    func leave() { if remaining.subtract(1, ordering: .acquiringAndReleasing).newValue == 0 { completion() } }
+}
+
+struct PinnedRecords {
+    private struct Pin {
+        var count = 0
+        var payload: [UInt64]?
+        /// Not empty exactly while the record is queued or being read.
+        var groups: [ReadGroup] = []
+    }
+
+    /// Looked up, never iterated.
+    private var pins: [ColdID: Pin] = [:]
+    private var queue: [ColdID] = []
+    private var queueHead = 0
+    private var idleReaders: [WakeUp] = []
+    private(set) var readerCount = 0
+
+    /// A disk with a latency of a millisecond serves 32,000 reads a second to this many.
+    private static var readersMax: Int { 32 }
+
+    subscript(id: ColdID) -> [UInt64]? { pins[id]?.payload }
+
+    /// Returns whether the record was queued.
+    mutating func pin(_ id: ColdID, for group: ReadGroup) -> Bool {
+        pins[id, default: Pin()].count += 1
+        guard pins[id]?.payload == nil else { return false }
+        group.enter()
+        pins[id]?.groups.append(group)
+        guard pins[id]?.groups.count == 1 else { return false }
+        queue.append(id)
+        return true
+    }
+
+    mutating func unpin(_ id: ColdID) {
+        pins[id]?.count -= 1
+        removeIfUnused(id)
+    }
+
+    /// The record is released, and its number may come to mean another.
+    mutating func invalidate(_ id: ColdID) { if !pins.isEmpty { pins[id]?.payload = nil } }
+
+    /// Returns the groups that the caller has to leave.
+    mutating func finish(_ id: ColdID, payload: [UInt64]?) -> [ReadGroup] {
+        let groups = pins[id]?.groups ?? []
+        pins[id]?.groups = []
+        pins[id]?.payload = payload
+        removeIfUnused(id)
+        return groups
+    }
+
+    private mutating func removeIfUnused(_ id: ColdID) {
+        if pins[id]?.count == 0, pins[id]?.groups.isEmpty == true { pins[id] = nil }
+    }
+
+    // MARK: Readers
+
+    /// The readers to wake for newly queued records, and the number to start.
+    mutating func recruit(for count: Int) -> (idle: [WakeUp], newCount: Int) {
+        let idle = Array(idleReaders.suffix(count))
+        idleReaders.removeLast(idle.count)
+        // Starting a thread delays the caller, so the pool grows in small steps.
+        let newCount = min(count - idle.count, Self.readersMax - readerCount, 2)
+        readerCount += newCount
+        return (idle, newCount)
+    }
+
+    mutating func noteReaderFailed() { readerCount -= 1 }
+
+    /// Nil if there is none. The reader then waits for its wake-up.
+    mutating func takeNext(orRest reader: WakeUp) -> ColdID? {
+        guard queueHead < queue.count else {
+            idleReaders.append(reader)
+            return nil
+        }
+        let id = queue[queueHead]
+        queueHead += 1
+        if queueHead * 2 >= queue.count {
+            queue.removeFirst(queueHead)
+            queueHead = 0
+        }
+        return id
+    }
+}

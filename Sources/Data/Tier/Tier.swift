@@ -1,0 +1,230 @@
+/// The `ColdStore` of a process: a scratch file, a thread that writes and compacts it, and threads that read it.
+///
+/// The log and the snapshots have every value, so the file need not survive the process. That is also the answer to
+/// damage: the process ends, and its next start fills the file again.
+import A2Base
+import A2Keyspace
+import A2OS
+import Synchronization
+
+public final class Tier: Sendable {
+    public struct Configuration: Sendable {
+        public var directory: String
+        public var fileName = "values.a2t"
+        /// Nil for a quarter of the file system, which leaves room for the log and the snapshots of the same data.
+        public var bytesMax: Int?
+        /// The cluster's; see `Fingerprint`.
+        public var fingerprintKey: (UInt64, UInt64)
+        /// The file does not grow into the last bytes of its file system, which the log may need.
+        public var reservedBytes = 0
+        public var spillsAll = false
+
+        public init(directory: String, fingerprintKey: (UInt64, UInt64)) {
+            self.directory = directory
+            self.fingerprintKey = fingerprintKey
+        }
+    }
+
+    struct State {
+        var space: TierSpace
+        var pinned = PinnedRecords()
+        var counts = TierStatistics()
+    }
+
+    let file: TierFile
+    let configuration: Configuration
+    let writerWakeUp: WakeUp
+    /// Ends the process.
+    let fail: @Sendable (TierFailure) -> Never
+    private let state: Guarded<State>
+    /// A copy of `TierSpace.room`, which loops read once a turn.
+    private let room = Atomic<UInt8>(ColdStore.Room.behind.rawValue)
+
+    public static var bytesMin: Int { 4 << 20 }
+    /// A caller that waits reads this many at once, so that it does not hold up the reads of clients.
+    private static var waitedRecordsMax: Int { 64 }
+
+    public init(_ configuration: Configuration, fail: @escaping @Sendable (TierFailure) -> Never) throws(TierFailure) {
+        self.configuration = configuration
+        self.fail = fail
+        file = try TierFile(configuration.fileName, in: configuration.directory)
+        do { writerWakeUp = try WakeUp() } catch { throw TierFailure(file.path, error.description) }
+        guard let bytesMax = configuration.bytesMax ?? file.space.map({ $0.totalBytes / 4 }) else {
+            throw TierFailure(file.path, "its file system does not report a size; set tier-size")
+        }
+        state = Guarded(State(space: TierSpace(bytesMax: max(bytesMax, Self.bytesMin))))
+    }
+
+    /// The threads run for the life of the process. `onRoom` is called whenever the store has caught up.
+    public func start(onRoom: @escaping @Sendable () -> Void) throws(SystemError) {
+        _ = try Thread.start(name: "a2-tier-writer") { TierWriter(self).run(onRoom: onRoom) }
+        _ = change { $0.pinned.recruit(for: 1) }
+        try startReader()
+    }
+
+    /// The file's space is freed when the process ends.
+    public func removeFile() { _ = RawFile.remove(file.path) }
+
+    public var store: ColdStore {
+        var operations = ColdStore.Operations()
+        operations.append = { self.append($0) }
+        operations.read = { self.load($0) }
+        operations.release = { id in
+            self.change {
+                $0.space.release(id)
+                $0.pinned.invalidate(id)
+            }
+        }
+        operations.pin = { ids, completion in
+            if let completion { self.pin(ids[...], completion) } else { self.pinAndWait(ids) }
+        }
+        operations.unpin = { ids in self.state.withLock { for id in ids { $0.pinned.unpin(id) } } }
+        operations.room = { self.currentRoom }
+        operations.pause = { MachineFacts.pause(milliseconds: 1) }
+        operations.statistics = { self.statistics }
+        return ColdStore(
+            operations, fingerprintKey: configuration.fingerprintKey,
+            recordBytesMax: state.withLock { $0.space.payloadBytesMax }, spillsAll: configuration.spillsAll)
+    }
+
+    var currentRoom: ColdStore.Room { ColdStore.Room(rawValue: room.load(ordering: .relaxed)) ?? .full }
+
+    private var statistics: TierStatistics {
+        state.withLock {
+            var statistics = $0.counts
+            statistics.recordCount = $0.space.table.recordCount
+            statistics.liveBytes = $0.space.liveBytes
+            statistics.liveBytesMax = $0.space.liveBytesMax
+            statistics.fileBytes = $0.space.fileBytes
+            statistics.fileBytesMax = $0.space.fileBytesMax
+            return statistics
+        }
+    }
+
+    /// Runs `body` under the lock, and wakes the writer if that has given it work.
+    func change<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
+        let (result, hasWork) = state.withLock { state in
+            let unwrittenCount = state.space.unwritten.count
+            let result = body(&state)
+            let new = state.space.room
+            let hasChanged = new.rawValue != room.load(ordering: .relaxed)
+            if hasChanged { room.store(new.rawValue, ordering: .relaxed) }
+            return (result, state.space.unwritten.count > unwrittenCount || hasChanged && new == .behind)
+        }
+        if hasWork { writerWakeUp.signal() }
+        return result
+    }
+
+    private func append(_ payload: ByteView) -> ColdID? {
+        let checksum = StoredRecord.checksum(of: payload)
+        return change {
+            let id = $0.space.append(payload, checksum: checksum)
+            if id != nil { $0.counts.appendedRecords &+= 1 }
+            return id
+        }
+    }
+
+    // MARK: Reading
+
+    private enum Source: Sendable {
+        case memory([UInt64])
+        case disk(RecordPlace, generation: UInt32)
+        case released
+    }
+
+    private static func locate(_ id: ColdID, in state: inout State) -> Source {
+        guard let place = state.space.table[id] else { return .released }
+        if let payload = state.pinned[id] ?? state.space.unwrittenPayload(at: place) { return .memory(payload) }
+        return .disk(place, generation: state.space.beginReading(at: place.offset))
+    }
+
+    private func read(_ id: ColdID, at place: RecordPlace, generation: UInt32) -> ([UInt64], microseconds: UInt64) {
+        let start = SystemClock.monotonicNanoseconds
+        do throws(TierFailure) {
+            let payload = try file.readPayload(of: id, at: place, generation: generation)
+            return (payload, UInt64(clamping: (SystemClock.monotonicNanoseconds - start) / 1000))
+        } catch { fail(error) }
+    }
+
+    /// The caller has the record's stub, so the record cannot be released meanwhile.
+    private func load(_ id: ColdID) -> [UInt64] {
+        switch change({ Self.locate(id, in: &$0) }) {
+        case .memory(let payload): return payload
+        case .released: preconditionFailure("a stub without a record")
+        case .disk(let place, let generation):
+            let (payload, microseconds) = read(id, at: place, generation: generation)
+            change {
+                $0.space.endReading(at: place.offset)
+                $0.counts.reads &+= 1
+                $0.counts.readMicroseconds &+= microseconds
+                $0.counts.blockingLoads &+= 1
+                $0.counts.blockingMicroseconds &+= microseconds
+            }
+            return payload
+        }
+    }
+
+    private func pin(_ ids: ArraySlice<ColdID>, _ completion: @escaping @Sendable () -> Void) {
+        let group = ReadGroup(completion)
+        let readers = change { state in
+            var queuedCount = 0
+            for id in ids where state.pinned.pin(id, for: group) { queuedCount += 1 }
+            return state.pinned.recruit(for: queuedCount)
+        }
+        for reader in readers.idle { reader.signal() }
+        for _ in 0..<readers.newCount where (try? startReader()) == nil { change { $0.pinned.noteReaderFailed() } }
+        group.leave()
+    }
+
+    private func pinAndWait(_ ids: [ColdID]) {
+        // Without a descriptor the caller does not wait, and its loads may block instead.
+        guard let done = try? WakeUp() else { return pin(ids[...]) {} }
+        for start in stride(from: 0, to: ids.count, by: Self.waitedRecordsMax) {
+            pin(ids[start...].prefix(Self.waitedRecordsMax)) { done.signal() }
+            done.waitAndClear()
+        }
+    }
+
+    private func startReader() throws(SystemError) {
+        let wakeUp = try WakeUp()
+        _ = try Thread.start(name: "a2-tier-reader", stackBytes: 256 << 10) {
+            while true {
+                while let id = self.change({ $0.pinned.takeNext(orRest: wakeUp) }) { self.fetch(id) }
+                wakeUp.waitAndClear()
+            }
+        }
+    }
+
+    /// No partition is locked, so the record may move or be released while it is read.
+    private func fetch(_ id: ColdID) {
+        var groups: [ReadGroup]?
+        while groups == nil {
+            var source = Source.released
+            groups = change { state in
+                source = Self.locate(id, in: &state)
+                switch source {
+                case .memory(let payload): return state.pinned.finish(id, payload: payload)
+                case .released: return state.pinned.finish(id, payload: nil)
+                case .disk: return nil
+                }
+            }
+            guard case .disk(let place, let generation) = source else { break }
+            let (payload, microseconds) = read(id, at: place, generation: generation)
+            groups = change {
+                $0.space.endReading(at: place.offset)
+                $0.counts.reads &+= 1
+                $0.counts.readMicroseconds &+= microseconds
+                return $0.space.table[id] == place ? $0.pinned.finish(id, payload: payload) : nil
+            }
+        }
+        for group in groups ?? [] { group.leave() }
+    }
+}
+
+extension WakeUp {
+    /// A signal of the system may end a wait early.
+    fileprivate func waitAndClear() {
+        repeat { wait(timeoutMilliseconds: -1) } while !isPending
+        clear()
+    }
+}

@@ -1,0 +1,120 @@
+/// The tier's one file. It is never synced, and it bypasses the page cache where the file system allows.
+import A2Base
+import A2CIntrinsics
+import A2Keyspace
+import A2OS
+
+/// Why the tier cannot start, or cannot go on.
+public struct TierFailure: Error, CustomStringConvertible {
+    public let description: String
+
+    init(_ path: String, _ problem: String) { description = "\(path): \(problem)" }
+}
+
+/// Memory that is aligned for direct I/O.
+struct PageBuffer: ~Copyable {
+    let start: UnsafeMutablePointer<UInt8>
+
+    init(bytes: Int) {
+        start = UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: TierSpace.pageBytes)
+            .bindMemory(to: UInt8.self, capacity: bytes)
+    }
+
+    deinit { start.deallocate() }
+}
+
+/// A record in a buffer.
+struct StoredRecord {
+    let id: ColdID
+    let checksum: UInt32
+    let payload: ByteView
+
+    static func checksum(of payload: ByteView) -> UInt32 { a2_crc32c(0, payload.start, payload.count) }
+
+    /// The length of the payload according to the header at the start of `bytes`. Zero where a piece has ended.
+    static func payloadBytes(in bytes: ByteView) -> Int { Int(UInt32(truncatingIfNeeded: bytes.word64(at: 0))) }
+
+    /// Nil unless `bytes` is exactly one intact record of this generation.
+    init?(_ bytes: ByteView, generation: UInt32) {
+        id = ColdID(rawValue: UInt32(bytes.word64(at: 0) >> 32))
+        checksum = UInt32(bytes.word64(at: 8) >> 32)
+        payload = bytes.dropFirst(RecordPlace.headerBytes)
+        guard Self.payloadBytes(in: bytes) == payload.count,
+            UInt32(truncatingIfNeeded: bytes.word64(at: 8)) == generation, Self.checksum(of: payload) == checksum
+        else { return nil }
+    }
+}
+
+struct TierFile: Sendable {
+    let path: String
+    private let directory: String
+    /// Holds the lock and allocates space. Where there is no fallocate, that takes writes which direct I/O would
+    /// reject.
+    private let control: Int32
+    private let transfers: Int32
+
+    /// Empties the file that an earlier process has left.
+    init(_ name: String, in directory: String) throws(TierFailure) {
+        self.directory = directory
+        path = directory + "/" + name
+        _ = RawFile.makeDirectory(directory, permissions: 0o700)
+        control = RawFile.open(path, for: .writingOrCreating, permissions: 0o600)
+        guard control >= 0 else { throw TierFailure(path, "cannot be created: \(RawFile.reason(-control))") }
+        guard RawFile.lock(control, exclusively: true) == 0 else {
+            RawFile.close(control)
+            throw TierFailure(path, "is in use by another node; give each node a directory of its own")
+        }
+        transfers = RawFile.open(path, for: .writing, permissions: 0o600)
+        let result = transfers < 0 ? transfers : RawFile.truncate(control, to: 0)
+        guard result == 0 else { throw TierFailure(path, "cannot be emptied: \(RawFile.reason(-result))") }
+        RawFile.bypassCache(transfers)
+    }
+
+    var space: (freeBytes: Int, totalBytes: Int)? {
+        // Some network file systems report a size of 0.
+        MachineFacts.diskSpace(directory).flatMap { $0.totalBytes > 0 ? $0 : nil }
+    }
+
+    /// Returns false if the file system has no room.
+    func extend(toBytes length: Int) -> Bool { RawFile.allocate(control, length: length) == 0 }
+
+    /// The offset, the length and the address must be multiples of the page size.
+    func write(_ bytes: ByteView, at offset: Int) throws(TierFailure) {
+        var done = 0
+        while done < bytes.count {
+            let count = RawFile.write(transfers, bytes.dropFirst(done), at: offset + done)
+            guard count > 0 else { throw failure("write", at: offset + done, result: count) }
+            done += count
+        }
+    }
+
+    func read(_ range: Range<Int>, into buffer: borrowing PageBuffer) throws(TierFailure) -> ByteView {
+        var done = 0
+        while done < range.count {
+            let count = RawFile.read(
+                transfers, at: range.lowerBound + done, into: buffer.start + done, count: range.count - done)
+            guard count > 0 else { throw failure("read", at: range.lowerBound + done, result: count) }
+            done += count
+        }
+        return ByteView(start: buffer.start, count: range.count)
+    }
+
+    func readPayload(of id: ColdID, at place: RecordPlace, generation: UInt32) throws(TierFailure) -> [UInt64] {
+        let pages = (place.offset & -TierSpace.pageBytes)..<TierSpace.roundedUp(place.offset + place.bytes)
+        let buffer = PageBuffer(bytes: pages.count)
+        let bytes = try read(pages, into: buffer).slice(place.offset - pages.lowerBound, place.bytes)
+        guard let record = StoredRecord(bytes, generation: generation), record.id == id else {
+            throw damage(at: place.offset)
+        }
+        let words = Array(record.payload.raw.assumingMemoryBound(to: UInt64.self))
+        _ = consume buffer
+        return words
+    }
+
+    func damage(at offset: Int) -> TierFailure { TierFailure(path, "the record at byte \(offset) is damaged") }
+
+    private func failure(_ operation: String, at offset: Int, result: Int) -> TierFailure {
+        let reason = result == 0 ? "the file is too short" : RawFile.reason(Int32(-result))
+        return TierFailure(path, "cannot \(operation) at byte \(offset): \(reason)")
+    }
+}

@@ -1,0 +1,185 @@
+/// Decides where the records of the tier go. The file is a row of equal segments, each of which is filled once from its
+/// start, and is used again when no record in it is live.
+///
+/// Records collect in a *piece*, from which they are read until the piece is on disk. A piece begins at a multiple of
+/// the page size, as direct I/O requires, so zeros may lie between the records of a segment.
+import A2Base
+import A2Keyspace
+
+struct TierSpace {
+    struct Piece {
+        let offset: Int
+        var words: [UInt64] = []
+
+        var end: Int { offset + words.count * 8 }
+    }
+
+    private struct Segment {
+        var isFree = true
+        var usedBytes = 0
+        var liveBytes = 0
+        /// Counts the uses of the segment, so that a write which the disk has lost cannot pass for the earlier record
+        /// there.
+        var generation: UInt32 = 0
+        var readerCount = 0
+    }
+
+    let segmentBytes: Int
+    private let segmentCountMax: Int
+    private var segments: [Segment] = []
+    private var freeSegments: [Int] = []
+    private var openSegment: Int?
+    private var openPiece: Piece?
+    private(set) var unwritten: [Piece] = []
+    private(set) var table = RecordTable()
+    private(set) var liveBytes = 0
+    /// The file system has no room for another segment.
+    var isGrowthRefused = false
+
+    static var pageBytes: Int { 4096 }
+    static var pieceBytes: Int { 1 << 20 }
+    private static var unwrittenPiecesMax: Int { 16 }
+    /// New records leave a free segment to compaction, which could otherwise never make room.
+    private static var freeSegmentsMin: Int { 2 }
+    /// The free segments, the open one, and the garbage that compaction tolerates in any case.
+    private static var spareSegments: Int { 6 }
+
+    static func roundedUp(_ bytes: Int) -> Int { (bytes + pageBytes - 1) & -pageBytes }
+
+    init(bytesMax: Int) {
+        segmentBytes = min(bytesMax / 64, 64 << 20) & -Self.pageBytes
+        segmentCountMax = bytesMax / segmentBytes
+    }
+
+    var payloadBytesMax: Int { min(segmentBytes / 4, 2 << 20) }
+    var fileBytes: Int { segments.count * segmentBytes }
+    var fileBytesMax: Int { (isGrowthRefused ? segments.count : segmentCountMax) * segmentBytes }
+    /// With a third of the space free, compaction copies at most two bytes for each that it gains.
+    var liveBytesMax: Int { max(fileBytesMax - Self.spareSegments * segmentBytes, 0) / 3 * 2 }
+
+    var room: ColdStore.Room {
+        if liveBytes >= liveBytesMax || table.isFull { return .full }
+        return unwritten.count >= Self.unwrittenPiecesMax || freeSegments.count < Self.freeSegmentsMin
+            ? .behind : .available
+    }
+
+    // MARK: Records
+
+    /// Nil unless there is room.
+    mutating func append(_ payload: ByteView, checksum: UInt32) -> ColdID? {
+        guard room == .available else { return nil }
+        let id = table.takeNumber()
+        let isPlaced = place(id, payload, checksum: checksum)
+        precondition(isPlaced, "no segment for a record that was admitted")
+        return id
+    }
+
+    /// Copies a record to the open segment if it is still at `offset`. Returns false if there is no segment for it.
+    mutating func relocate(_ id: ColdID, from offset: Int, _ payload: ByteView, checksum: UInt32) -> Bool {
+        guard let former = table[id], former.offset == offset else { return true }
+        guard place(id, payload, checksum: checksum) else { return false }
+        countLive(-former.bytes, at: offset)
+        return true
+    }
+
+    mutating func release(_ id: ColdID) {
+        guard let place = table[id] else { preconditionFailure("a record is released twice") }
+        countLive(-place.bytes, at: place.offset)
+        table.remove(id)
+    }
+
+    private mutating func countLive(_ change: Int, at offset: Int) {
+        liveBytes += change
+        segments[offset / segmentBytes].liveBytes += change
+    }
+
+    private mutating func place(_ id: ColdID, _ payload: ByteView, checksum: UInt32) -> Bool {
+        precondition(
+            payload.count % 8 == 0 && 8...payloadBytesMax ~= payload.count, "a record of \(payload.count) bytes")
+        let bytes = RecordPlace.headerBytes + payload.count
+        if let count = openPiece?.words.count, count * 8 + bytes > Self.pieceBytes { closePiece() }
+        if let index = openSegment, segments[index].usedBytes + bytes > segmentBytes {
+            closePiece()
+            openSegment = nil
+        }
+        guard let index = openSegment ?? beginSegment() else { return false }
+        let offset = index * segmentBytes + segments[index].usedBytes
+        var piece = openPiece.take() ?? Piece(offset: offset)
+        piece.words.reserveCapacity(min(Self.pieceBytes, segmentBytes) / 8)
+        piece.words.append(UInt64(payload.count) | UInt64(id.rawValue) << 32)
+        piece.words.append(UInt64(segments[index].generation) | UInt64(checksum) << 32)
+        piece.words.append(contentsOf: payload.raw.assumingMemoryBound(to: UInt64.self))
+        openPiece = piece
+        segments[index].usedBytes += bytes
+        table.move(id, to: RecordPlace(offset: offset, payloadBytes: payload.count))
+        countLive(bytes, at: offset)
+        return true
+    }
+
+    private mutating func beginSegment() -> Int? {
+        guard let index = freeSegments.popLast() else { return nil }
+        segments[index] = Segment(isFree: false, generation: segments[index].generation &+ 1)
+        openSegment = index
+        return index
+    }
+
+    private mutating func closePiece() {
+        guard let piece = openPiece.take(), let index = openSegment else { return }
+        segments[index].usedBytes = Self.roundedUp(segments[index].usedBytes)
+        unwritten.append(piece)
+    }
+
+    // MARK: Reading
+
+    /// The payload of a record that is not on disk yet.
+    func unwrittenPayload(at place: RecordPlace) -> [UInt64]? {
+        func has(_ piece: Piece) -> Bool { piece.offset <= place.offset && place.offset < piece.end }
+        guard let piece = openPiece.flatMap({ has($0) ? $0 : nil }) ?? unwritten.first(where: has) else { return nil }
+        let start = (place.offset + RecordPlace.headerBytes - piece.offset) / 8
+        return Array(piece.words[start..<start + place.payloadBytes / 8])
+    }
+
+    /// Keeps the segment from being used again until `endReading`. Returns its generation.
+    mutating func beginReading(at offset: Int) -> UInt32 {
+        segments[offset / segmentBytes].readerCount += 1
+        return segments[offset / segmentBytes].generation
+    }
+
+    mutating func endReading(at offset: Int) { segments[offset / segmentBytes].readerCount -= 1 }
+
+    // MARK: For the writer
+
+    mutating func noteWritten() { unwritten.removeFirst() }
+
+    var needsGrowth: Bool { freeSegments.count <= Self.freeSegmentsMin && segments.count < segmentCountMax }
+
+    mutating func noteGrown() {
+        freeSegments.insert(segments.count, at: 0)
+        segments.append(Segment())
+    }
+
+    /// The segments whose records are all on disk.
+    private var closedSegments: [Int] {
+        let busy = unwritten.map { $0.offset / segmentBytes }
+        return segments.indices.filter { !segments[$0].isFree && $0 != openSegment && !busy.contains($0) }
+    }
+
+    mutating func reclaimEmptySegments() {
+        for index in closedSegments where segments[index].liveBytes == 0 && segments[index].readerCount == 0 {
+            segments[index].isFree = true
+            freeSegments.append(index)
+        }
+    }
+
+    /// The segment with the fewest live bytes, once the file takes half as much again as the records.
+    var segmentToCompact: (range: Range<Int>, generation: UInt32)? {
+        guard (segments.count - freeSegments.count - 3) * segmentBytes > liveBytes / 2 * 3,
+            let index = closedSegments.filter({ segments[$0].liveBytes > 0 })
+                .min(by: { segments[$0].liveBytes < segments[$1].liveBytes }),
+            segments[index].liveBytes <= segmentBytes / 3 * 2
+        else { return nil }
+        return (index * segmentBytes..<index * segmentBytes + segments[index].usedBytes, segments[index].generation)
+    }
+
+    func hasLiveRecords(inSegmentAt offset: Int) -> Bool { segments[offset / segmentBytes].liveBytes > 0 }
+}
