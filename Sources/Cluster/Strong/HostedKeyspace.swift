@@ -165,6 +165,7 @@ final class HostedKeyspace {
             runBatch(owner, now, isTimeDue: isTick && owner.restMilliseconds == 0)
             if maintains { isUpkeepBehind = owner.maintain(sweeps: sweeps) }
             propose(owner, needsRound: true)
+            state.spillIfPressed(runner.context)
             if let first = held.first, !owner.holds(first.request) { requests = exchange(&held, with: []) + requests }
             if isTick, owner.summary != reportedSummary {
                 reportedSummary = owner.summary
@@ -211,6 +212,8 @@ final class HostedKeyspace {
         if requests.isEmpty, !isTimeDue { return owner.continueAtLogTime() }
         owner.beginBatch(
             mayWrite: isTimeDue || requests.contains { $0.request.mayWrite })
+        let fetch = runner.fetchColdValues(for: requests)
+        defer { withExtendedLifetime(fetch) {} }
         let start = runner.ticks
         var count = 0
         while count < requests.count, !owner.isBatchFull, count == 0 || !runner.hasUsedSlice(sinceTicks: start) {
@@ -254,6 +257,8 @@ final class HostedKeyspace {
         // TTLs count down without entries, but only an entry lets a key expire.
         let lastUnexpired = max(state.partition.pointee.nextExpiryMilliseconds, state.timeMilliseconds + 1) - 1
         runner.context.pointee.nowMilliseconds = min(timeMilliseconds(at: steadyMilliseconds), lastUnexpired)
+        let fetch = runner.fetchColdValues(for: staleReads)
+        defer { withExtendedLifetime(fetch) {} }
         let start = runner.ticks
         for queued in exchange(&staleReads, with: []) {
             hasUnstartedReads = hasUnstartedReads || runner.hasUsedSlice(sinceTicks: start)

@@ -14,6 +14,7 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2PeerWire
+import Synchronization
 
 public final class KeyspaceState {
     public let definition: KeyspaceDefinition
@@ -36,6 +37,11 @@ public final class KeyspaceState {
     /// The memory of the rows and of the index of names, as the node counts it.
     private var reportedBytes = 0
     private var walk: StateExport?
+    private var spiller = Spiller()
+    /// Whether this counts among `MemoryBudget.spillingKeyspaces`.
+    private var maySpill = false {
+        didSet { if maySpill != oldValue { node?.memory.spillingKeyspaces.add(maySpill ? 1 : -1, ordering: .relaxed) } }
+    }
 
     private static let formatVersion: UInt8 = 1
     private static let chunkBytes = 512 << 10
@@ -53,6 +59,7 @@ public final class KeyspaceState {
 
     deinit {
         loader?.abandon()
+        if maySpill { node?.memory.spillingKeyspaces.subtract(1, ordering: .relaxed) }
         node?.memory.withdraw(partition)
         node?.memory.report(changeBytes: -reportedBytes)
         partition.deinitialize(count: 1)
@@ -76,6 +83,37 @@ public final class KeyspaceState {
         node?.memory.report(partition)
     }
 
+    /// Spills this keyspace's values while the node is short of memory, and waits for the tier's disk if it must.
+    func spillIfPressed(_ context: UnsafeMutablePointer<ExecutionContext>) {
+        guard let node, node.memory.hasTier else { return }
+        reportMemory()
+        guard node.memory.isAbove(.writer) || node.memory.tier?.spillsAll == true else { return maySpill = true }
+        loader?.closeCollections()
+        #if DEBUG
+            partition.pointee.rehearseSpilling()
+        #endif
+        let partition = partition
+        maySpill = spiller.finish(on: node, downTo: .writer, partitionCount: 1, context) { $1(partition) } != .stuck
+    }
+
+    /// One slice of upkeep. Returns whether more is ready.
+    private func spillExcess(_ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
+        guard let node, node.memory.hasTier else { return false }
+        let partition = partition
+        let outcome = spiller.run(on: node, downTo: .upkeep, partitionCount: 1, context) { $1(partition) }
+        maySpill = outcome != .stuck
+        return outcome == .unfinished && node.memory.tier?.room == .available
+    }
+
+    /// Waits for the cold values that the frames of an entry change.
+    private func fetchColdValues(for frames: LoggedFrames) -> ColdFetch? {
+        guard partition.pointee.coldBytes > 0 else { return nil }
+        var request = ColdRequest(bytesMax: 64 << 20)
+        var frames = frames
+        while let (_, records) = try? frames.next() { request.add(keysOf: records, in: partition) }
+        return node?.memory.tier?.fetch(request)
+    }
+
     /// Makes commands, replay and the sweep run at the log's time.
     func setClock(of context: UnsafeMutablePointer<ExecutionContext>) {
         context.pointee.nowMilliseconds = timeMilliseconds
@@ -89,7 +127,10 @@ public final class KeyspaceState {
         case .load(let chunk): try chunk.withView { (chunk) throws(ReplayFailure) in try load(chunk, context) }
         case .finishLoading: try finishLoading(context)
         case .apply(let entries, _):
-            for entry in entries { try entry.withView { (entry) throws(ReplayFailure) in try apply(entry, context) } }
+            for entry in entries {
+                try entry.withView { (entry) throws(ReplayFailure) in try apply(entry, context) }
+                spillIfPressed(context)
+            }
         default: return
         }
         context.pointee.announcements.removeAll()
@@ -151,6 +192,8 @@ public final class KeyspaceState {
         adopt(entry.head)
         guard rows.read(entry.rows, timeMilliseconds: timeMilliseconds) else { throw .malformed("an entry") }
         index += 1
+        let fetch = fetchColdValues(for: entry.frames)
+        defer { withExtendedLifetime(fetch) {} }
         while let (header, records) = try entry.frames.next() {
             try replay(header, records, timeMilliseconds: timeMilliseconds, context)
         }
@@ -188,7 +231,8 @@ public final class KeyspaceState {
         partition.pointee.sampleDeadlines(nowMilliseconds: timeMilliseconds)
         rows.age(timeMilliseconds: timeMilliseconds)
         reportMemory()
-        return hasExpired || moves || frees || compacts || prunes
+        let spills = spillExcess(context)
+        return hasExpired || moves || frees || compacts || prunes || spills
     }
 
     // MARK: Snapshots
@@ -215,7 +259,7 @@ public final class KeyspaceState {
         var bytes = ByteBuffer(capacity: Self.chunkBytes)
         writeSnapshotHead(to: &bytes)
         partition.pointee.causal.beginWalk()
-        walk = StateExport(.everything)
+        walk = StateExport(.everything, readsAhead: true)
         walk?.writeHead(partition, into: &bytes)
         return .snapshotChunk(bytes.array, isLast: false)
     }
@@ -224,6 +268,7 @@ public final class KeyspaceState {
     func continueSnapshot(bucketsMax: Int) -> RunnerReport? {
         var bytes = ByteBuffer(capacity: Self.chunkBytes)
         partition.pointee.exportOwnStamps()
+        walk?.fetchAhead()
         guard
             let isLast = walk?.writeSlice(partition, bucketsMax: bucketsMax, bytesWanted: Self.chunkBytes, into: &bytes)
         else { return nil }
@@ -250,6 +295,9 @@ public final class KeyspaceState {
         do { try loader?.load(reader.view(reader.remaining), context) } catch {
             throw .malformed("the state in a snapshot")
         }
+        spillIfPressed(context)
+        // Upkeep does not run while a snapshot is loaded.
+        while node?.memory.hasTier == true, partition.pointee.freeAbandoned(bucketsMax: .max) {}
     }
 
     private func finishLoading(_ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {

@@ -95,6 +95,26 @@ public final class RequestExecutor {
         return isFound
     }
 
+    /// Waits for the cold values that the requests name, so that their reads overlap. Call after `enter`.
+    func fetchColdValues(for requests: [QueuedRequest]) -> ColdFetch? {
+        guard let state, state.partition.pointee.coldBytes > 0 else { return nil }
+        var cold = ColdRequest(bytesMax: RequestMemory.bytesMin)
+        for queued in requests where queued.request.intent == .run && !cold.isFull {
+            queued.request.body.withView { bytes in
+                body.begin(bytes)
+                while let item = body.nextItem() {
+                    for _ in 0..<item.commandCount {
+                        body.withNextCommand { command, arguments in
+                            guard let command else { return }
+                            executor.addColdKeys(of: command, arguments, database: state.definition.database, to: &cold)
+                        }
+                    }
+                }
+            }
+        }
+        return node.memory.tier?.fetch(cold)
+    }
+
     // MARK: Code
 
     func hasLibraries(for request: StrongRequest) -> Bool {

@@ -25,8 +25,17 @@ public struct MemoryBudget: ~Copyable, Sendable {
     public let reportRound = Guarded(ReportRound.off)
     /// For partitions that are created later.
     public let pages: PageSource
+    public let hasTier: Bool
+    /// The last attempt to spill found the tier full, or nothing eligible.
+    private let isSpillingStuck = Atomic<Bool>(false)
+    /// The strong keyspaces that may have values to spill. Only their runners can do that.
+    public let spillingKeyspaces = Atomic<Int>(0)
+    private let ineligible = Atomic<Int>(0)
 
-    init(pages: PageSource) { self.pages = pages }
+    init(pages: PageSource) {
+        self.pages = pages
+        hasTier = pages.coldStore != nil
+    }
 
     /// 0 means no limit. Every write reads it.
     @inlinable @inline(__always)
@@ -59,6 +68,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The caller holds the partition's lock.
     public func reportArena(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition.pointee.arenaStatistics, of: partition)
+        if hasTier { ineligible.add(partition.pointee.takeUnreportedIneligibleBytes(), ordering: .relaxed) }
     }
 
     private func report(_ current: ArenaStatistics, of partition: UnsafeMutablePointer<Partition>) {
@@ -73,14 +83,20 @@ public struct MemoryBudget: ~Copyable, Sendable {
     public func withdraw(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition)
         report(ArenaStatistics(), of: partition)
+        ineligible.add(partition.pointee.takeUnreportedIneligibleBytes(isEnding: true), ordering: .relaxed)
         data.subtract(partition.pointee.usedBytes, ordering: .relaxed)
     }
 
     /// Strong keys are never evicted. Under an eviction policy the node is always near its limit, so their writes are
     /// refused only once evicting CRDT keys has stopped making room.
     public var isFullForStrongKeys: Bool {
-        isOverLimit && (evictionPolicy == .noEviction || dataBytes - limitBytes > limitBytes / 8)
+        isOverLimit && (!makesRoom || isOutOfBounds)
     }
+
+    private var isOutOfBounds: Bool { dataBytes - limitBytes > limitBytes / 8 }
+
+    /// Whether the node frees memory by itself when it needs some.
+    public var makesRoom: Bool { evictionPolicy != .noEviction || canSpill }
 
     /// The minimum memory use of an empty node.
     private static let ownBytes = 1024
@@ -94,7 +110,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// For code that cannot evict because it holds partitions. A full cache is above its limit most of the time, since
     /// other loops and peers write too, and is short of memory only if eviction has failed.
     public var isExhausted: Bool {
-        isOverLimit && (evictionPolicy == .noEviction || hasEvictionFailed.load(ordering: .relaxed))
+        isOverLimit && !canSpill && (evictionPolicy == .noEviction || hasEvictionFailed.load(ordering: .relaxed))
     }
 
     public func noteEviction(hasFailed: Bool) {
@@ -113,14 +129,46 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// lost on every node.
     public var evictableBytes: Int { dataBytes - limitBytes / 2 }
 
-    /// Whether a client may send a large argument. With an eviction policy, the command makes its own room.
+    /// Whether a client may send a large argument. With an eviction policy or a tier, the command makes its own room.
     public var hasRoomForArguments: Bool {
-        if evictionPolicy == .noEviction { return !isOverLimit }
+        if !makesRoom { return !isOverLimit }
         let limit = limitBytes
         return limit == 0 || clientBytes.load(ordering: .relaxed) <= limit / 2
     }
 
     public func countRefusedWrite() { writesRefused.add(1, ordering: .relaxed) }
+
+    // MARK: The tier
+
+    public var tier: ColdStore? { pages.coldStore }
+
+    /// The data in memory and in the tier.
+    public var storedBytes: Int { dataBytes + (tier?.statistics.liveBytes ?? 0) }
+
+    /// The memory that the last rounds of spilling could not have freed.
+    public var ineligibleBytes: Int { ineligible.load(ordering: .relaxed) }
+
+    public var canSpill: Bool { hasTier && !isSpillingStuck.load(ordering: .relaxed) }
+
+    public func isAbove(_ level: Spiller.Level) -> Bool {
+        let limit = limitBytes
+        return limit > 0
+            && dataBytes + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit - limit / 100
+                * (100 - level.rawValue)
+    }
+
+    /// Whether new data has to wait until the tier's disk has caught up.
+    @inline(__always)
+    public var awaitsTier: Bool { hasTier && isAbove(.writer) && tier?.room == .behind }
+
+    /// Takes the outcome for the partitions of CRDT keys, and returns that for the whole node.
+    public func noteSpilling(_ outcome: Spiller.Outcome) -> Spiller.Outcome {
+        let isLeftToRunners =
+            outcome == .stuck && spillingKeyspaces.load(ordering: .relaxed) > 0 && tier?.room != .full && !isOutOfBounds
+        let isStuck = outcome == .stuck && !isLeftToRunners
+        if isSpillingStuck.load(ordering: .relaxed) != isStuck { isSpillingStuck.store(isStuck, ordering: .relaxed) }
+        return isLeftToRunners ? .relieved : outcome
+    }
 
     // MARK: Settings
 

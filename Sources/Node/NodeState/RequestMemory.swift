@@ -17,7 +17,7 @@ public struct RequestMemory {
     private let dataBytes: Int
     private let clientBytes: Int
     private let machineBytes: Int
-    private let evicts: Bool
+    private let makesRoom: Bool
 
     /// `countedBytes` is the part of `MemoryBudget.clientBytes` that belongs to the request itself.
     public init(_ node: Node, countedBytes: Int = 0) {
@@ -25,7 +25,7 @@ public struct RequestMemory {
         dataBytes = node.memory.dataBytes
         clientBytes = node.memory.clientBytes.load(ordering: .relaxed) - countedBytes
         machineBytes = node.identity.usableMemoryBytes
-        evicts = node.memory.evictionPolicy != .noEviction
+        makesRoom = node.memory.makesRoom
     }
 
     /// The limit for memory that is freed after the request. A full node must still answer reads, so this is in
@@ -34,9 +34,9 @@ public struct RequestMemory {
         max(limitBytes > 0 ? max(limitBytes, dataBytes) - clientBytes : bytesMaxWithoutLimit, Self.bytesMin)
     }
 
-    /// The limit for stored values. With an eviction policy, later writes evict the excess.
+    /// The limit for stored values. With an eviction policy or a tier, later writes remove the excess.
     public var valueBytesMax: Int {
-        let free = max(limitBytes - dataBytes - clientBytes, evicts ? limitBytes / 2 : 0)
+        let free = max(limitBytes - dataBytes - clientBytes, makesRoom ? limitBytes / 2 : 0)
         return max(limitBytes > 0 ? free : bytesMaxWithoutLimit, Self.bytesMin)
     }
 

@@ -99,6 +99,7 @@ struct MoveReview<Locking: PartitionLocking> {
     private var lacksMemory: Bool {
         let limitBytes = network.node.memory.limitBytes
         guard limitBytes > 0, network.node.memory.dataBytes >= limitBytes - limitBytes / 5 else { return false }
+        if network.node.memory.canSpill { return false }
         // Only the primary may remove keys.
         if network.node[gate: .following] != nil { return true }
         if network.node.memory.evictionPolicy.considersVolatileOnly, !areMostKeysVolatile { return true }

@@ -48,6 +48,8 @@ extension Replicator {
 
     /// Returns the number of bytes consumed; nil if the link must close.
     private func acceptBatch(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
+        let fetch = node.memory.hasTier ? executor.fetchColdValues(forFrames: bytes) : nil
+        defer { withExtendedLifetime(fetch) {} }
         guard let parallel, let origin = link.peerReplica, faults.isEmpty,
             let outcome = parallel.merge(bytes, beside: executor, rules: { laneRules(origin: origin, now) })
         else { return acceptWholeFrames(bytes, link, now) }

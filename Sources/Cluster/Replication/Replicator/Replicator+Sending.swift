@@ -31,7 +31,7 @@ extension Replicator {
     private func goOn(_ link: PeerLink, from position: UInt64, _ now: Moment) -> Bool {
         let choice = CatchUp.choose(
             position: position, windowRange: node.backlog.readableRange, places: node.backlog.log?.placesNow,
-            dataBytes: UInt64(max(node.memory.dataBytes, 0)))
+            dataBytes: UInt64(max(node.memory.storedBytes, 0)))
         switch choice {
         case .backlog:
             link.sending.cursor = position

@@ -20,7 +20,7 @@ struct StateService {
             return network.fail(link, "too many state requests")
         }
         link.sending.exports.append(
-            PeerLink.Export(request: request, partition: partition, export: StateExport(wanted)))
+            PeerLink.Export(request: request, partition: partition, export: StateExport(wanted, readsAhead: true)))
     }
 
     /// Sends one message of the oldest requested state. Returns whether there was one.

@@ -248,6 +248,7 @@ extension KeyHandle.Description {
         case .counter: "counter"
         case .marked: "marked"
         case .general: "history"
+        case .cold: "cold"
         case .collection: isPacked ? "packed" : "table"
         }
     }

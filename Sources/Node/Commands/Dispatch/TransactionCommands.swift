@@ -23,7 +23,8 @@ let transactionCommands: [Command] = [
         group: "transactions",
         complexity: "O(N) for N queued commands and watched keys.", handler: discard),
     Command(
-        name: "WATCH", arity: -2, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful],
+        name: "WATCH", arity: -2,
+        flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful, .ignoresValues],
         reach: .watch,
         keys: [KeySpec(1, -1, "RO")], arguments: "key [key ...]",
         summary: "Makes the next EXEC fail if any of these keys changes on this node before it runs.", since: "2.2.0",

@@ -87,6 +87,7 @@ extension Node {
             .uncertainWrites: uncertainStrong + uncertainSpread + report.quorumUncertainWrites,
             .forks: report.forks, .framesAhead: report.framesAhead, .divergedKeys: report.divergedKeys,
             .clusterConflicts: report.clusterConflicts,
+            .blockingLoadMicroseconds: memory.tier?.statistics.blockingMicroseconds ?? 0,
         ]
     }
 

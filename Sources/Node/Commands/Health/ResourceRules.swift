@@ -28,7 +28,8 @@ let resourceRules: [FindingRule] = [
     },
     FindingRule(
         code: .memoryFull, severity: .critical,
-        meaning: "The node has reached maxmemory and cannot evict, so writes fail. A cache that evicts is healthy.",
+        meaning:
+            "The node has reached maxmemory and can neither evict nor spill, so writes fail. A cache that evicts is healthy.",
         nextStep: memoryAdvice
     ) { .when($0.isMemoryFull, "it rejects writes, with \($0.memoryText)") },
     FindingRule(
@@ -41,6 +42,29 @@ let resourceRules: [FindingRule] = [
         meaning: "The data has grown steadily for a quarter of an hour, and will fill the memory within a day.",
         nextStep: memoryAdvice
     ) { shortage(of: "memory", $0.node.health.forecasts.withLock { $0.memory }) },
+    FindingRule(
+        code: "tier-low", severity: .warning,
+        meaning: "The tier is 90% full under the policy noeviction. Once it is full, memory fills and writes fail.",
+        nextStep: "free or enlarge its file system, restart the node with a larger tier-size, or delete keys"
+    ) { facts in
+        guard facts.node.memory.evictionPolicy == .noEviction, let tier = facts.node.memory.tier?.statistics else {
+            return []
+        }
+        return .when(
+            tier.liveBytes >= tier.liveBytesMax / 10 * 9 && (tier.liveBytes > 0 || tier.fileBytesMax == tier.fileBytes),
+            "its tier has \(String(humanBytes: tier.liveBytes)) of \(String(humanBytes: tier.liveBytesMax)) in use")
+    },
+    FindingRule(
+        code: "tier-blocking", severity: .warning,
+        meaning:
+            "Reads from the tier that nothing could start ahead have delayed other commands for a fifth of the time.",
+        nextStep: "pass all keys of scripts in KEYS, avoid SORT with BY or GET, or raise maxmemory"
+    ) { facts in
+        let milliseconds = facts.recent[.blockingLoadMicroseconds] / 1000
+        return .when(
+            !facts.node.isLoading && milliseconds >= 1000 && milliseconds >= facts.recent.milliseconds / 5,
+            "commands have waited \(milliseconds) ms for its tier \(facts.recentText)")
+    },
     FindingRule(
         code: "evicting-early", severity: .warning,
         meaning: "The node evicts keys for which its peers have room. An eviction deletes a key on every node.",
@@ -152,7 +176,11 @@ extension HealthFacts {
 
     private var usedBytes: Int { node.memory.usedAndPeakBytes().used }
 
-    fileprivate var isNearMemoryLimit: Bool { usedBytes > memoryLimitBytes / 10 * 9 }
+    /// A tier keeps the memory at 90%, and the last values to spill may be strong keys.
+    fileprivate var isNearMemoryLimit: Bool {
+        node.memory.hasTier
+            ? !node.memory.canSpill && node.memory.isAbove(.writer) : usedBytes > memoryLimitBytes / 10 * 9
+    }
 
     /// Expiry makes room for a moment, so a full node is not always above its limit.
     fileprivate var isMemoryFull: Bool {
@@ -165,7 +193,9 @@ extension HealthFacts {
 
     /// Nil for a cache, which is meant to be full.
     var freeMemoryBytes: Int? {
-        node.memory.limitBytes > 0 && node.memory.evictionPolicy != .noEviction ? nil : memoryLimitBytes - usedBytes
+        if node.memory.limitBytes > 0, node.memory.evictionPolicy != .noEviction { return nil }
+        // Spilling gains nothing once the keys alone fill the memory.
+        return memoryLimitBytes - (node.memory.canSpill ? node.memory.ineligibleBytes : usedBytes)
     }
 
     /// With the log and the older snapshots, which the node drops under pressure.

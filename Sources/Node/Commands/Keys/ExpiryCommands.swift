@@ -72,7 +72,8 @@ private func deadlineRow(
     _ name: StaticString, _ summary: StaticString, since: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO ACCESS")], arguments: "key",
+        name: name, arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], keys: [.one("RO ACCESS")],
+        arguments: "key",
         summary: summary, since: since, group: "generic", handler: handler)
 }
 

@@ -9,7 +9,7 @@ import Synchronization
 
 let keyCommands: [Command] = [
     Command(
-        name: "DEL", arity: -2, flags: [.write, .freesDisk], spread: .split(.sum, step: 1),
+        name: "DEL", arity: -2, flags: [.write, .freesDisk, .ignoresValues], spread: .split(.sum, step: 1),
         keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary:
@@ -28,7 +28,7 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "UNLINK", arity: -2, flags: [.write, .freesDisk, .fast], spread: .split(.sum, step: 1),
+        name: "UNLINK", arity: -2, flags: [.write, .freesDisk, .fast, .ignoresValues], spread: .split(.sum, step: 1),
         keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary: "Works exactly like DEL, which already frees large collections in the background.", since: "4.0.0",
@@ -38,7 +38,7 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "EXISTS", arity: -2, flags: [.readOnly, .guardsScriptWrites, .fast, .relayable],
+        name: "EXISTS", arity: -2, flags: [.readOnly, .guardsScriptWrites, .fast, .relayable, .ignoresValues],
         spread: .split(.sum, step: 1),
         keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
@@ -47,7 +47,7 @@ let keyCommands: [Command] = [
         group: "generic", complexity: "O(1) per key.",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: exists),
     Command(
-        name: "TOUCH", arity: -2, flags: [.readOnly, .fast, .touches], spread: .split(.sum, step: 1),
+        name: "TOUCH", arity: -2, flags: [.readOnly, .fast, .touches, .ignoresValues], spread: .split(.sum, step: 1),
         keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
         summary:
@@ -56,7 +56,8 @@ let keyCommands: [Command] = [
         conflict: "access times are not replicated", tips: "request_policy:multi_shard response_policy:agg_sum",
         handler: touch),
     Command(
-        name: "TYPE", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
+        name: "TYPE", arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], keys: [.one("RO")],
+        arguments: "key",
         summary: "Names the data type of a key, or replies none if the key is missing.", since: "1.0.0",
         group: "generic", handler: type),
     Command(

@@ -21,13 +21,12 @@ let infoCommands: [Command] = [
 
 /// In output order, which does not depend on the order of the arguments.
 enum InfoSection: String, CaseIterable {
-    case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, strong, placement, cpu, modules,
-        commandstats,
-        errorstats
+    case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, strong, placement, tier, cpu
+    case modules, commandstats, errorstats
     case latencystats, cluster, keyspace
 
     /// Included in INFO without arguments.
-    var isDefault: Bool { ![.crdt, .quotas, .strong, .placement, .commandstats, .latencystats].contains(self) }
+    var isDefault: Bool { ![.crdt, .quotas, .strong, .placement, .tier, .commandstats, .latencystats].contains(self) }
 
     var title: String {
         switch self {
@@ -56,6 +55,7 @@ private func info(_ call: inout Invocation) throws(CommandError) {
     if call.arguments.count == 1, call.node.cluster.holdings.isSpread || call.node.cluster.routing.redirects {
         wanted.append(.placement)
     }
+    if call.arguments.count == 1, call.node.memory.hasTier { wanted.append(.tier) }
     call.effect = .walk(
         SurveyWalk(call.node) { call, survey in
             let report = InfoReport(call, survey)
@@ -107,6 +107,7 @@ struct InfoReport {
         case .quotas: quotas
         case .strong: strong
         case .placement: placement
+        case .tier: TierReport(node).fields
         case .crdt: enterprise
         case .cpu: processor
         case .modules: [("module", "name=\(BuiltInModule.name),ver=\(BuiltInModule.version),api=1,filters=0")]

@@ -111,6 +111,9 @@ private struct Metrics {
                 each: family.samples.map { ($0.labels.isEmpty ? "" : Self.labels($0.labels), $0.value) })
         }
         addDisk(report.node.persistence.withLock { $0 })
+        let tier = TierReport(report.node)
+        for gauge in tier.gauges { add(gauge.name, gauge.help, gauge.value) }
+        for counter in tier.counters { add(counter.name + "_total", counter.help, counter.value) }
     }
 
     private mutating func addCommands(_ node: Node) {

@@ -14,7 +14,8 @@ let multiStringCommands: [Command] = [
         since: "1.0.0", group: "string", complexity: "O(1) per key.",
         tips: "request_policy:multi_shard", handler: getMany),
     Command(
-        name: "MSET", arity: -3, flags: [.write, .denyOutOfMemory], spread: .split(.allSucceed, step: 2),
+        name: "MSET", arity: -3, flags: [.write, .denyOutOfMemory, .ignoresValues],
+        spread: .split(.allSucceed, step: 2),
         keys: [KeySpec(1, -1, step: 2, "OW UPDATE")],
         arguments: "key value [key value ...]",
         summary: "Stores several strings. Clients of this node see all of the new values or none.", since: "1.0.1",
@@ -22,7 +23,8 @@ let multiStringCommands: [Command] = [
         conflict: "each key merges as for SET; a peer applies the command atomically within each partition",
         tips: "request_policy:multi_shard response_policy:all_succeeded", handler: setMany),
     Command(
-        name: "MSETNX", arity: -3, flags: [.write, .denyOutOfMemory], keys: [KeySpec(1, -1, step: 2, "OW INSERT")],
+        name: "MSETNX", arity: -3, flags: [.write, .denyOutOfMemory, .ignoresValues],
+        keys: [KeySpec(1, -1, step: 2, "OW INSERT")],
         arguments: "key value [key value ...]",
         summary:
             "Stores several strings if every one of the keys is missing on this node. Otherwise stores nothing and replies 0.",

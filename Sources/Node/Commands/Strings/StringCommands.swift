@@ -12,7 +12,7 @@ let stringCommands: [Command] = [
             "Reads a string. Replies null if the key is missing, and with the remaining tokens if the key is a quota.",
         since: "1.0.0", group: "string", handler: get),
     Command(
-        name: "SET", arity: -3, flags: [.write, .denyOutOfMemory],
+        name: "SET", arity: -3, flags: [.write, .denyOutOfMemory, .ignoresValues],
         keys: [.one("RW ACCESS UPDATE VARIABLE_FLAGS")],
         arguments:
             "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
@@ -23,19 +23,19 @@ let stringCommands: [Command] = [
             "the later SET wins; concurrent increments are added to it; with a condition, two regions may both succeed within the replication lag or during a network partition",
         handler: set),
     Command(
-        name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("OW INSERT")],
+        name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast, .ignoresValues], keys: [.one("OW INSERT")],
         arguments: "key value",
         summary: "Stores a string if the key is missing on this node. Replies 1 if it was stored, otherwise 0.",
         since: "1.0.0", group: "string", conflict: "may succeed in both regions; the later value wins",
         handler: setIfAbsent),
     Command(
-        name: "SETEX", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
+        name: "SETEX", arity: 4, flags: [.write, .denyOutOfMemory, .ignoresValues], keys: [.one("OW UPDATE")],
         arguments: "key seconds value",
         summary: "Stores a string with a TTL in seconds, like SET with EX.",
         since: "2.0.0", group: "string", conflict: "merges like SET; the TTL belongs to the value",
         handler: setExpiringSeconds),
     Command(
-        name: "PSETEX", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
+        name: "PSETEX", arity: 4, flags: [.write, .denyOutOfMemory, .ignoresValues], keys: [.one("OW UPDATE")],
         arguments: "key milliseconds value",
         summary:
             "Stores a string with a TTL in milliseconds, like SET with PX.",

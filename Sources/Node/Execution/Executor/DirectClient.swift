@@ -43,6 +43,9 @@ public final class DirectClient<Locking: PartitionLocking> {
         return result
     }
 
+    /// Spills values if memory is short, and waits for the tier's disk if it must. No partition may be locked.
+    public func makeRoom() { if executor.node.memory.hasTier { executor.spill(downTo: .writer, waitsForDisk: true) } }
+
     /// Lets the frame of the current `visit` have the writes of several keys.
     public func openDraft() { executor.context.pointee.drafts = true }
 

@@ -1,6 +1,7 @@
 /// maxmemory: client writes are limited, but peers' frames always apply, and upkeep evicts for them.
 ///
-/// Expired keys are removed first, under every policy. An eviction is an ordinary delete with its own frame.
+/// A tier is filled first. Then expired keys are removed, under every policy. An eviction is an ordinary delete with
+/// its own frame.
 import A2Base
 import A2Commands
 import A2Keyspace
@@ -10,6 +11,7 @@ import Synchronization
 extension Executor {
     /// Frees memory until usage is under the limit. Returns true if nothing can be freed.
     public mutating func isOutOfMemory() -> Bool {
+        if node.memory.hasTier, keyspaces.scope == nil, spill(downTo: .writer) != .stuck { return false }
         guard node.memory.isOverLimit else { return false }
         if keyspaces.scope != nil { return node.memory.isFullForStrongKeys }
         let hasFailed = failsToMakeRoom()
@@ -36,6 +38,8 @@ extension Executor {
         for _ in 0..<128 {
             guard node.memory.evictableBytes > 0, let freedBytes = evictOne() else { return true }
             if !node.memory.isOverLimit { return false }
+            // Evicting a cold key frees little memory, but makes room in the tier.
+            if node.memory.hasTier, spill(downTo: .writer) != .stuck { return false }
             // A peer's counter is freed only after its next heartbeat. Evicting until then would empty the cache.
             if freedBytes <= 0 { delayed += 1 }
             if delayed >= 2, !node.memory.isFarOverLimit { return false }
@@ -46,7 +50,8 @@ extension Executor {
     /// Evicts a few keys for data that no client of this node has written: peers' frames, and partitions that it takes.
     /// Returns whether that has freed memory, so that it is worth repeating at once.
     public mutating func evictExcess() -> Bool {
-        guard node.memory.isFarOverLimit, node.memory.evictionPolicy != .noEviction, takesWrites else { return false }
+        guard node.memory.isFarOverLimit, node.memory.evictionPolicy != .noEviction, takesWrites, !node.memory.canSpill
+        else { return false }
         if freesExpired(canEvict: true) { return true }
         guard evictions.beginBackgroundRound() else { return false }
         var freedBytes = 0

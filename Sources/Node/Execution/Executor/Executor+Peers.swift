@@ -110,6 +110,7 @@ extension Executor {
         writeAmendments(header.partition)
         compactionRehearsal.run(in: partitions[header.partition])
         locking.release(header.partition)
+        spillIfPressed()
         return outcome
     }
 

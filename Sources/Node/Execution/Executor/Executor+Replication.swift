@@ -93,6 +93,7 @@ extension Executor {
                 partitions[partition], bucketsMax: 1024, bytesWanted: bytesMax - (output.pointee.count - start),
                 into: &output.pointee)
             locking.release(partition)
+            export.fetchAhead()
         }
         return isDone
     }
@@ -118,16 +119,24 @@ extension Executor {
         // A join reads the whole state and examines every local cell.
         locking.acquire(partition)
         let isRehearsal = partitions[partition].pointee.causal.takesLargePaths
-        var takesLong = isRehearsal || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
+        let hasColdKeys = partitions[partition].pointee.coldBytes > 0
+        var takesLong =
+            isRehearsal || hasColdKeys || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
         let hasClients = !node.isLoading && partitions[partition].pointee.phase != .filling
         locking.release(partition)
         // A loading node has no clients to protect, and an incremental join takes longer.
         let walk =
             takesLong && !adoptsOwnWrites && hasClients
             ? JoinWalk(state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax) : nil
+        var fetches = hasColdKeys ? [fetchColdValues(forJoinOf: partition)] : []
+        defer {
+            fetches.removeAll()
+            spillIfPressed()
+        }
         if let walk {
             if walk.latestStamp > limit { return .ahead(walk.latestStamp) }
             while !slice(of: partition, { walk.step(cellsMax: Self.sliceCellsMax, context) }) {}
+            fetches.append(node.memory.tier?.fetch(walk.coldStrings))
             takesLong = slice(of: partition) { walk.cellsLeft } > Self.briefJoinCellsMax
         }
         defer { if let walk { slice(of: partition) { walk.discard() } } }

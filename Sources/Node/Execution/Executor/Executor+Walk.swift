@@ -19,6 +19,7 @@ extension Executor {
         walk.visit(&visit)
         commitOne(index)
         locking.release(index)
+        if keyspaces.scope == nil { spillIfPressed() }
         return walk.partition == nil
     }
 

@@ -37,6 +37,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// Try young keys first: an unreachable member may have extended the others.
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
     var evictions = EvictionChooser()
+    var spiller = Spiller()
     let scratch: ScratchClient
     /// Blocked clients that the current draft has served.
     public var served: [(waiter: Waiter, reply: [UInt8])] = []

@@ -45,6 +45,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     private var formerReplicas: [Replica] = []
     public private(set) var framesReplayed = 0
     private var framesSinceSettling = 0
+    private var spiller = Spiller()
 
     private static var framesBetweenSettling: Int { 4096 }
 
@@ -104,6 +105,34 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     public mutating func reload(_ partition: Int, _ state: ByteView) throws(ReplayFailure) {
         guard isReplayed(partition) else { return }
         try check(partitions[partition].pointee.reload(state, &context.pointee))
+        if node.memory.hasTier { spill(after: partition) }
+    }
+
+    @inline(never)
+    private mutating func spill(after changed: Int) {
+        let node = node
+        let partitions = partitions
+        let first = share
+        let step = shareCount
+        node.memory.report(partitions[changed])
+        _ = spiller.finish(on: node, downTo: .upkeep, partitionCount: (shareEnd - first + step - 1) / step, context) {
+            index, body in
+            body(partitions[first + index * step])
+            // No loop runs yet that would return the memory.
+            _ = partitions[first + index * step].pointee.freeAbandoned(bucketsMax: 128)
+            _ = partitions[first + index * step].pointee.compact(stepsMax: 128)
+        }
+    }
+
+    @inline(never)
+    private func fetchColdValues(forFrames frames: ByteView) -> ColdFetch? {
+        var request = ColdRequest(bytesMax: 64 << 20)
+        var rest = frames
+        while let frame = FrameCodec.peek(rest) {
+            rest = rest.dropFirst(frame.byteCount)
+            if isOwn(frame.partition) { request.add(keysOf: frame.records, in: partitions[frame.partition]) }
+        }
+        return node.memory.tier?.fetch(request)
     }
 
     private func check(_ outcome: StateJoinOutcome) throws(ReplayFailure) {
@@ -124,7 +153,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     public mutating func replay(_ record: LogRecord) throws(ReplayFailure) {
         switch record {
         case .frames(let frames): try replayFrames(frames)
-        case .state(let partition, let flags, let state): try replayState(partition, flags, state)
+        case .state(let partition, let flags, let state):
+            try replayState(partition, flags, state)
+            if node.memory.hasTier, isOwn(partition) { spill(after: partition) }
         case .keyStates(let partition, let states):
             guard isReplayed(partition) else { return }
             try check(KeyStates(states).adopt(in: partitions[partition], key: clusterKey, context))
@@ -134,6 +165,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
 
     @inline(__always)
     private mutating func replayFrames(_ frames: ByteView) throws(ReplayFailure) {
+        let fetch = node.memory.hasTier ? fetchColdValues(forFrames: frames) : nil
+        defer { withExtendedLifetime(fetch) {} }
         var reader = LoggedFrames(.frames(frames))
         while let frame = try reader.next(where: { isOwn($0) }) { try replay(frame.header, frame.records) }
     }
@@ -154,6 +187,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
                 partition: header.partition, origin: header.origin,
                 last: partition.pointee.versions[header.origin], frame: header.stamp)
         }
+        if node.memory.hasTier { spill(after: header.partition) }
         framesSinceSettling += 1
         if framesSinceSettling == Self.framesBetweenSettling { settle() }
     }

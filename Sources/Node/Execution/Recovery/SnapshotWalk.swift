@@ -94,7 +94,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
     public func write<Failure: Error>(
         _ partition: Int, _ write: (_ bytes: ByteView, _ isSlice: Bool) throws(Failure) -> Void
     ) throws(Failure) {
-        var export = StateExport(.everything)
+        var export = StateExport(.everything, readsAhead: true)
         var buffer = ByteBuffer(capacity: 256 * 1024)
         locking.acquire(partition)
         partitions[partition].pointee.causal.beginWalk()
@@ -113,6 +113,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
             isDone = export.writeSlice(partitions[partition], bucketsMax: bucketsMax, into: &buffer)
             locking.release(partition)
             try write(buffer.view, true)
+            export.fetchAhead()
             buffer.removeAll()
         }
     }

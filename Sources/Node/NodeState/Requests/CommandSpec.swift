@@ -76,6 +76,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let freesDisk = CommandFlags(rawValue: 1 << 50)
     /// A script that writes what this command has read relies on no other node doing the same; see `ClaimJournal`.
     public static let guardsScriptWrites = CommandFlags(rawValue: 1 << 52)
+    /// Only looks at its keys, or replaces them whole, so the values of cold keys may stay on disk.
+    public static let ignoresValues = CommandFlags(rawValue: 1 << 55)
     /// Recorded in the `AuditLog`. The table sets this flag.
     public static let audited = CommandFlags(rawValue: 1 << 58)
 

@@ -110,7 +110,8 @@ final class ShardWriter {
     }
 
     func requireMemory() throws(FollowFailure) {
-        guard node.memory.isOverLimit else { return }
+        client.makeRoom()
+        guard node.memory.isOverLimit, !node.memory.canSpill else { return }
         throw .stop("the source's data does not fit into maxmemory: raise it, then repeat REPLICAOF or a2 migrate")
     }
 

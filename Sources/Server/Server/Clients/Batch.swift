@@ -258,6 +258,18 @@ struct Batch: ~Copyable {
         }
     }
 
+    /// Lets the rest of the batch share a wait for the tier.
+    @inline(never)
+    private borrowing func addColdKeys(
+        of rest: Range<Int>, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) {
+        for index in rest {
+            guard let found = prepared[index].command else { continue }
+            let arguments = arguments(of: prepared[index], connection)
+            loop.addColdKeys(of: CommandTable.shared.resolve(found, arguments), arguments, connection)
+        }
+    }
+
     @inline(__always)
     private borrowing func run(count: Int, connection: UnsafeMutablePointer<Connection>, loop: EventLoop) {
         let session = connection.session
@@ -296,6 +308,9 @@ struct Batch: ~Copyable {
                         : loop.runSlowPath(item.command, arguments: arguments, connection: connection)
                 guard hasRun else {
                     if connection.pointee.quorum != nil { announce(index + 1..<count, connection, loop) }
+                    if connection.pointee.coldReads.wanted != nil {
+                        addColdKeys(of: index + 1..<count, connection, loop)
+                    }
                     // The command has not run, and keeps its arguments until it does.
                     connection.pointee.parser.putBack(
                         item.firstArgument..<item.firstArgument + item.argumentCount,

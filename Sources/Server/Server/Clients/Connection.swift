@@ -69,6 +69,7 @@ struct Connection: ~Copyable {
     var deferredBytes: [UInt8] = []
     /// Created for the first command with the consistency `quorum`.
     var quorum: QuorumClient?
+    var coldReads = ColdReads()
     var subscriptions = Subscriptions()
     /// Push messages that arrived while a reply was incomplete or waiting for the disk.
     var deferredPushes: [UInt8] = []
@@ -214,7 +215,7 @@ struct Connection: ~Copyable {
     /// The memory used by the connection, its buffers and its queued commands.
     var memoryBytes: Int {
         let buffers = query.capacity + reply.pointee.buffer.capacity + arguments.memoryBytes + blocks.bytes
-        let layers = (clientProtocol?.memoryBytes ?? 0) + (quorum?.reply.count ?? 0)
+        let layers = (clientProtocol?.memoryBytes ?? 0) + (quorum?.reply.count ?? 0) + coldReads.bytes
         return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
     }
 

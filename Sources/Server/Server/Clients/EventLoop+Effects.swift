@@ -10,11 +10,11 @@ import A2Remote
 import Synchronization
 
 extension EventLoop {
-    /// Whether every command must take the slow path, because a client monitors or some commands must wait.
+    /// Whether every command must take the slow path, because a client monitors or some commands may have to wait.
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
-            || holdsWrites || limits.consistency != .local || !reservations.isEmpty
+            || holdsWrites || limits.consistency != .local || !reservations.isEmpty || hasTier
     }
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
@@ -23,11 +23,7 @@ extension EventLoop {
     ) -> Bool {
         let session = connection.session
         let reply = connection.reply
-        if let sentinel = connection.pointee.sentinel {
-            let now = executor.context.pointee.nowMilliseconds
-            if !sentinel.answer(found, arguments, nowMilliseconds: now) { connection.pointee.closesAfterReply = true }
-            return true
-        }
+        if answersAsSentinel(found, arguments, connection) { return true }
         let command = found.map { CommandTable.shared.resolve($0, arguments) }
         let flags = command?.pointee.flags ?? []
         // A listener gets the events of its own command after the reply, and before the next reply.
@@ -37,12 +33,14 @@ extension EventLoop {
             warnings.notePassword(from: connection)
         }
         var route = route(command, arguments, connection)
+        if hasTier, case .run = route, awaitsColdValues(of: command, arguments, connection) { return false }
         if session.pointee.consistency ?? limits.consistency != .local {
             guard let decided = followQuorum(route, command: command, arguments: arguments, connection: connection)
             else { return false }
             route = decided
         }
         if defers(route, command: command, arguments: arguments, connection: connection) { return false }
+        connection.pointee.coldReads.hasWaited = false
         if command != nil {
             connection.pointee.lastCommand = command
             connection.pointee.commandCount &+= 1
@@ -85,6 +83,16 @@ extension EventLoop {
             sendBatch(of: connection)
         }
         if listens { deliverClientEvents() } else { followUsers() }
+        return true
+    }
+
+    /// Returns false unless the client is connected to the Sentinel port.
+    private func answersAsSentinel(
+        _ found: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+    ) -> Bool {
+        guard let sentinel = connection.pointee.sentinel else { return false }
+        let now = executor.context.pointee.nowMilliseconds
+        if !sentinel.answer(found, arguments, nowMilliseconds: now) { connection.pointee.closesAfterReply = true }
         return true
     }
 

@@ -104,6 +104,7 @@ extension EventLoop {
                 guard let connection = connections[client] else { continue }
                 connection.session.pointee.migration = outcome
                 resume(connection)
+            case .fetched(let client): resumeAfterFetch(client)
             case .peersAcknowledged: reviewClients(awaiting: .peersAnswered)
             case .quorum(let client, let outcome):
                 guard let connection = connections[client], case .quorum = connection.pointee.suspension else {

@@ -56,8 +56,9 @@ final class EventLoop {
     var hasClientOverSoftLimit = false
     /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
     var syncsBeforeReply = false
-    /// The log cannot accept this turn's writes, or they are throttled.
+    /// The log or the tier cannot accept this turn's writes, or they are throttled.
     var holdsWrites = false
+    let hasTier: Bool
     /// The end of the pause of `WriteThrottle` that this loop has seen.
     private var throttledUntilMilliseconds = Int64.max
     var reservations = Reservations()
@@ -95,6 +96,7 @@ final class EventLoop {
         logins = LoginPool(loopCount: shared.mailboxes.count)
         warnings = ClientWarnings(shared.logger)
         node = shared.node
+        hasTier = shared.node.memory.hasTier
         counters = shared.counters[index]
         limits = shared.limits
         parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
@@ -199,6 +201,7 @@ final class EventLoop {
         holdsWrites = until > steadyMilliseconds
         if holdsWrites { throttledUntilMilliseconds = until }
         guard let log = shared.log else { return }
+        if hasTier, node.memory.awaitsTier { holdsWrites = true }
         syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
         if log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds) { holdsWrites = true }
     }
@@ -293,6 +296,7 @@ final class EventLoop {
             execute(work, connection)
         }
         connection.pointee.quorum?.endRun()
+        if hasTier { updateColdReads(of: connection) }
         noteSpending(connection)
         // One of the commands may have set the fsync policy to `always`.
         if let log = shared.log { syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed) }

@@ -27,6 +27,8 @@ enum LoopMessage: Sendable {
     case replaceListeners([Int32], with: [Int32])
     /// The target of a client's MIGRATE has answered, or has failed to.
     case migrated(ClientAddress, MigrationOutcome)
+    /// The tier has read the values for which a client waits.
+    case fetched(ClientAddress)
     /// Peers have acknowledged more: check the clients that wait for that.
     case peersAcknowledged
     /// The outcome of a client's `QuorumRequest`.

@@ -11,6 +11,8 @@ enum Suspension {
     case admission
     /// Another thread completes its `PendingReply`, or runs its script.
     case thread
+    /// The command has not started, and the tier is reading its values.
+    case coldValues
     /// MIGRATE waits for its target, and then runs again.
     case migration
     /// A scan of the partitions is in progress.
@@ -51,6 +53,7 @@ enum Suspension {
         case .admission: Traits(isBlocked: true, trigger: .admissionChanged)
         case .thread, .quorum(hasWritten: false): Traits(defersPushes: true)
         case .migration: Traits()
+        case .coldValues: Traits(delaysClose: true)
         case .walk: Traits(defersPushes: true, trigger: .turn)
         case .timer: Traits(isBlocked: true, defersPushes: true)
         case .keys, .visibility, .remote(isBlocked: true): Traits(isBlocked: true)

@@ -1,4 +1,4 @@
-/// The background work on one loop's share of the partitions (expiry, eviction, compaction, rehashing), in slices.
+/// Background work in slices on one loop's share of the partitions: expiry, spilling, eviction, compaction, rehashing.
 import A2Base
 import A2Commands
 import A2Execution
@@ -15,6 +15,7 @@ struct Upkeep {
     private var nextPartition = Slots.partitionCount
     private var spentMicroseconds: Int64 = 0
     private var isEvicting = false
+    private var isSpilling = false
 
     private static var tickMilliseconds: Int64 { 100 }
     /// Upkeep may take this much of a tick, and this much at a stretch.
@@ -26,13 +27,14 @@ struct Upkeep {
         self.loopCount = loopCount
     }
 
-    private var hasWork: Bool { isEvicting || nextPartition < Slots.partitionCount }
+    private var hasWork: Bool { isEvicting || isSpilling || nextPartition < Slots.partitionCount }
 
     mutating func beginTick(at nowMilliseconds: Int64) {
         nextTickMilliseconds = nowMilliseconds + Self.tickMilliseconds
         spentMicroseconds = 0
         isBehind = true
         isEvicting = true
+        isSpilling = true
         // Resume a round that ran out of time, or the last partitions would never be swept.
         if nextPartition >= Slots.partitionCount { nextPartition = loopIndex }
     }
@@ -42,6 +44,7 @@ struct Upkeep {
         let startTicks = SystemClock.ticks
         var elapsed: Int64 = 0
         while elapsed < Self.sliceMicroseconds, hasWork {
+            isSpilling = isSpilling && executor.spillExcess()
             isEvicting = isEvicting && mayEvict && executor.evictExcess()
             if nextPartition < Slots.partitionCount, !executor.maintain(nextPartition, bucketsMax: 128) {
                 nextPartition += loopCount

@@ -109,7 +109,8 @@ final class LogThread {
         let logEnd = control.endPosition.load(ordering: .acquiring)
         guard disk.measureIfDue(node, shared.logger, logEnd: logEnd, nowMilliseconds: now) else { return }
         let decision = schedule.decide(
-            node.persistence.withLock { $0 }, logEnd: logEnd, dataBytes: node.memory.dataBytes, settings: node.settings,
+            node.persistence.withLock { $0 }, logEnd: logEnd, dataBytes: node.memory.storedBytes,
+            settings: node.settings,
             nowMilliseconds: now)
         node.persistence.withLock { $0.diskIsPressed = decision.isDiskPressed }
         if decision.isSnapshotDue, decision.isDiskPressed || logEnd >= control.snapshotPaysFrom.load(ordering: .relaxed)

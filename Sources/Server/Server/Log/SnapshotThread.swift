@@ -179,7 +179,7 @@ final class SnapshotThread {
         defer { holdings.endSnapshot() }
         origin.holding = holding
         let settings = shared.node.settings
-        hurryPosition = start + UInt64(max(settings.integer(.snapshotAfterBytes), shared.node.memory.dataBytes) / 8)
+        hurryPosition = start + UInt64(max(settings.integer(.snapshotAfterBytes), shared.node.memory.storedBytes) / 8)
         let clusterKey = Array(settings.text(.cluster).utf8).withView { Fingerprint.key(named: $0) }
         var digest = StateDigest(beforeMilliseconds: .min, key: clusterKey)
         let number = store.nextSnapshotNumber

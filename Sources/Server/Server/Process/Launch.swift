@@ -50,6 +50,15 @@ public struct Launch: Sendable {
         return ConfigurationFile(path: path, text: text, readYAML: YAMLReader.members)
     }
 
+    /// A debug build tests its tier this way; see `ColdStore.spillsAll`.
+    var spillsAll: Bool {
+        #if DEBUG
+            environment["TIER_SPILLS_ALL"] != nil
+        #else
+            false
+        #endif
+    }
+
     /// Reads the same sources again, for SIGHUP.
     public func reloaded() throws(SettingsError) -> Launch {
         try Launch(flags: flags, directives: directives, environment: environment)

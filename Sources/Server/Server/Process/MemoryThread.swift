@@ -17,11 +17,11 @@ final class MemoryThread: Sendable {
 
     init() throws(SystemError) { wakeUp = try WakeUp() }
 
-    var pageSource: PageSource {
+    func pageSource(coldStore: ColdStore?) -> PageSource {
         PageSource(
             allocate: { self.allocate($0, from: self.tables) }, release: { self.tables.release($0, $1) },
             allocateSpan: { self.allocate(PageSource.spanBytes, from: self.spans) },
-            releaseSpan: { self.spans.release($0, PageSource.spanBytes) })
+            releaseSpan: { self.spans.release($0, PageSource.spanBytes) }, coldStore: coldStore)
     }
 
     /// Resident memory that waits to be allocated.

@@ -255,6 +255,9 @@ extension Launch {
     func effectiveSettings() throws(SettingsError) -> Settings {
         var result = settings
         result.usableMemoryBytes = ProcessFacts.usableMemoryBytes
+        if settings.hasTier, settings.source(of: .maxmemory) == .standard {
+            result.set(.maxmemory, .text("50%"), from: .standard)
+        }
         result.set(.requirepass, .text(try password() ?? ""), from: settings.source(of: .requirepass))
         return result
     }

@@ -122,10 +122,10 @@ final class ProcessState: Sendable {
         }
     }
 
-    /// The log is so far behind that nothing more is read from peers.
+    /// The log or the tier is so far behind that nothing more is read from peers.
     var isLogBehind: Bool {
         guard let log else { return false }
-        if log.isBehind(node.backlog) { return true }
+        if log.isBehind(node.backlog) || node.memory.awaitsTier { return true }
         guard node.diskGate != nil else { return false }
         // On a full disk, the rest of the last segment is for the removals that free it.
         let keptBytes = node.settings.integer(.logSegmentBytes) / 2

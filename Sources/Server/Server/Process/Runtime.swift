@@ -14,6 +14,7 @@ import A2Options
 import A2PeerWire
 import A2Replication
 import A2Storage
+import A2Tier
 import Synchronization
 
 /// The runtime's startup settings.
@@ -25,6 +26,7 @@ struct RuntimeSettings: Sendable {
     var backlogBytes = 64 << 20
     /// The data directory; nil for a node that runs in memory only.
     var store: Store?
+    var tier: Tier?
     /// The settings that CONFIG shows and changes.
     var options = Settings()
     var configurationPath: String?
@@ -95,7 +97,8 @@ final class Runtime {
         let memory = try MemoryThread()
         let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber)
         let locks = PartitionLocks(
-            replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed, pages: memory.pageSource)
+            replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed,
+            pages: memory.pageSource(coldStore: settings.tier?.store))
         let backlogMemory = HugePages.mapSparse(settings.backlogBytes)
         let log = try settings.store.map { (store) throws(SystemError) in try makeLog(store.keeper, logger) }
         let backlog = Backlog(
@@ -121,6 +124,10 @@ final class Runtime {
             logger: logger)
         box.fill(shared)
         try memory.start(for: node)
+        try settings.tier?.start {
+            for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }
+            shared.peers.wakeUp.signal()
+        }
         return shared
     }
 

@@ -3,6 +3,7 @@ import A2Commands
 import A2NodeState
 import A2OS
 import A2Options
+import A2Tier
 
 public enum ServerMain {
     /// Serves until a stop is requested, and returns the exit status.
@@ -50,6 +51,9 @@ public enum ServerMain {
         chosen.options = settings
         chosen.configurationPath = launch.configurationPath
         if !settings.flag(.ephemeral) { chosen.store = try Store.open(settings, logger) }
+        let tier = try Tier.open(settings, spillsAll: launch.spillsAll, logger)
+        defer { tier?.removeFile() }
+        chosen.tier = tier
         var peers = peers
         if chosen.store?.remembersPeers == true { try peers.goOnWithPeers(settings) }
         chosen.peers = peers

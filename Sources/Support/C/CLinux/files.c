@@ -79,6 +79,11 @@ int a2_file_allocate(int descriptor, int64_t length) {
 
 int a2_file_truncate(int descriptor, int64_t length) { return RETRY(ftruncate(descriptor, (off_t)length)); }
 
+int a2_file_bypass_cache(int descriptor) {
+    int flags = RETRY(fcntl(descriptor, F_GETFL));
+    return flags < 0 ? flags : RETRY(fcntl(descriptor, F_SETFL, flags | O_DIRECT));
+}
+
 // Retried only on EINTR: after a failure Linux marks the pages clean, so a retry would falsely succeed.
 int a2_data_sync(int descriptor) { return RETRY(fdatasync(descriptor)); }
 

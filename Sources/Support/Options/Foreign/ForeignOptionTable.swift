@@ -176,12 +176,19 @@ public enum ForeignOptionTable {
             Row("--write-timeout-ms", ignored: "client-output-buffer-limit deals with clients that do not read"),
         ])
 
+    /// For the systems that keep their data on disk.
+    private static func tierDefaults(_ settings: Settings, defaultDirectory: String) -> [Row.Assignment] {
+        let directory = settings.source(of: .dataDir) == .standard ? defaultDirectory : settings.text(.dataDir)
+        return settings.flag(.ephemeral) ? [] : [(.tierDir, directory + "/tier")]
+    }
+
     // MARK: a3.store
 
     private static func a3Defaults(_ settings: Settings) -> [Row.Assignment] {
         let isNamed = settings.source(of: .name) == .variable("NODE_NUM")
         let node = isNamed ? settings.text(.name) : "\(max(settings.integer(.nodeID), 1))"
-        return [(.port, "0"), (.dataDir, "data/node\(node)")]
+        let directory = "data/node\(node)"
+        return [(.port, "0"), (.dataDir, directory)] + tierDefaults(settings, defaultDirectory: directory)
             + (settings.list(.peer).isEmpty ? [] : [(.peerPort, "8001")])
             + ((try? ForeignAddress(port: "50051", boundAs: settings)).map { [(.grpc, $0.text)] } ?? [])
     }
@@ -206,10 +213,10 @@ public enum ForeignOptionTable {
     private static let a3store = ForeignSystem(
         name: "a3.store",
         introduction: "Its variables are read only if NODE_NUM, OWN_ADDR, GOSSIP_PORT or GOSSIP_PEERS is set. The "
-            + "defaults are then gRPC on port 50051, peers on port 8001, the directory data/nodeN, and a Redis port "
-            + "that the system chooses. Set A2_BIND to serve other machines. With --http, the node also serves the "
-            + "gateway's /api/kv. The gossip port does not speak HTTP, so point the probe of its StatefulSet at "
-            + "/healthz on the port of A2_HTTP.",
+            + "defaults are then gRPC on port 50051, peers on port 8001, the directory data/nodeN with a tier "
+            + "inside it, and a Redis port that the system chooses. Set A2_BIND to serve other machines. With "
+            + "--http, the node also serves the gateway's /api/kv. The gossip port does not speak HTTP, so point the "
+            + "probe of its StatefulSet at /healthz on the port of A2_HTTP.",
         options: [
             Row(
                 "NODE_NUM",
@@ -256,13 +263,15 @@ public enum ForeignOptionTable {
 
     private static func atlasDefaults(_ settings: Settings) -> [Row.Assignment] {
         [(.strong, "0:"), (.grpc, "127.0.0.1:8080")]
+            + tierDefaults(settings, defaultDirectory: Option.dataDir.row.defaultText)
     }
 
     private static let atlas = ForeignSystem(
         name: "Atlas",
         introduction: "Its file is YAML, and a2 start means a2 serve. Any of its options but the last implies "
-            + "--strong 0: and gRPC on port 8080, so database 0 is linearizable. Atlas has no option for peers: add "
-            + "--peer and --peer-port to form a cluster, and --port to run several nodes on one machine.",
+            + "--strong 0: and gRPC on port 8080, so database 0 is linearizable, and a tier inside the data directory. "
+            + "Atlas has no option for peers: add --peer and --peer-port to form a cluster, and --port to run several "
+            + "nodes on one machine.",
         options: [
             Row("--node-id ATLAS_NODE_ID node.id", is: .name).claiming { $0.contains(where: \.isLetter) },
             Row("--address ATLAS_NODE_ADDRESS node.address", grpcAddress),
@@ -285,7 +294,7 @@ public enum ForeignOptionTable {
             Row(
                 "storage.num_versions storage.gc_interval storage.value_log_gc_ratio storage.max_table_size "
                     + "storage.level_one_size storage.value_log_file_size",
-                ignored: "data is kept in memory, with a log and snapshots"),
+                ignored: "there is no LSM tree; maxmemory and tier-size set the limits"),
             Row(
                 "transport.max_recv_msg_size transport.max_send_msg_size transport.max_concurrent_stream",
                 ignored: "a connection has 128 streams, and a request up to 4 MB"),

@@ -15,7 +15,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
-    case maxmemoryClients
+    case maxmemoryClients, tierDir, tierSize
     case dataDir, fsync, snapshotAfterBytes, snapshotCompression
     case snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case snapshotKeepRatio, snapshotKeepBytes, scrubInterval, logSegmentBytes, repairFromPeers
@@ -51,7 +51,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
         "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
-        "maxmemory-clients",
+        "maxmemory-clients", "tier-dir", "tier-size",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-compression", "snapshot-keep", "snapshot-keep-hours",
         "snapshot-keep-disk-percent", "snapshot-keep-ratio", "snapshot-keep-bytes", "scrub-interval",
         "log-segment-bytes",

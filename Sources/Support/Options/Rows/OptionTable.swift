@@ -306,6 +306,14 @@ public enum OptionTable {
             summary:
                 "Memory limit for all clients together, as a size or a percentage of maxmemory, such as 5%. Above it "
                 + "the largest clients are disconnected. 0 sets no limit."),
+        OptionRow(
+            .tierDir, section: "memory", kind: .path, defaultText: "",
+            summary: "Directory of the tier, a scratch file to which idle values move when memory is nearly full. With "
+                + "a tier, maxmemory defaults to 50%. If empty, all values stay in memory. See a2 help tier."),
+        OptionRow(
+            .tierSize, section: "memory", kind: .bytes(0...1 << 46), defaultText: "0",
+            summary: "Size to which the tier's file may grow. About three fifths of it hold values. 0 means a quarter "
+                + "of its file system."),
     ]
 
     private static let persistenceRows = [

@@ -28,6 +28,8 @@ int a2_file_allocate(int descriptor, int64_t length);
 void a2_simulate_full_disk(int is_full);
 int a2_file_truncate(int descriptor, int64_t length);
 int a2_data_sync(int descriptor);
+// Turns on O_DIRECT.
+int a2_file_bypass_cache(int descriptor);
 // A whole-file lock, tied to the open file. Non-blocking: -EWOULDBLOCK if it is held.
 int a2_file_lock(int descriptor, int exclusive);
 void a2_file_unlock(int descriptor);

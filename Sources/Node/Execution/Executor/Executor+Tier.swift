@@ -1,0 +1,74 @@
+/// The executor's part in the tier: it spills under memory pressure, and lists the cold values that work will need.
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+import A2PeerWire
+
+extension Executor {
+    /// No partition may be locked.
+    @discardableResult @inline(never)
+    public mutating func spill(downTo level: Spiller.Level, waitsForDisk: Bool = false) -> Spiller.Outcome {
+        var spiller = exchange(&self.spiller, with: Spiller())
+        func lend(_ index: Int, to body: (UnsafeMutablePointer<Partition>) -> Void) {
+            guard !reserved.contains(index), acquireUnlessParked(index) else { return }
+            body(node.partitions[index])
+            locking.release(index)
+        }
+        let count = Slots.partitionCount
+        let outcome =
+            waitsForDisk
+            ? spiller.finish(on: node, downTo: level, partitionCount: count, context, lend: lend)
+            : spiller.run(on: node, downTo: level, partitionCount: count, context, lend: lend)
+        self.spiller = spiller
+        return node.memory.noteSpilling(outcome)
+    }
+
+    /// Call after adding data that no admission has seen, with no partition locked.
+    @inline(__always)
+    public mutating func spillIfPressed() {
+        if node.memory.hasTier, node.memory.isAbove(.writer) { spill(downTo: .writer) }
+    }
+
+    /// One slice for upkeep. Returns whether it is worth repeating at once.
+    public mutating func spillExcess() -> Bool {
+        node.memory.hasTier && spill(downTo: .upkeep) == .unfinished && node.memory.tier?.room == .available
+    }
+
+    /// Adds the cold keys that a command names. A strong keyspace's runner locks nothing here.
+    public func addColdKeys(
+        of command: Command.Reference, _ arguments: Arguments, database: Int, to request: inout ColdRequest
+    ) {
+        guard command.pointee.hasKeys, command.pointee.accepts(argumentCount: arguments.count) else { return }
+        command.pointee.forEachKey(arguments) { position, spec in
+            let need = command.pointee.need(of: spec, in: arguments)
+            let index = partitions.index(of: arguments[position])
+            guard need != .none, !request.isFull, !reserved.contains(index) else { return }
+            locking.acquire(index)
+            request.add(arguments[position], database: database, need: need, in: partitions[index])
+            locking.release(index)
+        }
+    }
+
+    /// Waits for the cold values that a peer's frames change. The frames may be malformed or incomplete.
+    @inline(never)
+    public func fetchColdValues(forFrames frames: ByteView) -> ColdFetch? {
+        var request = ColdRequest(bytesMax: 64 << 20)
+        var rest = frames
+        while let frame = FrameCodec.peek(rest) {
+            rest = rest.dropFirst(frame.byteCount)
+            guard acquireUnlessParked(frame.partition) else { continue }
+            request.add(keysOf: frame.records, in: partitions[frame.partition])
+            locking.release(frame.partition)
+        }
+        return node.memory.tier?.fetch(request)
+    }
+
+    /// Waits for the cold values that any join of a state into the partition reads.
+    func fetchColdValues(forJoinOf partition: Int) -> ColdFetch? {
+        guard let store = node.memory.tier else { return nil }
+        var prefetch = JoinPrefetch()
+        while !slice(of: partition, { prefetch.step(in: partitions[partition], bucketsMax: 1024) }) {}
+        return store.fetch(prefetch.request)
+    }
+}

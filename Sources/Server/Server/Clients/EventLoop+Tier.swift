@@ -1,0 +1,80 @@
+/// Commands on cold keys. The client waits while the tier's threads read its values, and the loop serves others.
+import A2Base
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+
+/// A connection's reads from the tier.
+struct ColdReads {
+    /// Collects the keys of a pipeline from the command that has to wait until the end of the run.
+    var wanted: ColdRequest?
+    var fetch: ColdFetch? { didSet { bytes = fetch?.request.bytes ?? 0 } }
+    private(set) var bytes = 0
+    /// The next command has waited, and runs now even if its keys have been spilled again.
+    var hasWaited = false
+
+    /// The values that one wait may bring into memory. A command that needs more loads the rest while it runs.
+    static var bytesMax: Int { RequestMemory.bytesMin }
+}
+
+extension EventLoop {
+    /// Suspends the client if the command, which may run here, needs values that it has not fetched.
+    @inline(never)
+    func awaitsColdValues(
+        of command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+    ) -> Bool {
+        guard let command, !connection.pointee.coldReads.hasWaited, !isStopping else { return false }
+        var request = ColdRequest(bytesMax: ColdReads.bytesMax)
+        var database = connection.session.pointee.database
+        executor.addColdKeys(of: command, arguments, database: database, to: &request)
+        if command.pointee.flags.contains(.runsTransaction) {
+            connection.session.pointee.transaction?.forEach { command, arguments in
+                executor.addColdKeys(of: command, arguments, database: database, to: &request)
+                if command.pointee.reach == .select, let selected = arguments[1].canonicalInteger {
+                    database = Int(clamping: max(selected, 0))
+                }
+            }
+        }
+        if request.isEmpty || connection.pointee.coldReads.fetch.map({ request.isCovered(by: $0.request) }) == true {
+            return false
+        }
+        connection.pointee.coldReads.wanted = request
+        scheduler.suspend(connection, for: .coldValues)
+        return true
+    }
+
+    /// Lets a later command of the pipeline share the wait.
+    func addColdKeys(
+        of command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+    ) {
+        let session = connection.session
+        guard command.pointee.accepts(argumentCount: arguments.count),
+            session.pointee.access?.denial(command, arguments) == nil,
+            var request = connection.pointee.coldReads.wanted.take()
+        else { return }
+        executor.addColdKeys(of: command, arguments, database: session.pointee.database, to: &request)
+        connection.pointee.coldReads.wanted = request
+    }
+
+    /// Call when a connection has run all that it can for now.
+    @inline(never)
+    func updateColdReads(of connection: UnsafeMutablePointer<Connection>) {
+        if let request = connection.pointee.coldReads.wanted.take() {
+            let client = connection.session.pointee.place
+            connection.pointee.coldReads.fetch = node.memory.tier?.beginFetch(request) {
+                [mailbox = shared.mailboxes[index]] in mailbox.post(.fetched(client))
+            }
+            connection.pointee.coldReads.hasWaited = true
+            // Values that are read repeatedly stay in memory.
+            return executor.spillIfPressed()
+        }
+        // The command may still have to wait for something else.
+        if !connection.pointee.coldReads.hasWaited { connection.pointee.coldReads.fetch = nil }
+    }
+
+    func resumeAfterFetch(_ client: ClientAddress) {
+        guard let connection = connections[client], case .coldValues = connection.pointee.suspension else { return }
+        resume(connection)
+    }
+}
