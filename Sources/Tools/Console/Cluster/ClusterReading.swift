@@ -130,6 +130,10 @@ struct NodeReading: Equatable {
 
     var isMemoryNearlyFull: Bool { findings.contains { $0.code == .memoryLow || $0.code == .memoryFull } }
 
+    var hasTier: Bool { number("a2_tier_enabled") == 1 }
+
+    var isTierLow: Bool { findings.contains { $0.code == "tier-low" } }
+
     var isReplica: Bool { information["role"] == "slave" }
 
     /// A field of INFO; 0 where it is missing.

@@ -83,12 +83,29 @@ extension ViewTop {
                 + (limit > 0 ? "limit" : "RAM"),
             isAlarming: node.isMemoryNearlyFull)
         guard let space = node.disk else { return [memory] }
+        let tierBytes = node.number("a2_tier_bytes")
+        let tierBytesMax = max(node.number("a2_tier_max_bytes"), 1)
+        let tier = gauge(
+            "tier", tierBytes, of: tierBytesMax,
+            "\(ViewNumber.percent(tierBytes, of: tierBytesMax)) of \(ViewNumber.bytes(tierBytesMax)), "
+                + tierFacts(of: node, style), isAlarming: node.isTierLow)
         let disk = gauge(
             "disk", space.totalBytes - space.freeBytes, of: space.totalBytes,
             "\(ViewNumber.bytes(space.freeBytes)) of \(ViewNumber.bytes(space.totalBytes)) free",
             isAlarming: space.isLow)
-        return memory.width + 2 + disk.width <= style.width
-            ? [memory].beside([disk], width: memory.width + 2) : [memory, disk]
+        let fitsOneLine = memory.width + 2 + disk.width <= style.width
+        return (fitsOneLine ? [memory].beside([disk], width: memory.width + 2) : [memory, disk])
+            + (node.hasTier ? [tier] : [])
+    }
+
+    private func tierFacts(of node: NodeReading, _ style: ViewStyle) -> String {
+        let reads = node.number("a2_tier_reads")
+        let meanMicroseconds = min(max(node.number("a2_tier_read_microseconds") / max(reads, 1), 0), 1 << 40)
+        let latency =
+            reads > 0 ? ["reads take " + ViewNumber.duration(nanoseconds: meanMicroseconds * 1000, style)] : []
+        let blocking = ViewNumber.count(node.number("a2_tier_blocking_loads")) + " blocking"
+        return ([ViewNumber.count(node.number("a2_tier_keys")) + " keys"] + latency + [blocking]).joined(
+            separator: ", ")
     }
 
     /// Commands and latency of one node or of all, side by side after an empty line, if `room` is enough for them.

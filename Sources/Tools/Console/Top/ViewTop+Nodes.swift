@@ -74,6 +74,7 @@ extension ViewTop {
             number("DISK FREE", rank: 5),
             number("KEYS", rank: 6), number("CLIENTS", rank: 10), ViewColumn(title: "DATA", isWhole: true, rank: 8),
             number("PEER WRITES/S", rank: 11), number("UNSENT", rank: 12), number("CLOCK SKEW", rank: 13),
+            number("IN TIER", rank: 4),
         ])
         table.rows = nodeOrder.map { row($0, style) }
         table.hidesEmptyColumns = true
@@ -117,6 +118,8 @@ extension ViewTop {
                 ? none : ViewCell(load.map { ViewNumber.count(Int64($0.peerWritesPerSecond)) } ?? style.none),
             node.peers.isEmpty ? none : ViewCell(ViewNumber.bytes(queue), isQueueLong ? .bad : .plain),
             node.clockOffsetMilliseconds.map { ViewNumber.offset(milliseconds: $0) } ?? none,
+            node.hasTier
+                ? ViewCell(ViewNumber.bytes(node.number("a2_tier_bytes")), node.isTierLow ? .warning : .plain) : none,
         ]
     }
 
@@ -162,6 +165,7 @@ extension ViewTop {
                 "p50_ns": .number(isKnown ? latency(index).nanoseconds(percentile: 50) : nil),
                 "p99_ns": .number(isKnown ? latency(index).nanoseconds(percentile: 99) : nil),
                 "maxmemory_bytes": number(node.number("maxmemory")),
+                "tier_bytes": node.hasTier ? number(node.number("a2_tier_bytes")) : .null,
                 "disk_free_bytes": .number(isKnown ? node.disk?.freeBytes : nil),
                 "disk_total_bytes": .number(isKnown ? node.disk?.totalBytes : nil),
                 "undo_reach_seconds": .number(isKnown ? node.undoReachSeconds : nil),

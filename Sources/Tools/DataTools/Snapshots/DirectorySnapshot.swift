@@ -42,7 +42,9 @@ final class DirectorySnapshot: SnapshotSource {
                 formatLevel: identity.formatLevel))
         guard let latest = own.replica else { throw ToolFailure.corrupt("\(path): the identity names no node") }
         header = own.header
-        node = try ScratchNode(identity, start.snapshot)
+        // Every value has passed through the log, unless it was restored from a snapshot.
+        let expectedBytes = max(log.segments.last?.end ?? 0, (start.snapshot?.footer.keyCount ?? 0) &* 1024)
+        node = try ScratchNode(identity, start.snapshot, expectedBytes: expectedBytes)
         origin = node.origin
         try replay(start, log: log, as: latest, identity: identity, tool: tool)
         for keyspace in try OpenKeyspace.all(in: node.state(OpenKeyspace.catalogPartition), refusesConversion: true) {

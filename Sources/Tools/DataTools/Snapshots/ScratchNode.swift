@@ -7,7 +7,9 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2OS
+import A2Options
 import A2Storage
+import A2Tier
 import A2ToolSupport
 
 /// Single-threaded, so no locking.
@@ -23,14 +25,16 @@ final class ScratchNode {
     let origin: SnapshotOrigin
     private let snapshot: SnapshotReader?
     private let cluster: String
+    private var settings = Settings()
     private let memory: UnsafeMutableRawPointer
     private let backlogMemory: UnsafeMutableRawPointer
 
     private static let strideBytes = (MemoryLayout<Partition>.size + 63) & ~63
     private static let backlogBytes = 1 << 16
 
-    /// Without a snapshot, the node starts at the beginning of its log.
-    init(_ identity: Identity, _ snapshot: SnapshotReader?) throws(ToolFailure) {
+    /// Without a snapshot, the node starts at the beginning of its log. If `expectedBytes` may not fit into memory,
+    /// values spill to a temporary file.
+    init(_ identity: Identity, _ snapshot: SnapshotReader?, expectedBytes: UInt64 = 0) throws(ToolFailure) {
         guard let node = UInt8(exactly: identity.owner.node), node > 0 else {
             throw .corrupt("the identity names no node")
         }
@@ -41,14 +45,38 @@ final class ScratchNode {
             ?? SnapshotOrigin(replica: Replica(node: node), countsOthers: false)
         origin.clusterID = KeptReplication(identity.members)?.cluster.id
         self.origin = origin
+        var pages = PageSource.heap
+        if case let limitBytes = ProcessFacts.usableMemoryBytes / 2, limitBytes > 0, expectedBytes > limitBytes / 2 {
+            pages = .heap(coldStore: try Self.temporaryTier(cluster: identity.clusterName).store)
+            settings.set(.maxmemory, .integer(limitBytes), from: .standard)
+        }
         memory = .allocate(byteCount: Self.strideBytes * Slots.partitionCount, alignment: 64)
         backlogMemory = .allocate(byteCount: Self.backlogBytes, alignment: 64)
         backlogMemory.initializeMemory(as: UInt8.self, repeating: 0, count: Self.backlogBytes)
         for index in 0..<Slots.partitionCount {
             (memory + index * Self.strideBytes).bindMemory(to: Partition.self, capacity: 1).initialize(
-                to: Partition(index: index, replica: origin.replica, hashSeed: Entropy.seed))
+                to: Partition(index: index, replica: origin.replica, hashSeed: Entropy.seed, pages: pages))
         }
         partitions = PartitionArray(first: memory, strideBytes: Self.strideBytes)
+    }
+
+    /// The file has no name, so it is gone when the tool ends. /tmp is no default, because it is often in memory.
+    private static func temporaryTier(cluster: String) throws(ToolFailure) -> Tier {
+        var configuration = Tier.Configuration(
+            directory: Environment.all["TMPDIR"] ?? "/var/tmp",
+            fingerprintKey: Array(cluster.utf8).withView { Fingerprint.key(named: $0) })
+        configuration.fileName = "a2-\(Entropy.seed).a2t"
+        do {
+            let tier = try Tier(configuration) { failure in
+                Terminal.printError("a2: the temporary file has failed: \(failure)\n")
+                ProcessEnd.now(ExitStatus.negative)
+            }
+            tier.removeFile()
+            try tier.start {}
+            return tier
+        } catch {
+            throw .refused("the data may not fit into memory, and \(error); set TMPDIR to a directory with room for it")
+        }
     }
 
     deinit {
@@ -63,7 +91,7 @@ final class ScratchNode {
     > {
         let node = Node(
             replica: origin.replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: partitions,
-            backlog: Backlog(capacity: Self.backlogBytes, memory: backlogMemory), statistics: [])
+            backlog: Backlog(capacity: Self.backlogBytes, memory: backlogMemory), statistics: [], settings: settings)
         var replayer = LogReplayer<Undisturbed>(
             node: node, cluster: cluster, share: range.lowerBound, of: 1, below: range.upperBound,
             countsOthers: origin.countsOthers, nowMilliseconds: nowMilliseconds)

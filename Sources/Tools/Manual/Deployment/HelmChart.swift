@@ -58,6 +58,9 @@ public enum HelmChart {
         Value("storage.size", "10Gi", text(".+"), meaning: "Of each node's volume."),
         Value("storage.className", empty, type("string"), meaning: "Empty for the default class."),
         Value(
+            "storage.tierSize", empty, text("|[0-9]+[kmg]?b?"),
+            meaning: "Lets idle values move to a file of this size on the volume. See a2 help tier."),
+        Value(
             "secretName", "a2", text(".+"),
             meaning: "A secret with the keys password and peers, the same in all regions."),
         Value(
@@ -97,7 +100,7 @@ public enum HelmChart {
 
     /// Without the options that the chart sets itself.
     private static var optionsSchema: JSONValue {
-        let own: [Option] = [.threads, .maxmemory, .copies, .httpCommands, .peerAdmission]
+        let own: [Option] = [.threads, .maxmemory, .tierDir, .tierSize, .copies, .httpCommands, .peerAdmission]
         let rows = OptionTable.rows.filter { !$0.isOfOneNode && !$0.isSecret && !own.contains($0.option) }
         return type("object").adding(["propertyNames": ["enum": .list(rows.map { .text($0.name) })]])
     }

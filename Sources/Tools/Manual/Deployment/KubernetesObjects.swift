@@ -178,10 +178,18 @@ struct KubernetesObjects {
                         - {name: A2_THREADS, value: "\(value("threads"))"}
                         - {name: A2_MAXMEMORY, value: \(value("maxmemory"))}
             \(when("copies", "            - {name: A2_COPIES, value: \"\(value("copies"))\"}"))
+            \(when("storage.tierSize", tier))
             \(when("tls.enabled", encryption))
             \(when("options", options))
             \(when("backups.to", backups))
             """
+    }
+
+    private var tier: String {
+        """
+                    - {name: A2_TIER_DIR, value: /data/tier}
+                    - {name: A2_TIER_SIZE, value: \(value("storage.tierSize"))}
+        """
     }
 
     /// A pod cannot see the labels of its machine. Only this container gets the token that may read them.
