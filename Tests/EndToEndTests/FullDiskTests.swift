@@ -95,13 +95,14 @@ import Testing
             environment: [
                 "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),
             ])
-        let writer = try server.connect()
+        let writer = try server.connect(timeoutSeconds: 20)
         let reader = try server.connect()
         #expect(try writer.call("RPUSH", "list", "before") == .integer(1))
         _ = try directory.write("", to: "full")
         let value = [UInt8](repeating: 120, count: valueBytes)
         for _ in 0..<count { writer.enqueue([bytes("RPUSH"), bytes("list"), value]) }
-        try writer.flush()
+        // The server stops reading from a client whose write it holds, and the socket may not take the rest.
+        do { try writer.flush() } catch RESPClient.Failure.timedOut {}
         #expect(poll(forSeconds: 40) { server.process.output.contains("the disk is full") })
         #expect(try reader.call("EXISTS", "list") == .integer(1))
 

@@ -47,6 +47,37 @@ extension EndToEnd {
             }
         }
 
+        @Test("Random commands are answered the same if every value spills to the tier after every command")
+        func likeRedisWhenCold() throws {
+            let plan = DifferencePlan.current
+            let directory = try TemporaryDirectory()
+            var options = ServerProcess.Options(
+                settings: [
+                    ("data-dir", directory.file("data")), ("tier-dir", directory.file("tier")), ("tier-size", "64mb"),
+                ])
+            options.directory = directory
+            options.environment = ["TIER_SPILLS_ALL": "1"]
+            let subject = try ServerProcess.start(.a2, options)
+            let oracle = try ServerProcess.start(.redis)
+            let deadline = plan.seconds.map { Deadline(seconds: $0) }
+            var summary = DifferenceSummary()
+            var seed = plan.firstSeed
+            repeat {
+                let version = DifferencePlan.protocolVersion(seed: seed)
+                let run = DifferenceRun(
+                    oracle: try Endpoint(server: oracle, protocolVersion: version),
+                    subject: try Endpoint(server: subject, protocolVersion: version))
+                // A tier changes the default of maxmemory.
+                try run.runSeed(
+                    seed, commands: plan.commandsPerSeed / 2, only: plan.only,
+                    adapting: { $0.filter { !$0.name.hasPrefix("CONFIG") } }, into: &summary)
+                seed += 1
+            } while summary.findings.isEmpty
+                && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + UInt64(Search.runs ?? 2)))
+            print("\(summary.commands) commands compared on cold keys")
+            for finding in summary.findings { Issue.record("\(finding)") }
+        }
+
         /// Three nodes that all vote in the keyspace `all`, which is database 0.
         private func startStrongDatabase() throws -> Mesh {
             // An election would fail the EXEC of a WATCH.

@@ -110,12 +110,13 @@ public final class SimNode {
         backlogMemory = .allocate(byteCount: backlogBytes, alignment: 64)
         backlogMemory.initializeMemory(as: UInt8.self, repeating: 0, count: backlogBytes)
         let partitions = PartitionArray(first: memory, strideBytes: Self.strideBytes)
+        let pages = Self.pages(seed: seed)
         for index in 0..<Slots.partitionCount {
             partitions[index].initialize(
                 to: Partition(
                     index: index, replica: replica,
                     databases: StoredCode.partition == index || hasQuotas && index == Workload.partitions[0]
-                        ? Limits.storedDatabases : Self.databases, hashSeed: seed))
+                        ? Limits.storedDatabases : Self.databases, hashSeed: seed, pages: pages))
             if counted != [replica] { partitions[index].pointee.startCounting() }
             #if DEBUG
                 partitions[index].pointee.setPacking(packing ?? [.tiny, .standard, .tiny, .tiny, .off][Int(seed % 5)])
@@ -141,6 +142,17 @@ public final class SimNode {
         // A node that no member counts applies everything and never settles.
         if counted.contains(replica) { stability.count(counted) }
         reader.node = self
+    }
+
+    /// With A2_SIM_SPILL, two nodes of three spill every eligible value after every command and frame.
+    private static func pages(seed: UInt64) -> PageSource {
+        #if DEBUG
+            if getenv("A2_SIM_SPILL") != nil, seed % 3 != 0 {
+                let key = Array("simulated".utf8).withView { Fingerprint.key(named: $0) }
+                return .heap(coldStore: .inMemory(fingerprintKey: key, spillsAll: true))
+            }
+        #endif
+        return .heap
     }
 
     deinit {

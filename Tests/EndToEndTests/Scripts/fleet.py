@@ -5,9 +5,20 @@ from machines import *
 SECRETS = "password", "peer-secret", "certificates"
 
 
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", int(port))) == 0
+
+
 def serve(host):
+    # The sockets of a process that has ended stay open until its last thread is gone.
+    ports = host.port, host.environment["A2_PEER_PORT"], host.environment["A2_HTTP"].split(":")[1]
+    until(lambda: not any(map(is_listening, ports)))
     host(f"a2 serve >> {host.state}/a2.log 2>&1 &")
-    until(lambda: host.run("a2 console PING")[0] in (0, 1))
+    try:
+        until(lambda: host.run("a2 console PING")[0] in (0, 1))
+    except AssertionError as error:
+        raise AssertionError(open(f"{host.state}/a2.log").read()[-1000:]) from error
 
 
 def text(host, name):

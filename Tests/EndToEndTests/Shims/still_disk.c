@@ -1,6 +1,7 @@
 // A disk that stands still, put under a process by LD_PRELOAD: while the file named by STILL_DISK_WHILE is there, nothing
 // is written to the node's identity; while the one named by STILL_SYNC_WHILE is there, no sync of data returns.
 // SLOW_SYNC_WHILE makes every sync take 1.8 seconds, and SLOW_LOG_WHILE every sync except those of the identity.
+// While the file named by STILL_TIER_WHILE is there, no read of the tier returns.
 #define _GNU_SOURCE 1
 #include <dlfcn.h>
 #include <stdio.h>
@@ -9,15 +10,17 @@
 #include <sys/types.h>
 #include <unistd.h>
 
-static int is_identity(int descriptor) {
+static int is_named(int descriptor, const char *wanted) {
     char link[64], path[4096];
     snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
     ssize_t length = readlink(link, path, sizeof path - 1);
     if (length < 0) return 0;
     path[length] = 0;
     const char *name = strrchr(path, '/');
-    return name && strcmp(name, "/identity") == 0;
+    return name && strcmp(name, wanted) == 0;
 }
+
+static int is_identity(int descriptor) { return is_named(descriptor, "/identity"); }
 
 static int is_on(const char *variable) {
     const char *path = getenv(variable);
@@ -37,6 +40,17 @@ ssize_t pwrite(int descriptor, const void *bytes, size_t length, off_t offset) {
     if (!real) real = dlsym(RTLD_NEXT, "pwrite");
     while (is_on("STILL_DISK_WHILE") && is_identity(descriptor)) usleep(2000);
     return real(descriptor, bytes, length, offset);
+}
+
+ssize_t pread(int descriptor, void *bytes, size_t length, off_t offset) {
+    static ssize_t (*real)(int, void *, size_t, off_t);
+    if (!real) real = dlsym(RTLD_NEXT, "pread");
+    while (is_on("STILL_TIER_WHILE") && is_named(descriptor, "/values.a2t")) usleep(2000);
+    return real(descriptor, bytes, length, offset);
+}
+
+ssize_t pread64(int descriptor, void *bytes, size_t length, off64_t offset) {
+    return pread(descriptor, bytes, length, offset);
 }
 
 ssize_t pwrite64(int descriptor, const void *bytes, size_t length, off64_t offset) {

@@ -43,13 +43,15 @@ final class NodeHarness {
 
     init(
         seed: UInt64 = 1, settings: Settings = Settings(), process: ProcessInterface = ProcessInterface(),
-        databaseCount: Int = 16, identity: NodeIdentity = NodeIdentity(), log: LogBuffer? = nil
+        databaseCount: Int = 16, identity: NodeIdentity = NodeIdentity(), log: LogBuffer? = nil,
+        coldStore: ColdStore? = nil
     ) {
+        let pages = PageSource.heap(coldStore: coldStore)
         memory = .allocate(byteCount: Self.stride * Slots.partitionCount, alignment: 64)
         let replica = Replica(node: 1)
         for index in 0..<Slots.partitionCount {
             (memory + index * Self.stride).bindMemory(to: Partition.self, capacity: 1).initialize(
-                to: Partition(index: index, replica: replica, hashSeed: seed))
+                to: Partition(index: index, replica: replica, hashSeed: seed, pages: pages))
         }
         partitions = PartitionArray(first: memory, strideBytes: Self.stride)
         backlogMemory = .allocate(byteCount: 1 << 20, alignment: 64)

@@ -76,7 +76,9 @@ import Testing
         var leaking: Set<String> = []
         for (row, previous) in zip(rows, [nil] + rows) {
             if previous?.pointee.flags.contains(.write) != false { fill() }
-            for _ in 0..<(row.pointee.hasKeys || row.pointee.flags.contains(.walks) ? 24 : 4) {
+            // SORT reaches a foreign key only with the right key, option and pattern together.
+            let isSort = row.pointee.fullName.hasPrefix("sort")
+            for _ in 0..<(isSort ? 400 : row.pointee.hasKeys || row.pointee.flags.contains(.walks) ? 24 : 4) {
                 logIn(user)
                 let text = String(decoding: replies(to: maker.call(of: row)), as: UTF8.self)
                 if secrets.contains(where: { text.utf8.firstRange(of: $0.utf8) != nil }) {

@@ -1,5 +1,6 @@
 /// Replays the files of Tests/Transcripts, whose README.md describes the format. They are read at run time.
 import A2Execution
+import A2Keyspace
 import A2TestSupport
 import Foundation
 import Testing
@@ -34,10 +35,16 @@ enum Transcript {
         }.joined(separator: "|")
     }
 
+    /// What happens to the data after every command.
+    enum Disturbance: CaseIterable {
+        case none, movesBlocks, spillsAll
+    }
+
     /// One message for each line whose reply differs or is missing. Each begins with the line's number.
-    static func failures(of text: String, movesBlocks: Bool = false) -> [String] {
-        let node = NodeHarness()
-        node.executor.compactionRehearsal.isOn = movesBlocks
+    static func failures(of text: String, _ disturbance: Disturbance = .none) -> [String] {
+        let node = NodeHarness(
+            coldStore: disturbance == .spillsAll ? .inMemory(fingerprintKey: (1, 2), spillsAll: true) : nil)
+        node.executor.compactionRehearsal.isOn = disturbance == .movesBlocks
         return text.split(separator: "\n", omittingEmptySubsequences: false).enumerated().compactMap { index, line in
             if line.isEmpty || line.hasPrefix("#") { return nil }
             let parts = line.split(separator: " => ", maxSplits: 1, omittingEmptySubsequences: false)
@@ -52,12 +59,12 @@ enum Transcript {
 
 @Suite struct TranscriptTests {
     @Test(
-        "Replies are as recorded, also if all blocks move after every command", arguments: Transcript.names,
-        [false, true])
-    func replay(name: String, movesBlocks: Bool) throws {
+        "Replies are as recorded, also if all blocks move or all values spill after every command",
+        arguments: Transcript.names, Transcript.Disturbance.allCases)
+    func replay(name: String, disturbance: Transcript.Disturbance) throws {
         let text = try String(contentsOfFile: "\(Transcript.folder)/\(name)", encoding: .utf8)
         #expect(text.contains(" => "))
-        for failure in Transcript.failures(of: text, movesBlocks: movesBlocks) {
+        for failure in Transcript.failures(of: text, disturbance) {
             Issue.record("Tests/Transcripts/\(name):\(failure)")
         }
     }

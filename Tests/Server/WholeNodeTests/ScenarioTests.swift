@@ -21,6 +21,15 @@ import Testing
         }
     }
 
+    @Test("Nodes that spill every value keep the guarantees beside nodes without a tier")
+    func spilling() {
+        let scenario = Scenario(
+            layout: Layout(regions: [4], copies: 3, hasKeyspace: true, spills: true),
+            clients: [.linearizable, .sessions(.spread), .ledger, .quorum, .queue(.spread)],
+            faults: [[.reweigh, .powerLoss], [.blackout]])
+        for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
+    }
+
     @Test("Random scenarios keep the guarantees")
     func random() {
         for seed in Search.seeds(count: 3) { Self.runRandomScenario(seed: seed) }

@@ -20,6 +20,8 @@ struct Layout: Sendable {
     /// Keys with `strongPrefix` are in a keyspace with the name "s".
     var hasKeyspace = false
     var hasDisks = true
+    /// Two nodes of three have a tier, to which every eligible value spills after every command and frame.
+    var spills = TestEnvironment.variable("A2_SIM_SPILL") != nil
     var options: [String] = []
     /// Between the nodes of one region, in each direction.
     var delayMicroseconds = 100
@@ -196,6 +198,9 @@ final class SimulatedCluster {
         ]
         options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" }
         if let copies = layout.copies { options.append("copies=\(copies)") }
+        if layout.spills, layout.hasDisks, node.id % 3 != 0 {
+            options += ["tier-dir=/data/tier", "tier-size=4mb", "maxmemory=1gb"]
+        }
         if hasSecret { options += ["peer-secret-file=/secret", "peer-plaintext"] }
         return ["serve"] + (options + layout.options + node.options).map { "--" + $0 }
     }
@@ -204,7 +209,8 @@ final class SimulatedCluster {
         note("node \(node.id) starts")
         let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
             do {
-                return ServerMain.run(try Launch(flags: ParsedArguments(arguments(of: node)).options, environment: [:]))
+                let flags = try ParsedArguments(arguments(of: node)).options
+                return ServerMain.run(try Launch(flags: flags, environment: ["TIER_SPILLS_ALL": "1"]))
             } catch {
                 fail("\(error)")
                 return 1

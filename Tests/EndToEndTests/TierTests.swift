@@ -1,0 +1,11 @@
+/// Real nodes with more data than memory. The nightly step `tier` measures the same with 4 GB.
+import Testing
+
+extension EndToEnd {
+    @Suite struct Tiering {
+        @Test(
+            "A node with a tier keeps every key",
+            arguments: ["restart_and_join", "strong_keys", "stalled_reads", "flipped_bit", "full_tier"])
+        func steps(name: String) throws { try runSteps(name, of: "tier.py") }
+    }
+}
