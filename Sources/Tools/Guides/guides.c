@@ -38,6 +38,9 @@ static const unsigned char *const texts[] = {
 #embed "spread.txt" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "tier.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "upgrade.txt" suffix(, 0)
     },
     (const unsigned char[]){
