@@ -1,4 +1,4 @@
-/// What the JSON commands share: finding a document, and replying for the two kinds of path as Redis does.
+/// Document lookup for the JSON commands, and their replies for the two kinds of path, which match those of Redis.
 import A2Base
 import A2CRDT
 import A2JSON
