@@ -83,7 +83,9 @@ public final class KeyFetcher {
     private func document(_ name: [UInt8]) throws(ClientError) -> [UInt8]? {
         let reply = try connection.reply(to: [[UInt8]](words: "JSON.GET") + [name])
         if let error = reply.errorText { throw .refused("\(connection.endpoint): JSON.GET: \(error)") }
-        return reply.bytes?.withView { text in DumpPayload.make(.json, parts: 1) { $0(text) }.array }
+        guard let text = reply.bytes else { return nil }
+        // The optimizer of Swift 6.3 crashes if the outer closure captures the view.
+        return DumpPayload.make(.json, parts: 1) { add in text.withView { add($0) } }.array
     }
 
     public func libraries() throws(ClientError) -> [LibraryText] {
