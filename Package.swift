@@ -40,7 +40,7 @@ let modules: [Module] = [
     .swift("Data/Keyspace", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Data/Backlog", .pure, .hot, uses: ["PeerWire", "CIntrinsics"]),
     .swift("Data/Storage", .system, .hot, uses: ["Backlog", "Consensus", "OS", "Zstd", "CIntrinsics"]),
-    .swift("Data/Tier", .system, .warm, uses: ["Keyspace", "OS", "CIntrinsics"]),
+    .swift("Data/Tier", .system, .warm, uses: ["Keyspace", "OS", "Uring", "CIntrinsics"]),
     .swift("Data/Backup", .system, .cold, uses: ["Storage", "CCurl"]),
 
     .swift(

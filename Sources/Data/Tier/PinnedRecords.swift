@@ -29,10 +29,13 @@ struct PinnedRecords {
     private var queue: [ColdID] = []
     private var queueHead = 0
     private var idleReaders: [WakeUp] = []
-    private(set) var readerCount = 0
+    private var readerCount = 0
+    /// The records that a reader takes at once.
+    let batchCountMax: Int
+    /// A disk with a latency of a millisecond serves at least 32,000 reads a second to this many.
+    private var readersMax: Int { batchCountMax > 1 ? 8 : 32 }
 
-    /// A disk with a latency of a millisecond serves 32,000 reads a second to this many.
-    private static var readersMax: Int { 32 }
+    init(batchCountMax: Int) { self.batchCountMax = batchCountMax }
 
     subscript(id: ColdID) -> [UInt64]? { pins[id]?.payload }
 
@@ -71,29 +74,33 @@ struct PinnedRecords {
     // MARK: Readers
 
     /// The readers to wake for newly queued records, and the number to start.
-    mutating func recruit(for count: Int) -> (idle: [WakeUp], newCount: Int) {
+    mutating func recruit(for recordCount: Int) -> (idle: [WakeUp], newCount: Int) {
+        let count = (recordCount + batchCountMax - 1) / batchCountMax
         let idle = Array(idleReaders.suffix(count))
         idleReaders.removeLast(idle.count)
         // Starting a thread delays the caller, so the pool grows in small steps.
-        let newCount = min(count - idle.count, Self.readersMax - readerCount, 2)
+        let newCount = min(count - idle.count, readersMax - readerCount, 2)
         readerCount += newCount
         return (idle, newCount)
     }
 
     mutating func noteReaderFailed() { readerCount -= 1 }
 
+    /// The record has moved while it was read.
+    mutating func requeue(_ id: ColdID) { queue.append(id) }
+
     /// Nil if there is none. The reader then waits for its wake-up.
-    mutating func takeNext(orRest reader: WakeUp) -> ColdID? {
+    mutating func takeBatch(orRest reader: WakeUp) -> [ColdID]? {
         guard queueHead < queue.count else {
             idleReaders.append(reader)
             return nil
         }
-        let id = queue[queueHead]
-        queueHead += 1
+        let ids = Array(queue[queueHead...].prefix(batchCountMax))
+        queueHead += ids.count
         if queueHead * 2 >= queue.count {
             queue.removeFirst(queueHead)
             queueHead = 0
         }
-        return id
+        return ids
     }
 }

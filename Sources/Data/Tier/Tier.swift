@@ -27,7 +27,7 @@ public final class Tier: Sendable {
 
     struct State {
         var space: TierSpace
-        var pinned = PinnedRecords()
+        var pinned: PinnedRecords
         var counts = TierStatistics()
     }
 
@@ -52,7 +52,10 @@ public final class Tier: Sendable {
         guard let bytesMax = configuration.bytesMax ?? file.space.map({ $0.totalBytes / 4 }) else {
             throw TierFailure(file.path, "its file system does not report a size; set tier-size")
         }
-        state = Guarded(State(space: TierSpace(bytesMax: max(bytesMax, Self.bytesMin))))
+        state = Guarded(
+            State(
+                space: TierSpace(bytesMax: max(bytesMax, Self.bytesMin)),
+                pinned: PinnedRecords(batchCountMax: TierReader.batchCountMax)))
     }
 
     /// The threads run for the life of the process. `onRoom` is called whenever the store has caught up.
@@ -126,42 +129,29 @@ public final class Tier: Sendable {
 
     // MARK: Reading
 
-    private enum Source: Sendable {
-        case memory([UInt64])
-        case disk(RecordPlace, generation: UInt32)
-        case released
-    }
-
-    private static func locate(_ id: ColdID, in state: inout State) -> Source {
-        guard let place = state.space.table[id] else { return .released }
-        if let payload = state.pinned[id] ?? state.space.unwrittenPayload(at: place) { return .memory(payload) }
-        return .disk(place, generation: state.space.beginReading(at: place.offset))
-    }
-
-    private func read(_ id: ColdID, at place: RecordPlace, generation: UInt32) -> ([UInt64], microseconds: UInt64) {
-        let start = SystemClock.monotonicNanoseconds
-        do throws(TierFailure) {
-            let payload = try file.readPayload(of: id, at: place, generation: generation)
-            return (payload, UInt64(clamping: (SystemClock.monotonicNanoseconds - start) / 1000))
-        } catch { fail(error) }
-    }
-
     /// The caller has the record's stub, so the record cannot be released meanwhile.
     private func load(_ id: ColdID) -> [UInt64] {
-        switch change({ Self.locate(id, in: &$0) }) {
+        switch change({ $0.locate(id) }) {
         case .memory(let payload): return payload
         case .released: preconditionFailure("a stub without a record")
-        case .disk(let place, let generation):
-            let (payload, microseconds) = read(id, at: place, generation: generation)
+        case .disk(let read):
+            let (payload, microseconds) = timed { () throws(TierFailure) in try file.readPayload(read) }
             change {
-                $0.space.endReading(at: place.offset)
-                $0.counts.reads &+= 1
-                $0.counts.readMicroseconds &+= microseconds
+                $0.finish(read, microseconds: microseconds)
                 $0.counts.blockingLoads &+= 1
                 $0.counts.blockingMicroseconds &+= microseconds
             }
             return payload
         }
+    }
+
+    /// Ends the process if `read` fails.
+    func timed<Result>(_ read: () throws(TierFailure) -> Result) -> (Result, microseconds: UInt64) {
+        let start = SystemClock.monotonicNanoseconds
+        do {
+            let result = try read()
+            return (result, UInt64(clamping: (SystemClock.monotonicNanoseconds - start) / 1000))
+        } catch { fail(error) }
     }
 
     private func pin(_ ids: ArraySlice<ColdID>, _ completion: @escaping @Sendable () -> Void) {
@@ -187,43 +177,34 @@ public final class Tier: Sendable {
 
     private func startReader() throws(SystemError) {
         let wakeUp = try WakeUp()
-        _ = try Thread.start(name: "a2-tier-reader", stackBytes: 256 << 10) {
-            while true {
-                while let id = self.change({ $0.pinned.takeNext(orRest: wakeUp) }) { self.fetch(id) }
-                wakeUp.waitAndClear()
-            }
-        }
+        _ = try Thread.start(name: "a2-tier-reader", stackBytes: 256 << 10) { TierReader(self).run(wakeUp) }
+    }
+}
+
+extension Tier.State {
+    enum Source: Sendable {
+        case memory([UInt64])
+        /// The caller follows with `finish`.
+        case disk(RecordRead)
+        case released
     }
 
-    /// No partition is locked, so the record may move or be released while it is read.
-    private func fetch(_ id: ColdID) {
-        var groups: [ReadGroup]?
-        while groups == nil {
-            var source = Source.released
-            groups = change { state in
-                source = Self.locate(id, in: &state)
-                switch source {
-                case .memory(let payload): return state.pinned.finish(id, payload: payload)
-                case .released: return state.pinned.finish(id, payload: nil)
-                case .disk: return nil
-                }
-            }
-            guard case .disk(let place, let generation) = source else { break }
-            let (payload, microseconds) = read(id, at: place, generation: generation)
-            groups = change {
-                $0.space.endReading(at: place.offset)
-                $0.counts.reads &+= 1
-                $0.counts.readMicroseconds &+= microseconds
-                return $0.space.table[id] == place ? $0.pinned.finish(id, payload: payload) : nil
-            }
-        }
-        for group in groups ?? [] { group.leave() }
+    mutating func locate(_ id: ColdID) -> Source {
+        guard let place = space.table[id] else { return .released }
+        if let payload = pinned[id] ?? space.unwrittenPayload(at: place) { return .memory(payload) }
+        return .disk(RecordRead(id: id, place: place, generation: space.beginReading(at: place.offset)))
+    }
+
+    mutating func finish(_ read: RecordRead, microseconds: UInt64) {
+        space.endReading(at: read.place.offset)
+        counts.reads &+= 1
+        counts.readMicroseconds &+= microseconds
     }
 }
 
 extension WakeUp {
     /// A signal of the system may end a wait early.
-    fileprivate func waitAndClear() {
+    func waitAndClear() {
         repeat { wait(timeoutMilliseconds: -1) } while !isPending
         clear()
     }

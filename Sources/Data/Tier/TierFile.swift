@@ -3,6 +3,7 @@ import A2Base
 import A2CIntrinsics
 import A2Keyspace
 import A2OS
+import A2Uring
 
 /// Why the tier cannot start, or cannot go on.
 public struct TierFailure: Error, CustomStringConvertible {
@@ -21,6 +22,15 @@ struct PageBuffer: ~Copyable {
     }
 
     deinit { start.deallocate() }
+}
+
+/// A record that is about to be read.
+struct RecordRead: Sendable {
+    let id: ColdID
+    let place: RecordPlace
+    let generation: UInt32
+
+    var pages: Range<Int> { (place.offset & -TierSpace.pageBytes)..<TierSpace.roundedUp(place.offset + place.bytes) }
 }
 
 /// A record in a buffer.
@@ -99,16 +109,38 @@ struct TierFile: Sendable {
         return ByteView(start: buffer.start, count: range.count)
     }
 
-    func readPayload(of id: ColdID, at place: RecordPlace, generation: UInt32) throws(TierFailure) -> [UInt64] {
-        let pages = (place.offset & -TierSpace.pageBytes)..<TierSpace.roundedUp(place.offset + place.bytes)
-        let buffer = PageBuffer(bytes: pages.count)
-        let bytes = try read(pages, into: buffer).slice(place.offset - pages.lowerBound, place.bytes)
-        guard let record = StoredRecord(bytes, generation: generation), record.id == id else {
-            throw damage(at: place.offset)
-        }
-        let words = Array(record.payload.raw.assumingMemoryBound(to: UInt64.self))
+    func readPayload(_ record: RecordRead) throws(TierFailure) -> [UInt64] {
+        let buffer = PageBuffer(bytes: record.pages.count)
+        let words = try payload(of: record, in: try read(record.pages, into: buffer))
         _ = consume buffer
         return words
+    }
+
+    /// The buffer must have room for the pages of all records.
+    func readPayloads(_ records: [RecordRead], in batch: TransferBatch, through buffer: borrowing PageBuffer)
+        throws(TierFailure) -> [[UInt64]]
+    {
+        var start = buffer.start
+        var views: [ByteView?] = []
+        for record in records {
+            let pages = record.pages
+            batch.read(from: transfers, at: pages.lowerBound, into: start, count: pages.count, tag: views.count)
+            views.append(ByteView(start: start, count: pages.count))
+            start += pages.count
+        }
+        batch.run { index, count in if count != records[index].pages.count { views[index] = nil } }
+        // A plain read completes a short one, or says why it has failed.
+        return try zip(records, views).map { (record, view) throws(TierFailure) in
+            if let view { try payload(of: record, in: view) } else { try readPayload(record) }
+        }
+    }
+
+    private func payload(of wanted: RecordRead, in pages: ByteView) throws(TierFailure) -> [UInt64] {
+        let bytes = pages.slice(wanted.place.offset - wanted.pages.lowerBound, wanted.place.bytes)
+        guard let record = StoredRecord(bytes, generation: wanted.generation), record.id == wanted.id else {
+            throw damage(at: wanted.place.offset)
+        }
+        return Array(record.payload.raw.assumingMemoryBound(to: UInt64.self))
     }
 
     func damage(at offset: Int) -> TierFailure { TierFailure(path, "the record at byte \(offset) is damaged") }

@@ -1,4 +1,4 @@
-/// Collects receives and sends, and runs them by one system call of io_uring. It belongs to one thread.
+/// Collects receives, sends and file reads, and runs them by one system call of io_uring. It belongs to one thread.
 import A2Base
 import A2CUring
 
@@ -34,11 +34,16 @@ public final class TransferBatch {
 
     public func send(_ bytes: ByteView, to socket: Int32, tag: Int) { add(.send, socket, bytes, tag: tag) }
 
-    private func add(_ operation: a2_operation, _ descriptor: Int32, _ bytes: ByteView, tag: Int) {
+    /// Unlike a transfer on a socket, a read makes `run` wait.
+    public func read(from file: Int32, at offset: Int, into bytes: UnsafeMutablePointer<UInt8>, count: Int, tag: Int) {
+        add(.read, file, ByteView(start: bytes, count: count), offset: UInt64(offset), tag: tag)
+    }
+
+    private func add(_ operation: a2_operation, _ descriptor: Int32, _ bytes: ByteView, offset: UInt64 = 0, tag: Int) {
         precondition(!isFull, "a transfer was added to a full batch")
         transfers[count] = a2_transfer(
             operation: operation, descriptor: descriptor, bytes: bytes.start, count: UInt32(clamping: bytes.count),
-            result: 0, tag: tag)
+            offset: offset, result: 0, tag: tag)
         count += 1
     }
 

@@ -1,9 +1,10 @@
 // A disk that stands still, put under a process by LD_PRELOAD: while the file named by STILL_DISK_WHILE is there, nothing
 // is written to the node's identity; while the one named by STILL_SYNC_WHILE is there, no sync of data returns.
 // SLOW_SYNC_WHILE makes every sync take 1.8 seconds, and SLOW_LOG_WHILE every sync except those of the identity.
-// While the file named by STILL_TIER_WHILE is there, no read of the tier returns.
+// While the file named by STILL_TIER_WHILE is there, no read of the tier returns. SLOW_TIER_WHILE makes each take 20 ms.
 #define _GNU_SOURCE 1
 #include <dlfcn.h>
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -46,7 +47,15 @@ ssize_t pread(int descriptor, void *bytes, size_t length, off_t offset) {
     static ssize_t (*real)(int, void *, size_t, off_t);
     if (!real) real = dlsym(RTLD_NEXT, "pread");
     while (is_on("STILL_TIER_WHILE") && is_named(descriptor, "/values.a2t")) usleep(2000);
+    if (is_on("SLOW_TIER_WHILE") && is_named(descriptor, "/values.a2t")) usleep(20000);
     return real(descriptor, bytes, length, offset);
+}
+
+// Reads by io_uring cannot be delayed here, so a test of the tier's disk gets a kernel without it.
+int io_uring_queue_init(unsigned capacity, void *ring, unsigned flags) {
+    if (getenv("STILL_TIER_WHILE") || getenv("SLOW_TIER_WHILE")) return -ENOSYS;
+    int (*real)(unsigned, void *, unsigned) = dlsym(RTLD_NEXT, "io_uring_queue_init");
+    return real(capacity, ring, flags);
 }
 
 ssize_t pread64(int descriptor, void *bytes, size_t length, off64_t offset) {

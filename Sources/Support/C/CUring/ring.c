@@ -28,6 +28,9 @@ static void prepare(struct io_uring_sqe *request, a2_transfer *transfer) {
     case a2_operation_send:
         io_uring_prep_send(request, transfer->descriptor, bytes, transfer->count, MSG_DONTWAIT | MSG_NOSIGNAL);
         break;
+    case a2_operation_read:
+        io_uring_prep_read(request, transfer->descriptor, bytes, transfer->count, transfer->offset);
+        break;
     }
     io_uring_sqe_set_data(request, transfer);
 }

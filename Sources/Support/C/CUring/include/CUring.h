@@ -3,13 +3,19 @@
 
 #include <stdint.h>
 
-typedef enum __attribute__((enum_extensibility(closed))) { a2_operation_receive, a2_operation_send } a2_operation;
+typedef enum __attribute__((enum_extensibility(closed))) {
+    a2_operation_receive,
+    a2_operation_send,
+    a2_operation_read
+} a2_operation;
 
 typedef struct {
     a2_operation operation;
     int32_t descriptor;
     const void *_Nonnull bytes;
     uint32_t count;
+    // The position in the file, for a read.
+    uint64_t offset;
     // The number of bytes, or a negated errno.
     int32_t result;
     // For the caller.
