@@ -50,18 +50,14 @@ extension Executor {
         }
     }
 
-    /// Waits for the cold values that a peer's frames change. The frames may be malformed or incomplete.
+    /// Waits for the cold values that a peer's frames change.
     @inline(never)
     public func fetchColdValues(forFrames frames: ByteView) -> ColdFetch? {
-        var request = ColdRequest(bytesMax: 64 << 20)
-        var rest = frames
-        while let frame = FrameCodec.peek(rest) {
-            rest = rest.dropFirst(frame.byteCount)
-            guard acquireUnlessParked(frame.partition) else { continue }
-            request.add(keysOf: frame.records, in: partitions[frame.partition])
-            locking.release(frame.partition)
+        node.memory.tier?.fetch(forFrames: frames) { index, body in
+            guard acquireUnlessParked(index) else { return }
+            body(partitions[index])
+            locking.release(index)
         }
-        return node.memory.tier?.fetch(request)
     }
 
     /// Waits for the cold values that any join of a state into the partition reads.
@@ -70,5 +66,21 @@ extension Executor {
         var prefetch = JoinPrefetch()
         while !slice(of: partition, { prefetch.step(in: partitions[partition], bucketsMax: 1024) }) {}
         return store.fetch(prefetch.request)
+    }
+}
+
+extension ColdStore {
+    /// Waits for the cold values that frames change. The frames may be malformed or incomplete. `lend` calls its
+    /// closure with the partition of that index, locked, unless the partition is unavailable.
+    @inline(never)
+    func fetch(forFrames frames: ByteView, lend: (Int, (UnsafeMutablePointer<Partition>) -> Void) -> Void) -> ColdFetch?
+    {
+        var request = ColdRequest(bytesMax: 64 << 20)
+        var rest = frames
+        while let frame = FrameCodec.peek(rest) {
+            rest = rest.dropFirst(frame.byteCount)
+            lend(frame.partition) { request.add(keysOf: frame.records, in: $0) }
+        }
+        return fetch(request)
     }
 }

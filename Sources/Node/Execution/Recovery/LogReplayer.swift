@@ -120,19 +120,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             body(partitions[first + index * step])
             // No loop runs yet that would return the memory.
             _ = partitions[first + index * step].pointee.freeAbandoned(bucketsMax: 128)
-            _ = partitions[first + index * step].pointee.compact(stepsMax: 128)
+            // A pass holds a part of its partition twice, so passes in all partitions at once would exceed the limit.
+            while partitions[first + index * step].pointee.compact(stepsMax: 4096) {}
         }
-    }
-
-    @inline(never)
-    private func fetchColdValues(forFrames frames: ByteView) -> ColdFetch? {
-        var request = ColdRequest(bytesMax: 64 << 20)
-        var rest = frames
-        while let frame = FrameCodec.peek(rest) {
-            rest = rest.dropFirst(frame.byteCount)
-            if isOwn(frame.partition) { request.add(keysOf: frame.records, in: partitions[frame.partition]) }
-        }
-        return node.memory.tier?.fetch(request)
     }
 
     private func check(_ outcome: StateJoinOutcome) throws(ReplayFailure) {
@@ -165,7 +155,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
 
     @inline(__always)
     private mutating func replayFrames(_ frames: ByteView) throws(ReplayFailure) {
-        let fetch = node.memory.hasTier ? fetchColdValues(forFrames: frames) : nil
+        let fetch = node.memory.tier?.fetch(forFrames: frames) { index, body in
+            if isOwn(index) { body(partitions[index]) }
+        }
         defer { withExtendedLifetime(fetch) {} }
         var reader = LoggedFrames(.frames(frames))
         while let frame = try reader.next(where: { isOwn($0) }) { try replay(frame.header, frame.records) }
