@@ -76,7 +76,7 @@ struct MoveCheck {
         }
         if status.phase == nil, !source.databases.isWhole { try checkLibraries() }
         try checkUsers()
-        checkMemory(neededBytes: Int64(data.estimatedBytes))
+        checkMemory(neededBytes: data.estimatedBytes, keyCount: data.keyCount)
         try judge(try readWorkload(), calls: data.calls)
     }
 
@@ -122,7 +122,7 @@ struct MoveCheck {
         }
     }
 
-    private mutating func checkMemory(neededBytes: Int64) {
+    private mutating func checkMemory(neededBytes: Int, keyCount: Int) {
         for member in target.survey.members {
             guard let info = member.info else {
                 tool.print("note: \(member.name) does not answer this tool: check its maxmemory yourself")
@@ -133,14 +133,14 @@ struct MoveCheck {
             let all = Int64(Slots.partitionCount)
             // On spread data, the other members get only their share of the keys.
             let planned = isFollower ? all : min(max(info.integer("a2_partitions_planned") ?? all, 1), all)
-            let keptBytes = source.databases.isWhole || status.phase != nil ? 0 : bytes("used_memory")
-            guard bytes("maxmemory") > 0, (bytes("maxmemory") - keptBytes) * all / planned < neededBytes else {
-                continue
-            }
-            report(
-                obstacle:
-                    "\(isFollower ? "the node" : member.name)'s maxmemory is \(String(humanBytes: Int(bytes("maxmemory"))))"
-            )
+            let keepsData = !source.databases.isWhole && status.phase == nil
+            let memoryBytes = bytes("maxmemory") - (keepsData ? bytes("used_memory") : 0)
+            let tierBytes = bytes("a2_tier_max_bytes") - (keepsData ? bytes("a2_tier_bytes") : 0)
+            let room = memoryBytes + min(tierBytes, Int64(spillableBytes(of: neededBytes, keyCount: keyCount)))
+            guard bytes("maxmemory") > 0, room * all / planned < neededBytes else { continue }
+            let limit = String(humanBytes: Int(bytes("maxmemory")))
+            let tier = tierBytes > 0 ? ", and its tier takes \(String(humanBytes: Int(tierBytes))) of values" : ""
+            report(obstacle: "\(isFollower ? "the node" : member.name)'s maxmemory is \(limit)\(tier)")
         }
     }
 

@@ -12,7 +12,7 @@ import A2ToolSupport
 public struct SourceCheck {
     private(set) var version = ""
     private(set) var shardCount = 0
-    private(set) var keyCount = 0
+    public private(set) var keyCount = 0
     private(set) var sourceBytes = 0
     public private(set) var estimatedBytes = 0
     /// Data or commands that would not work on a2.
@@ -147,4 +147,10 @@ public struct SourceCheck {
         }
         return check.obstacles.isEmpty ? ExitStatus.success : ExitStatus.negative
     }
+}
+
+/// An estimate of how much of some keys' memory a tier can take. The name and a stub of each key stay in memory.
+public func spillableBytes(of bytes: Int, keyCount: Int) -> Int {
+    let keptBytesPerKey = 128
+    return keyCount > bytes / keptBytesPerKey ? 0 : bytes - keyCount * keptBytesPerKey
 }

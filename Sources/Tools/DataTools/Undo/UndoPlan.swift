@@ -42,6 +42,7 @@ struct UndoPlan {
     private(set) var highestDatabase = 0
     /// The estimated memory needed to restore the missing keys.
     private(set) var addedBytes = 0
+    private(set) var addedCount = 0
     /// By partition and hash of the name, the keys to write, and whether each replaces what is there.
     private var writes: [[UInt64: Bool]] = Array(repeating: [:], count: Slots.partitionCount)
     private let seed = Entropy.seed
@@ -121,7 +122,10 @@ struct UndoPlan {
             }
             writes[partition][hash(key)] = present != nil
             highestDatabase = max(highestDatabase, key.database)
-            if present == nil { addedBytes += bytes }
+            if present == nil {
+                addedBytes += bytes
+                addedCount += 1
+            }
         }
         note(verdict, key, now: verdict == .gone ? nil : present?.brief ?? "removed again")
     }

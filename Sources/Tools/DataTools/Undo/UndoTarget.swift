@@ -58,7 +58,10 @@ struct UndoTarget {
         }
         // In a spread cluster the keys go to many nodes.
         guard !isForced, !present.isSpread, let limit = info.integer("maxmemory"), limit > 0 else { return nil }
-        let room = max(Int(limit - (info.integer("used_memory") ?? 0)), 0)
+        let tierBytes = (info.integer("a2_tier_max_bytes") ?? 0) - (info.integer("a2_tier_bytes") ?? 0)
+        let room =
+            max(Int(limit - (info.integer("used_memory") ?? 0)), 0)
+            + min(max(Int(tierBytes), 0), spillableBytes(of: plan.addedBytes, keyCount: plan.addedCount))
         if plan.addedBytes <= room { return nil }
         return
             "the keys need about \(String(humanBytes: plan.addedBytes)), and \(name) has \(String(humanBytes: room)) left "
