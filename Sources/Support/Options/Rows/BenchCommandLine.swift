@@ -148,7 +148,8 @@ extension Subcommand {
         "chaos", "Check the guarantees of a2 on a local cluster under mixed faults.",
         flags: benchChaosFlags + [benchJSON],
         description: "Starts a temporary cluster with spread data, a strong keyspace, quotas, TLS, users and --fsync "
-            + "always. Clients on all nodes use every data type, while one or two faults at a time occur and nodes "
+            + "always. Every second node has a tier. "
+            + "Clients on all nodes use every data type, while one or two faults at a time occur and nodes "
             + "join and leave. The run fails if an acknowledged write is lost or applied twice, a refused write or a "
             + "removed element appears, a quorum read is stale, the strong keyspace is not linearizable, a quota is "
             + "exceeded, a user exceeds its rights, the holders of a partition differ, a node crashes, the other nodes "
@@ -349,7 +350,8 @@ private let benchChaosFlags: [CommandFlag] = [
     CommandFlag(
         "faults", value: "NAME,...|none", section: "Faults",
         "The faults to choose from: kill (SIGKILL), pause (SIGSTOP), cut (a network partition), slow (delayed "
-            + "links), disk (a full disk), clock (a step of up to ten seconds), join, leave, and lose (a member "
+            + "links), disk (a full disk), memory (the nodes with a tier spill all they can, and refuse writes), "
+            + "clock (a step of up to ten seconds), join, leave, and lose (a member "
             + "stops for good in the last part of the run, and is not removed). Default: all."),
     CommandFlag(
         "plant", value: "NAME,...", section: "Faults",

@@ -66,7 +66,7 @@ final class ChaosClient {
     {
         let outcome = (other ?? session).run(commands)
         guard case .refused(let code, let text) = outcome, !allowed.contains(code) else { return outcome }
-        guard ChaosSession.faultCodes.contains(code) else {
+        guard ChaosSession.faultCodes.contains(code) || code == "OOM" && board.hasMemoryFaults else {
             board.noteViolation("unexpected reply to \(commands[0][0]): \(text)")
             return .unknown(text: text)
         }
@@ -83,13 +83,15 @@ final class ChaosClient {
     func add(_ kind: WriteKind) -> (key: LedgerKey, element: Int)? {
         let element = board.ledger.withLock { $0.newElement() }
         let key = LedgerKey(kind, element: element)
-        switch run(key.addition(of: element)) {
+        switch run(key.addition(of: element, pads: board.hasMemoryFaults)) {
         case .unsent: break
         case .refused: expect(.refused, key, element)
         case .unknown: expect(.unknown, key, element)
         case .replied:
             expect(.present, key, element)
-            if key.removal(of: element) != nil { removable = removable.suffix(Self.removableMax) + [(key, element)] }
+            if key.removal(of: element, pads: false) != nil {
+                removable = removable.suffix(Self.removableMax) + [(key, element)]
+            }
             return (key, element)
         }
         return nil
@@ -98,7 +100,7 @@ final class ChaosClient {
     private func removeElement() {
         guard !removable.isEmpty else { return }
         let (key, element) = removable.remove(at: random.below(removable.count))
-        guard let removal = key.removal(of: element) else { return }
+        guard let removal = key.removal(of: element, pads: board.hasMemoryFaults) else { return }
         switch run([removal]) {
         // A new home may not have the element yet. Then the removal has not observed it, and it stays.
         case .replied(let replies): if replies.last?.integer != 0 { expect(.removed, key, element) }

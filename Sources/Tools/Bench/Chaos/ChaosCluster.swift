@@ -26,6 +26,8 @@ final class ChaosCluster {
     struct Member: Equatable {
         let id: Int
         let slot: Int
+
+        var hasTier: Bool { id % 2 == 1 }
     }
 
     enum Change {
@@ -55,6 +57,7 @@ final class ChaosCluster {
     /// The plan changes ten seconds after the members, and the partitions move after that.
     private static let changePatienceFactor: Int64 = 3
     private static let replaceAfterSeconds = "5"
+    static let tierNodeMemory = "256mb"
     /// A silent node is passed over after three seconds, and a command that was sent to it may wait for five more.
     private static let unavailableMillisecondsMax: Int64 = 15_000
 
@@ -115,10 +118,13 @@ final class ChaosCluster {
             "snapshot-keep-hours": "0", "maxclients": "256",
             "replace-after": hasLostMember ? Self.replaceAfterSeconds : "0",
         ]
+        let tier: KeyValuePairs = [
+            "tier-dir": "\(path)/tier-\(member.id)", "tier-size": "256mb", "maxmemory": Self.tierNodeMemory,
+        ]
         sessions[member.id] = nil
         try processes.start(
             member.id, region: slot.region, peerPort: slot.peerPort, peers: members.map { slots[$0.slot].peerPort },
-            options.map { "--\($0)=\($1)" })
+            (Array(options) + (member.hasTier ? Array(tier) : [])).map { "--\($0)=\($1)" })
     }
 
     func members(inRegion region: Int) -> [Member] { members.filter { slots[$0.slot].region == region } }
@@ -158,7 +164,7 @@ final class ChaosCluster {
         return try ask(member, commands)
     }
 
-    private func readInfo(of member: Member) throws(BenchFailure) -> InfoText {
+    func readInfo(of member: Member) throws(BenchFailure) -> InfoText {
         InfoText(try ask(member, [["INFO", "everything"]])[0].text ?? "")
     }
 

@@ -81,6 +81,10 @@ final class ChaosBoard: Sendable {
     let occupiedSlots = Guarded<Set<Int>?>([])
     /// The number of the budget to spend from.
     let budget = Guarded<Int?>(nil)
+    /// Whether nodes run out of memory. Clients then expect OOM, and write values that are large enough to be spilled.
+    let hasMemoryFaults: Bool
+
+    init(hasMemoryFaults: Bool = false) { self.hasMemoryFaults = hasMemoryFaults }
 
     func noteViolation(_ text: String) { ledger.withLock { $0.violations[text, default: 0] += 1 } }
 }

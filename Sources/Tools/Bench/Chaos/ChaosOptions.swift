@@ -2,6 +2,8 @@
 
 enum ChaosFault: String, CaseIterable, Sendable {
     case kill, pause, cut, slow, disk, clock, join, leave
+    /// The nodes with a tier get so little memory that they spill all they can, and refuse writes.
+    case memory
     /// A member stops for good, and is not removed.
     case lose
 }

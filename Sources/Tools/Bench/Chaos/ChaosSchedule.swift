@@ -3,6 +3,7 @@
 import A2Base
 import A2LoadGenerator
 import A2OS
+import A2RESPClient
 
 final class ChaosSchedule {
     struct Event {
@@ -67,7 +68,7 @@ final class ChaosSchedule {
             if fault == .join || fault == .leave { try changeMembership(fault) } else { chosen.insert(fault) }
         }
         // A node that is killed or paused takes no commands, so those faults begin last and end first.
-        let order: [ChaosFault] = [.disk, .clock, .slow, .cut, .pause, .kill]
+        let order: [ChaosFault] = [.disk, .memory, .clock, .slow, .cut, .pause, .kill]
         let round = order.filter(chosen.contains).map { (fault: $0, victims: victims(of: $0)) }
         for member in round.filter({ $0.fault == .kill }).flatMap(\.victims) { try cluster.checkCounters(of: member) }
         for (fault, victims) in round { try begin(fault, victims) }
@@ -112,9 +113,10 @@ final class ChaosSchedule {
         }
     }
 
-    /// One node, its region, or for a kill sometimes all nodes.
+    /// One node, its region, or for a kill sometimes all nodes. Memory runs out on all nodes with a tier.
     private func victims(of fault: ChaosFault) -> [Member] {
         let members = cluster.members
+        if fault == .memory { return members.filter(\.hasTier) }
         let roll = random.below(12)
         let one = members[random.below(members.count)]
         let region = cluster.members(inRegion: cluster.slots[one.slot].region)
@@ -141,6 +143,7 @@ final class ChaosSchedule {
             note(fault, victims, "by \(milliseconds) ms")
             for member in victims { try cluster.ask(member, [["A2.DEBUG", "CLOCK", "\(milliseconds)"]]) }
         case .disk: note(fault, victims, try fillDisk(of: victims[0]) ? "" : "which has not run out of room")
+        case .memory: note(fault, victims, "\(try exhaustMemory(of: victims)) values in their tiers")
         case .join, .leave, .lose: preconditionFailure("a change of membership is not ended")
         }
     }
@@ -152,6 +155,7 @@ final class ChaosSchedule {
         case .cut, .slow: try setLinks(of: victims, ["UP"])
         case .clock: for member in victims { try cluster.ask(member, [["A2.DEBUG", "CLOCK", "0"]]) }
         case .disk: for member in victims { try cluster.ask(member, [["A2.DEBUG", "DISK", "FREE"]]) }
+        case .memory: try setMemory(of: victims, ChaosCluster.tierNodeMemory)
         case .join, .leave, .lose: preconditionFailure("a change of membership is not ended")
         }
     }
@@ -167,6 +171,19 @@ final class ChaosSchedule {
             _ = session.run("SET", "{a2}ballast", ballast)
         }
         return false
+    }
+
+    /// Returns the number of values that are on disk soon afterwards.
+    private func exhaustMemory(of victims: [Member]) throws(BenchFailure) -> Int64 {
+        try setMemory(of: victims, "64kb")
+        try cluster.pause(milliseconds: 500)
+        var count: Int64 = 0
+        for member in victims { count += try cluster.readInfo(of: member).integer("a2_tier_keys") ?? 0 }
+        return count
+    }
+
+    private func setMemory(of victims: [Member], _ limit: String) throws(BenchFailure) {
+        for member in victims { try cluster.ask(member, [["CONFIG", "SET", "maxmemory", limit]]) }
     }
 
     private func setLinks(of victims: [Member], _ state: [String]) throws(BenchFailure) {

@@ -67,7 +67,8 @@ final class ChaosSession {
         }
         // EXEC repeats the reason for which it has discarded the transaction.
         let words = text.split(separator: " ").map(String.init)
-        let code = words.first == "EXECABORT" ? words.first(where: Self.faultCodes.contains) : words.first
+        let code =
+            words.first == "EXECABORT" ? words.first(where: Self.faultCodes.union(["OOM"]).contains) : words.first
         return code == "UNCERTAIN" ? .unknown(text: text) : .refused(code: code ?? "EXECABORT", text: text)
     }
 }

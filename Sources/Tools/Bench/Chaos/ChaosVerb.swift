@@ -9,15 +9,18 @@ import A2RESPClient
 struct ChaosVerb {
     private let options: BenchOptions
     private let interruption: Interruption?
-    private let board = ChaosBoard()
-    private let strong = CheckedClient.Setup(
-        prefix: LedgerKey.prefix + "strong:", hasVersions: true, recorder: HistoryRecorder())
+    private let board: ChaosBoard
+    private let strong: CheckedClient.Setup
 
     private static let defaultSeconds = 60.0
 
     init(options: BenchOptions, interruption: Interruption?) {
         self.options = options
         self.interruption = interruption
+        board = ChaosBoard(hasMemoryFaults: options.chaos.faults.contains(.memory))
+        strong = CheckedClient.Setup(
+            prefix: LedgerKey.prefix + "strong:", hasVersions: true, recorder: HistoryRecorder(),
+            hasMemoryFaults: board.hasMemoryFaults)
     }
 
     func run() throws(BenchFailure) -> Int32 {
@@ -153,7 +156,8 @@ struct ChaosVerb {
             let client = ChaosClient(.ordinary, slot: slot, region: [], board, seed: options.seed)
             var removal: [String]?
             try cluster.wait { () throws(BenchFailure) in
-                removal = removal ?? client.add(.set).flatMap { $0.key.removal(of: $0.element) }
+                removal =
+                    removal ?? client.add(.set).flatMap { $0.key.removal(of: $0.element, pads: board.hasMemoryFaults) }
                 let isRemoved = removal.map { cluster.session(member).run([$0]).lastReply?.integer == 1 } ?? false
                 return isRemoved ? nil : "cannot plant a lost write"
             }

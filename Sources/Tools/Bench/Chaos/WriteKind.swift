@@ -29,6 +29,7 @@ struct LedgerKey: Hashable, Sendable {
     /// of unknown outcome on each counter, where they could hide a lost one.
     private static let generationElements = 2000
     private static let generationGroups = 4
+    private static let paddingBytes = 256
     private static let script = "redis.call('INCR', KEYS[2]) return redis.call('RPUSH', KEYS[1], ARGV[1])"
     static let prefix = "app:"
     static let userPrefix = "guest-"
@@ -45,8 +46,16 @@ struct LedgerKey: Hashable, Sendable {
     private func stringName(_ element: Int) -> String { "\(Self.prefix)string:\(element)" }
     private var firstElement: Int { group / Self.generationGroups * Self.generationElements }
 
-    func addition(of element: Int) -> [[String]] {
-        let text = "\(element)"
+    /// With `pads`, the elements of half the keys get leading zeros, so that a tier takes these keys.
+    private func text(of element: Int, pads: Bool) -> String {
+        // The reads of the other kinds name their elements.
+        let isListed = ![.user, .quorum, .hyperloglog].contains(kind)
+        let isPadded = pads && isListed && group % Self.generationGroups < Self.generationGroups / 2
+        return String(repeating: "0", count: isPadded ? Self.paddingBytes : 0) + "\(element)"
+    }
+
+    func addition(of element: Int, pads: Bool) -> [[String]] {
+        let text = text(of: element, pads: pads)
         return switch kind {
         case .string: [["SET", stringName(element), text] + (element % 2 == 0 ? ["EX", "10000000"] : [])]
         case .append: [["APPEND", name, text + ","]]
@@ -56,7 +65,7 @@ struct LedgerKey: Hashable, Sendable {
         case .scoreCounter: [["ZINCRBY", name, "1", "count"]]
         case .hash: [["HSET", name, text, text]]
         case .set, .quorum: [["SADD", name, text]]
-        case .sortedSet: [["ZADD", name, text, text]]
+        case .sortedSet: [["ZADD", name, "\(element)", text]]
         case .geo: [["GEOADD", name, "\(element % 180)", "\(element % 80)", text]]
         case .list: [[element % 3 == 0 ? "LPUSH" : "RPUSH", name, text]]
         case .stream: [["XADD", name, "*", "element", text]]
@@ -68,14 +77,15 @@ struct LedgerKey: Hashable, Sendable {
     }
 
     /// The reply is 1 if the node had the element, and otherwise 0. Nil for a kind without removals.
-    func removal(of element: Int) -> [String]? {
-        switch kind {
+    func removal(of element: Int, pads: Bool) -> [String]? {
+        let text = text(of: element, pads: pads)
+        return switch kind {
         case .string: ["DEL", stringName(element)]
-        case .hash: ["HDEL", name, "\(element)"]
-        case .set: ["SREM", name, "\(element)"]
-        case .sortedSet, .geo: ["ZREM", name, "\(element)"]
-        case .list: ["LREM", name, "1", "\(element)"]
-        case .user: ["ACL", "DELUSER", Self.userPrefix + "\(element)"]
+        case .hash: ["HDEL", name, text]
+        case .set: ["SREM", name, text]
+        case .sortedSet, .geo: ["ZREM", name, text]
+        case .list: ["LREM", name, "1", text]
+        case .user: ["ACL", "DELUSER", Self.userPrefix + text]
         default: nil
         }
     }
@@ -101,7 +111,9 @@ struct LedgerKey: Hashable, Sendable {
 
     /// Text that is not a number reads as -1, which no client has written.
     func reading(of replies: [ReplyValue], expected: [Int]) -> KeyReading {
-        func number(_ reply: ReplyValue?) -> Int { reply?.integer.map { Int($0) } ?? -1 }
+        func number(_ reply: ReplyValue?) -> Int {
+            reply?.integer.map { Int($0) } ?? reply?.text.flatMap { Int($0) } ?? -1
+        }
         func count(_ reply: ReplyValue?) -> Int { reply?.isNull == true ? 0 : number(reply) }
         let items = (replies.first?.elements ?? []).filter { !$0.isNull }
         switch kind {

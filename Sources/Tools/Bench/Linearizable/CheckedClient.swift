@@ -12,6 +12,7 @@ final class CheckedClient {
         /// A strong keyspace has A2.GET and A2.SET. Elsewhere the register uses GET, SET and a script.
         let hasVersions: Bool
         let recorder: HistoryRecorder
+        var hasMemoryFaults = false
     }
 
     /// Longer than the server's own timeout, so that the server decides the outcome whenever it can.
@@ -109,7 +110,10 @@ final class CheckedClient {
         let end = SystemClock.monotonicNanoseconds
         let reply = replies.first(where: \.isError) ?? replies.last ?? .null
         let code = reply.errorText.map { String($0.prefix { $0 != " " }) }
-        if let code, Self.errorsWithoutEffect.contains(code) {
+        // EXEC repeats the code for which it has discarded the transaction.
+        if setup.hasMemoryFaults, reply.errorText?.split(separator: " ").contains("OOM") == true {
+            setup.recorder.recordRefusal("OOM")
+        } else if let code, Self.errorsWithoutEffect.contains(code) {
             setup.recorder.recordRefusal(code)
         } else if let values = code == "VERMISMATCH" ? [0] : values(in: reply, to: operation, on: object) {
             record(operation, .replied(values, atNanoseconds: end))
