@@ -1,16 +1,16 @@
 #!/usr/bin/python3 -B
 """Measures a2 against Valkey, Redis and etcd, and prints Tests/Figures.md.
 
-    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread] [--only TEXT] [--rounds N]
+    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier] [--only TEXT] [--rounds N]
 
-Needs a release build, redis-py, redis-benchmark and etcd in PATH, 8 GB of memory and an idle Linux machine. Takes about twelve
+Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about twelve
 minutes on two cores.
 """
 import argparse, concurrent.futures, contextlib, ctypes, itertools, os, pathlib, random, re, select, socket, statistics
 import struct, subprocess, sys, tempfile, textwrap, threading, time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "EndToEndTests/Scripts"))
-from nodes import Cluster, Process, free_port, until
+from nodes import Cluster, Process, free_port, stall_disk, until
 
 PIPELINE, CONNECTIONS, REQUESTS = 16, 50, 160_000
 
@@ -667,10 +667,106 @@ def spread_table():
         row("p99 of another partition meanwhile", p99, " ms", "5", p99 <= 5)
 
 
+# MARK: The tier
+
+TIER_KEYS, TIER_VALUE_BYTES, TIER_MEGABYTES = 1 << 20, 1000, 192
+
+
+def start_tiered(scope):
+    return Server(scope, arguments.a2, "serve", "--threads", 1, "--data-dir", "data", "--tier-dir", "tier",
+                  "--tier-size", "4gb", "--maxmemory", f"{TIER_MEGABYTES}mb")
+
+
+def start_kvrocks(scope):
+    return Server(scope, "kvrocks", "--dir", "data", "--workers", 1, "--rocksdb.block_cache_size", TIER_MEGABYTES)
+
+
+def await_rest(server):
+    """Waits for snapshots and compactions, whose time belongs to the writes before them."""
+    def is_resting():
+        before, _, after = server.cpu_microseconds, time.sleep(2), server.cpu_microseconds
+        return after - before < 60_000
+    patiently(is_resting)
+
+
+def write_cold_values(count, order):
+    def load(server):
+        for start in range(0, count, PIPELINE * CONNECTIONS):
+            numbers = map(order, range(start, min(start + PIPELINE * CONNECTIONS, count)))
+            server.send(b"".join(b"*3\r\n$3\r\nSET\r\n$16\r\nkey:%012d\r\n$%d\r\n%s\r\n"
+                                 % (number, TIER_VALUE_BYTES, os.urandom(TIER_VALUE_BYTES)) for number in numbers))
+        await_rest(server)
+        return count
+    return load
+
+
+def drop_page_cache(server):
+    os.sync()
+    for path in pathlib.Path(f"/proc/{server.process.pid}/cwd/data").rglob("*"):
+        with contextlib.suppress(OSError), open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def hot_latency(server):
+    """The p99 in milliseconds of one connection that reads keys in memory."""
+    times = []
+    for number in range(5000):
+        start = time.perf_counter()
+        server.send(encode("GET", f"hot:{number % 10}"))
+        times.append(time.perf_counter() - start)
+        time.sleep(0.001)
+    return statistics.quantiles(times, n=100)[98] * 1000
+
+
+def slow_disk_figures(scope):
+    with contextlib.chdir(scope.enter_context(tempfile.TemporaryDirectory())):
+        stall_disk("SLOW_TIER_WHILE")
+        os.environ["SLOW_TIER_WHILE"] = switch = os.path.abspath("still")
+    server = start_tiered(scope)
+    del os.environ["LD_PRELOAD"]
+    write_cold_values(TIER_KEYS, lambda number: number)(server)
+    server.send(b"".join(encode("SET", f"hot:{number}", "x" * TIER_VALUE_BYTES) for number in range(10)))
+    pathlib.Path(switch).touch()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        reads = pool.submit(benchmark("GET", "key:__rand_int__", requests=15_000, keys=TIER_KEYS, pipeline=1), server)
+        latency = hot_latency(server)
+        assert reads.running()
+    return latency, server.info("a2_tier_blocking_loads")
+
+
+def tier_table():
+    print_text(f"""One node with a tier against Kvrocks, each with {TIER_KEYS:,} random values of {TIER_VALUE_BYTES:,} bytes and
+        {TIER_MEGABYTES} MB of memory for them. The writes include snapshots and compaction. The page cache is dropped before
+        each round of reads. The goal is 0.5.""")
+    print_head("µs of CPU per request", "a2", "Kvrocks", "a2 / Kvrocks")
+    with contextlib.ExitStack() as scope:
+        servers = start_tiered(scope), start_kvrocks(scope)
+
+        def compare(name, load, rounds):
+            times = []
+            for _ in range(rounds):
+                for server in servers:
+                    drop_page_cache(server)
+                times.append([measure(load, server)[0] for server in servers])
+            print_times(name, times)
+
+        compare("SET of a new key", write_cold_values(TIER_KEYS, lambda number: number * 48271 % TIER_KEYS), 1)
+        for pipeline in 1, PIPELINE:
+            load = benchmark("GET", "key:__rand_int__", requests=16_000, keys=TIER_KEYS, pipeline=pipeline)
+            compare(f"GET of any key, pipeline {pipeline}", load, 3)
+        compare("SET of any key", write_cold_values(TIER_KEYS, lambda _: random.randrange(TIER_KEYS)), 1)
+    with contextlib.ExitStack() as scope:
+        latency, blocking_loads = slow_disk_figures(scope)
+    print()
+    print_text(f"""While {CONNECTIONS} clients read cold keys from a disk that takes 20 ms for each read, keys in memory have a
+        p99 of {latency:.2f} ms, with {blocking_loads} blocking loads. The goal is 2 ms.""")
+
+
 # MARK: The page
 
 TABLES = {"deployed": ("As deployed", deployed_table), "cpu": ("CPU", cpu_table), "memory": ("Memory", memory_table),
-          "strong": ("Strong keyspaces", strong_table), "spread": ("Spread data", spread_table)}
+          "strong": ("Strong keyspaces", strong_table), "spread": ("Spread data", spread_table),
+          "tier": ("More data than memory", tier_table)}
 
 
 def require_idle_machine():

@@ -425,6 +425,8 @@ extension Cluster {
         check("after comparing")
         // The cuts may have come into a node's log once more.
         for _ in 0..<10 where plan.durablePercent > 0 && reasonForUnrest() != nil { advance(to: now + 200) }
+        // The check has loaded cold values, whose marks settle only in memory.
+        for _ in 0..<10 where SimNode.spillsValues && reasonForUnrest() != nil { advance(to: now + 200) }
         // A deadline may pass at any time.
         var reason = reasonForUnrest()
         for _ in 0..<200 where reason != nil && amendedAt >= start {

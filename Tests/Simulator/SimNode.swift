@@ -145,9 +145,11 @@ public final class SimNode {
     }
 
     /// With A2_SIM_SPILL, two nodes of three spill every eligible value after every command and frame.
+    static let spillsValues = getenv("A2_SIM_SPILL") != nil
+
     private static func pages(seed: UInt64) -> PageSource {
         #if DEBUG
-            if getenv("A2_SIM_SPILL") != nil, seed % 3 != 0 {
+            if spillsValues, seed % 3 != 0 {
                 let key = Array("simulated".utf8).withView { Fingerprint.key(named: $0) }
                 return .heap(coldStore: .inMemory(fingerprintKey: key, spillsAll: true))
             }

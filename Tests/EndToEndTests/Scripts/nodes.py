@@ -116,9 +116,9 @@ class Process:
     def logs(self, text):
         until(lambda: text in self.log)
 
-    def wait_for(self, condition):
+    def wait_for(self, condition, seconds=40):
         """Fails at once if the process ends."""
-        until(lambda: self.process.poll() is not None or condition())
+        until(lambda: self.process.poll() is not None or condition(), seconds)
         assert self.process.poll() is None, f"{self.command[-1]} has exited:\n{self.log[-2000:]}"
 
     def stop(self):
@@ -155,9 +155,9 @@ class Node(Process):
                 --tls-cert-file certificates/localhost.crt --tls-key-file certificates/localhost.key"""
         super().__init__(f"{line} {flags}".split(), f"log{number}", **options)
 
-    def start(self):
+    def start(self, seconds=40):
         super().start()
-        self.wait_for(lambda: "serving" in self.log)
+        self.wait_for(lambda: "serving" in self.log, seconds)
         self.call = Client(self.port)
 
     def user(self, name):

@@ -1,5 +1,5 @@
 """Nodes with more data than memory: tier.py BINARY NAME."""
-import hashlib
+import hashlib, types
 from nodes import *
 
 TIER = "--tier-dir tier{number} --tier-size 64mb --maxmemory 8mb"
@@ -22,8 +22,8 @@ def request(verb, index, size, prefix):
 def replies(node, verb, indices, size, prefix):
     for start in range(0, len(indices), 100):
         batch = indices[start:start + 100]
-        for index in batch:
-            node.call.send(*request(verb, index, size, prefix))
+        commands = [(*line.split(), *more) for index in batch for line, *more in [request(verb, index, size, prefix)]]
+        node.call.wire.send_packed_command(node.call.wire.pack_commands(commands))
         yield from [(index, node.call.read()) for index in batch]
 
 
@@ -92,6 +92,17 @@ def strong_keys():
     check(node, prefix="s:")
 
 
+def migration():
+    source = types.SimpleNamespace(port=start_redis())
+    source.call = Client(source.port)
+    fill(source)
+    node = Node(TIER.format(number=1))
+    wait_until_ready(node)
+    tool(f"migrate redis://127.0.0.1:{source.port} --into :{node.port} --no-input --strong none --watch 0")
+    assert figure(node, "keys") > KEY_COUNT // 2 and node.call("A2.READ LOCAL") == b"OK"
+    check(node)
+
+
 def stalled_reads():
     stall_disk("STILL_TIER_WHILE")
     node = filled_node("--threads 1")
@@ -141,42 +152,169 @@ def full_tier():
     assert int(info(node)["evicted_keys"]) > 0
 
 
-def peak_megabytes(node):
-    with open(f"/proc/{node.process.pid}/status") as status:
-        return next(int(line.split()[1]) for line in status if line.startswith("VmHWM")) >> 10
+# The remaining scenarios need a release build. A2_RUNS is their number of megabytes.
+
+
+class Large:
+    """Values of 1 KB, and nodes whose memory is limited to three sixteenths of them."""
+
+    def __init__(self, megabytes):
+        megabytes = RUNS or megabytes
+        self.limit = megabytes * 3 // 16
+        self.keys = range(megabytes << 10)
+        self.flags = f"--tier-dir tier{{number}} --tier-size {megabytes * 3}mb --maxmemory {self.limit}mb"
+        self.start = time.monotonic()
+
+    def report(self, step, node):
+        patiently(lambda: node.call("A2.READY") == b"OK")
+        with open(f"/proc/{node.process.pid}/status") as status:
+            peak = next(int(line.split()[1]) for line in status if line.startswith("VmHWM")) >> 10
+        print(f"{time.monotonic() - self.start:4.0f} s, {step}: at most {peak} MB resident,",
+              f"{figure(node, 'keys')} keys in the tier, {figure(node, 'blocking_loads')} blocking loads", flush=True)
+        assert peak < self.limit + 256
+
+    def fill(self, node, every=1, prefix="key:"):
+        """Writes what `fill` does through a bare socket, because redis-py is slower than the server."""
+        keys = self.keys[::every]
+        with socket.create_connection(("127.0.0.1", node.port)) as link, link.makefile("rb") as replies:
+            for start in range(0, len(keys), 1000):
+                batch = keys[start:start + 1000]
+                link.sendall(b"".join(encoded_write(b"%s%d" % (prefix.encode(), index), index) for index in batch))
+                for _ in batch:
+                    assert (reply := replies.readline()) in (b"+OK\r\n", b":0\r\n", b":4\r\n"), reply
+
+    def check(self, node, prefix="key:"):
+        check(node, self.keys[::101], 1024, prefix)
+
+
+def encoded_write(key, index):
+    text = value(index, 1024)
+    if index % 2 == 0:
+        return b"*3\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$1024\r\n%s\r\n" % (len(key), key, text)
+    fields = b"".join(b"$1\r\n%d\r\n$256\r\n%s\r\n" % (at, text[at * 256:(at + 1) * 256]) for at in range(4))
+    return b"*10\r\n$4\r\nHSET\r\n$%d\r\n%s\r\n%s" % (len(key), key, fields)
+
+
+def patiently(condition):
+    until(condition, seconds=1800, pause_seconds=0.5)
+
+
+def tool(line):
+    result = a2(line, seconds=1800)
+    assert result.returncode == 0, result
 
 
 def large():
-    """A2_RUNS is the number of megabytes. Memory is limited to three sixteenths of that."""
-    megabytes = RUNS or 4096
-    limit = megabytes * 3 // 16
-    keys = range(megabytes << 10)
-    cluster = Cluster(1, f"--tier-dir tier{{number}} --tier-size {megabytes * 3}mb --maxmemory {limit}mb", is_plain=True)
+    data = Large(4096)
+    cluster = Cluster(1, data.flags, is_plain=True)
     first = cluster.nodes[0]
-
-    def report(step, node):
-        until(lambda: node.call("A2.READY") == b"OK", seconds=1800, pause_seconds=0.5)
-        print(f"{step}: at most {peak_megabytes(node)} MB resident, {figure(node, 'keys')} keys in the tier", flush=True)
-        assert peak_megabytes(node) < limit + 256
-
     wait_until_ready(first)
-    fill(first, keys, 1024)
-    report("loading", first)
-    until(lambda: info(first, "persistence")["rdb_bgsave_in_progress"] == "0", seconds=1800, pause_seconds=0.5)
+    data.fill(first)
+    data.report("loading", first)
+    # This is refused if the writes have begun a snapshot, which serves as well.
     first.call("BGSAVE")
-    until(lambda: info(first, "persistence")["rdb_bgsave_in_progress"] == "0", seconds=1800, pause_seconds=0.5)
-    report("a snapshot", first)
+    patiently(lambda: info(first, "persistence")["rdb_bgsave_in_progress"] == "0")
+    data.report("a snapshot", first)
+    first.kill()
+    first.start(seconds=1800)
+    data.report("kill -9", first)
+    second = cluster.add()
+    data.report("a join, on the new node", second)
+    data.report("a join, on the donor", first)
+    data.check(second)
+    second.kill()
+    data.fill(first, every=5)
+    data.report("a member's absence", first)
+    data.check(first)
+
+
+def large_strong():
+    data = Large(1024)
+    cluster = Cluster(1, data.flags, is_plain=True)
+    first = cluster.nodes[0]
+    until(lambda: first.call("A2.KEYSPACE CREATE s PREFIX s:") == b"OK")
+    data.fill(first, prefix="s:")
+    data.report("loading", first)
     first.kill()
     first.start()
-    report("kill -9", first)
+    patiently(lambda: first.call("EXISTS s:0") == 1)
+    data.report("kill -9", first)
+    data.check(first, "s:")
+    others = cluster.add(), cluster.add()
+    for node in others:
+        patiently(lambda: figure(node, "keys") > len(data.keys) * 3 // 4)
+        data.report("a new voter", node)
+    data.report("their owner", first)
+    data.check(others[0], "s:")
+
+
+def large_spread():
+    data = Large(1024)
+    cluster = Cluster(1, data.flags + " --copies 1", is_plain=True)
+    first = cluster.nodes[0]
+    wait_until_ready(first)
+    data.fill(first)
     second = cluster.add()
-    report("a join, on the new node", second)
-    report("a join, on the donor", first)
-    check(second, keys[::101], 1024)
-    second.kill()
-    fill(first, keys[::5], 1024)
-    report("a member's absence", first)
-    check(first, keys[::101], 1024)
+    patiently(lambda: figure(second, "keys") > 0 and all(info(node)["a2_moves"] == "0" for node in cluster.nodes))
+    for node in cluster.nodes:
+        data.report("a move", node)
+        data.check(node)
+
+
+def large_migration():
+    data = Large(1024)
+    source = types.SimpleNamespace(port=start_redis())
+    source.call = Client(source.port)
+    data.fill(source)
+    source.call.wire.disconnect()
+    node = Node(data.flags.format(number=1), is_plain=True)
+    wait_until_ready(node)
+    move = f"migrate redis://127.0.0.1:{source.port} --into :{node.port} --no-input"
+    tool(move + " --strong none --watch 1 --yes")
+    data.report("a migration", node)
+    data.check(node)
+    tool(move + " --back --yes")
+    data.report("the way back", node)
+    data.check(source)
+
+
+def large_backup():
+    data = Large(1024)
+    node, target = (Node(data.flags.format(number=number), number, is_plain=True) for number in (1, 2))
+    wait_until_ready(node)
+    data.fill(node)
+    os.mkdir("store")
+    tool(f"backup schedule {os.path.abspath('store')} --node :{node.port} --unencrypted")
+    data.report("a backup", node)
+    node.kill()
+    tool(f"backup restore {os.path.abspath('store')} --into :{target.port}")
+    data.report("a restore", target)
+    assert target.call("DBSIZE") == len(data.keys)
+    data.check(target)
+
+
+def full_file_system():
+    """Needs root, for the mount."""
+    os.mkdir("tier1")
+    subprocess.run("mount -t tmpfs -o size=16m tmpfs tier1".split(), check=True)
+    cleanup.callback(subprocess.run, ["umount", "--lazy", os.path.abspath("tier1")])
+    cluster = Cluster(2, "", peers="earlier", make_node=lambda flags, number, port: Node(
+        flags + (" " + TIER.format(number=1) if number == 1 else ""), number, port))
+    node, peer = cluster.nodes
+    count = 0
+    while (reply := node.call(*request("write", count, 4000, "key:"))) in (b"OK", 4):
+        count += 1
+    assert "maxmemory" in reply and figure(node, "full") == 1, reply
+    fill(peer, range(count, count + 500))
+    assert node.call("WAIT 1 0") == 1 and peer.call("WAIT 1 0") == 1 and node.call("WAITAOF 1 0 0")[0] == 1
+    node.kill()
+    node.start()
+    wait_until_ready(node)
+    for member in cluster.nodes:
+        until(lambda: member.call("DBSIZE") == count + 500)
+        check(member, range(count + 500))
+    subprocess.run("mount -o remount,size=64m tier1".split(), check=True)
+    until(lambda: node.call("SET after value") == b"OK")
 
 
 run(globals())
